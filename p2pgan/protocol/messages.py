@@ -366,6 +366,14 @@ keep in step. `training`: it has not finished the round. `away`: it is paused, s
 """
 
 
+class Speed(msgspec.Struct, frozen=True, array_like=True):
+    """The time of an iteration on one node's machine, as that node told it in a round."""
+
+    node: Name
+    round: Count
+    iteration_s: Seconds
+
+
 class Offer(_Message, frozen=True, kw_only=True, tag="offer"):
     """Arranges a meeting of paired neighbors. Only runs with `exchange.draw=pairs` have it."""
 
@@ -378,8 +386,8 @@ class Offer(_Message, frozen=True, kw_only=True, tag="offer"):
     """Whether the receiver's networks have arrived slowly, so that it should send changes."""
     iteration_s: Seconds = 0.0
     """The time of one of the sender's iterations; 0 if it is unknown."""
-    round_s: Seconds = 0.0
-    """The time of a round on the fastest machine that the sender knows of; 0 if it is unknown."""
+    fastest: Speed | None = None
+    """The fastest other machine that the sender knows of, in a run with a time limit."""
     used_s: Seconds = 0.0
     """For how long the run has trained."""
 

@@ -43,6 +43,7 @@ from p2pgan.protocol.messages import (
     Refuse,
     Release,
     Rumors,
+    Speed,
     Trained,
     VectorAck,
     Votes,
@@ -137,7 +138,7 @@ _TALK: Final[Mapping[str, Sequence[tuple[int, Message]]]] = {
         (1, Votes(clock=9, votes=(("B", "C", 1.0),))),
     ],
     "meetings": [
-        (1, Offer(clock=9, state="ready", round=1, round_s=0.1, used_s=1.0)),
+        (1, Offer(clock=9, state="ready", round=1, fastest=Speed("D", 1, 0.01), used_s=1.0)),
         (1, chunk("C", 1, PACKED_BYTES, weight=1.0, number=1)),
         (0, Offer(clock=9, state="training", round=8, iteration_s=0.05)),
         (0, Offer(clock=9, state="ready", round=8, is_slow=True)),

@@ -25,7 +25,7 @@ from p2pgan.protocol.gossip._pace import SLACK, Pace
 from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Strategy
 from p2pgan.protocol.instructions import CancelTimer, Forget, Mix, Send, SetTimer
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.messages import MAX_SECONDS, Offer, OfferState
+from p2pgan.protocol.messages import MAX_SECONDS, Offer, OfferState, Speed
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 from p2pgan.types import LEAST_WEIGHT
@@ -242,8 +242,8 @@ class FreshPairs(Strategy):
                 round=round,
                 group=group,
                 is_slow=self.round < self._partners[key].slow_until,
-                iteration_s=min(pace.iteration_s, MAX_SECONDS),
-                round_s=min(pace.round_s, MAX_SECONDS),
+                iteration_s=pace.iteration_s,
+                fastest=pace.fastest,
                 used_s=min(pace.limit.used_s(self.core.now), MAX_SECONDS),
             )
             self.core.emit(Send(peer=peer, message=offer))
@@ -255,7 +255,8 @@ class FreshPairs(Strategy):
         key = peer, offer.group
         partner = self._partners[key]
         partner.offer, partner.heard_s = offer, self.core.now
-        self._pace.hear(offer.round_s)
+        self._pace.hear(offer.fastest)
+        self._pace.hear(Speed(peer, offer.round, offer.iteration_s))
         if offer.used_s:
             self._pace.limit.hear(offer.used_s, self.core.now)
         is_sought = key in self._awaited and key not in self._transfers

@@ -2,34 +2,40 @@
 
 With a number of iterations, all rounds have the same length and fast nodes wait for slow ones. With
 a time limit, a round lasts as long as the fastest machine needs for `exchange_every` iterations,
-and every other node makes as many as fit.
+and every other node makes as many as fit. Nodes pass on the fastest machine's own measurement, and
+never a time derived from it, because noise would then shorten the rounds again and again.
 """
 
 import math
-from statistics import median_low
 from typing import Final
 
 from p2pgan.protocol._time_limit import TimeLimit
+from p2pgan.protocol.messages import MAX_SECONDS, Speed
 from p2pgan.protocol.settings import PeerSettings
 
 SLACK: Final = 1.1
 """The factor by which a node's round may outlast that of the fastest machine."""
 
-_RECOVERY: Final = 1.05
-"""A node lengthens its rounds by this factor until it hears of a faster machine again."""
+_VALID_ROUNDS: Final = 16
+"""The rounds after which a machine's speed is forgotten, since that machine may have left."""
+
+_SPEEDS_KEPT: Final = 32
 
 CATCH_UP_MAX: Final = 4
 """The longest round, in usual ones, of a node that makes up for the rounds that it has missed."""
 
-_SPEED_MIN: Final = 0.01
-_TIMED_ROUNDS: Final = 3
+_MEASURED_S: Final = 2.0
+"""A speed is a mean over about this time, or over two rounds if they take longer."""
+
+_OUTLIER: Final = 3.0
+"""A round counts as at most so many times slower than the last ones, as the node may have hung."""
 
 
 class Pace:
     """Decides how long a node's rounds are, when it scores, and when its time is over."""
 
-    __slots__ = ("_iterations_s", "_scores", "_settings", "_speed", "is_regular", "is_scored",
-                 "limit", "used_s", "work")  # fmt: skip
+    __slots__ = ("_measured", "_rounds", "_scores", "_settings", "_speeds", "is_regular",
+                 "is_scored", "iteration_s", "limit", "used_s", "work")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
         self._settings, self.limit = settings, TimeLimit(settings.limit_s)
@@ -40,21 +46,26 @@ class Pace:
         """Whether the generator is scored after that round."""
         self.is_regular = not (self.limit.is_set and settings.pairing)
         """Whether all rounds have ended at multiples of `exchange_every`."""
-        self._iterations_s: tuple[float, ...] = ()
-        self._speed = 1.0
-        """This machine's speed as a share of the fastest one's."""
+        self._rounds = 0
+        self.iteration_s = 0.0
+        """The recent time of an iteration; 0 until it is known."""
+        self._measured = 0.0
+        """The iterations that this time is a mean of, with older ones discounted."""
+        self._speeds: dict[str, Speed] = {}
+        """The latest speeds of the fastest other machines, in a run with a time limit."""
         self.work = 1.0
         """The iterations of the latest round, as a share of those that the fastest node makes."""
 
     @property
-    def iteration_s(self) -> float:
-        """The recent time of an iteration; 0 until it is known."""
-        return median_low(self._iterations_s or [0.0])
+    def fastest(self) -> Speed | None:
+        """The speed of the fastest other machine that the node has lately heard of."""
+        return min(self._speeds.values(), key=_slowness, default=None)
 
     @property
     def round_s(self) -> float:
         """The time for which a round should train; 0 until it is known."""
-        return self._speed * self._settings.exchange_every * self.iteration_s
+        fastest_s = min([self.iteration_s, *map(_slowness, self._speeds.values())])
+        return self._settings.exchange_every * fastest_s
 
     @property
     def is_out_of_time(self) -> bool:
@@ -74,16 +85,31 @@ class Pace:
         before, self._scores = self._scores, self.limit.parts_over(settings.timed_scores, now)
         by_rounds = rounds <= settings.rounds and settings.is_scored(rounds)
         self.is_scored = by_rounds or self._scores > before
+        self._rounds = rounds
+        self._speeds = {node: one for node, one in self._speeds.items() if self._is_valid(one)}
 
     def trained(self, iterations: int, train_s: float | None) -> None:
-        if iterations and train_s:
-            self._iterations_s = (*self._iterations_s, train_s / iterations)[-_TIMED_ROUNDS:]
-        self._speed = min(1.0, _RECOVERY * self._speed)
+        if not (iterations and train_s):
+            return
+        each_s = min(train_s / iterations, _OUTLIER * self.iteration_s or math.inf, MAX_SECONDS)
+        if self.iteration_s:  # the first round also prepares the training, so it is forgotten
+            self._measured = self._measured * max(0.5, 1 - train_s / _MEASURED_S) + iterations
+        self.iteration_s += (
+            (each_s - self.iteration_s) * iterations / (self._measured or iterations)
+        )
 
-    def hear(self, round_s: float) -> None:
-        """Takes the `round_s` of a neighbor."""
-        if self.limit.is_set and 0 < round_s < self.round_s:
-            self._speed = max(_SPEED_MIN, self._speed * round_s / self.round_s)
+    def hear(self, speed: Speed | None) -> None:
+        """Takes the speed of a neighbor, or one that the neighbor has passed on."""
+        if speed is None or not self.limit.is_set or not self._is_valid(speed):
+            return
+        if speed.round >= self._speeds.get(speed.node, speed).round:
+            self._speeds[speed.node] = speed
+        if len(self._speeds) > _SPEEDS_KEPT:
+            del self._speeds[max(self._speeds.values(), key=_slowness).node]
+
+    def _is_valid(self, speed: Speed) -> bool:
+        is_known = speed.iteration_s > 0 and speed.node != self._settings.identity.node
+        return is_known and speed.round + _VALID_ROUNDS > self._rounds
 
     def length(self, rounds: int, iterations: int) -> int:
         """Returns the iterations of the next round, after so many `rounds` and `iterations`."""
@@ -97,10 +123,14 @@ class Pace:
             length = (rounds + 1) * usual - iterations
         elif self.limit.is_set:
             # A machine may be very slow, so a single iteration measures it first.
-            fitting = int(SLACK * self._speed * usual) if self._iterations_s else 1
+            fitting = int(SLACK * self.round_s / self.iteration_s) if self.iteration_s else 1
             length = max(1, min(usual, fitting))
             self.work = length / usual
         else:
             due = math.ceil(left / (settings.rounds - rounds)) if rounds < settings.rounds else 0
             length = min(max(usual, due), CATCH_UP_MAX * usual)
         return min(length, left)
+
+
+def _slowness(speed: Speed) -> float:
+    return speed.iteration_s

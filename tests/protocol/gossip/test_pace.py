@@ -1,0 +1,56 @@
+"""In a timed run, rounds follow the fastest machine, however noisy the measurements are."""
+
+import numpy as np
+import pytest
+
+from p2pgan.protocol.gossip._pace import Pace
+from p2pgan.protocol.links.handshake import Identity
+from p2pgan.protocol.messages import Speed
+from p2pgan.protocol.settings import PeerSettings
+
+PERIOD = 20
+
+
+def pace_of(node):
+    settings = PeerSettings(
+        identity=Identity(node=str(node), run="run", architecture="same", boot="boot"),
+        neighbors=(),
+        iterations=10**9,
+        exchange_every=PERIOD,
+        limit_s=1e6,
+        groups=(),
+        net_bytes={},
+        draw=list,
+        pairing=lambda overlay: None,
+    )
+    return Pace(settings)
+
+
+def lengths_on_a_ring(iterations_s):
+    """Returns each round's length at each node, given the time of an iteration there and then."""
+    paces, lengths = [*map(pace_of, range(iterations_s.shape[1]))], []
+    for round_, each_s in enumerate(iterations_s.tolist()):
+        lengths.append([pace.length(round_, 0) for pace in paces])
+        for pace, length, iteration_s in zip(paces, lengths[-1], each_s, strict=True):
+            pace.trained(length, length * iteration_s)
+        for node, pace in enumerate(paces):
+            partner = (node + (-1) ** (node + round_)) % len(paces)
+            pace.hear(paces[partner].fastest)
+            pace.hear(Speed(str(partner), round_ + 1, paces[partner].iteration_s))
+            pace.finish_round(round_ + 1, 0.0)
+    return np.array(lengths)
+
+
+@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("iteration_s", [0.002, 0.3])
+def test_noise_does_not_wear_down_the_rounds_of_equal_machines(seed, iteration_s):
+    noise = np.random.default_rng(seed).lognormal(0, 0.4, (200, 4))
+    assert lengths_on_a_ring(iteration_s * noise)[100:].mean() > 0.7 * PERIOD
+
+
+def test_distant_nodes_follow_the_fastest_machine_only_while_it_is_fast():
+    iterations_s = np.ones((60, 10))
+    iterations_s[:30, 0] = 0.25
+    lengths = lengths_on_a_ring(iterations_s)
+    assert lengths[29].tolist() == [PERIOD, *[PERIOD // 4] * 9]
+    assert lengths[-1].tolist() == [PERIOD] * 10
