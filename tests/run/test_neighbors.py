@@ -155,8 +155,8 @@ def outputs(folder, dataset, **settings):
 @pytest.fixture
 def repeatable_noise(monkeypatch):
     """Makes the secret noise repeat, so that two runs can be compared."""
-    for module in ("experiment", "batches"):
-        monkeypatch.setattr(f"p2pgan.run.{module}.SecretStream", lambda: np.random.default_rng(0))
+    for module in ("gan.mixture._family", "run.batches"):
+        monkeypatch.setattr(f"p2pgan.{module}.SecretStream", lambda: np.random.default_rng(0))
 
 
 @pytest.mark.slow

@@ -17,6 +17,7 @@ from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.pixels import to_float, to_uint8
 from p2pgan.run.experiment import Experiment
+from p2pgan.seeds import SecretStream
 
 SILENT = SimpleNamespace(standard_normal=np.zeros)
 RNG = np.random.default_rng(0)
@@ -210,7 +211,10 @@ def test_the_tone_curve_gives_samples_the_histogram_of_the_images():
     assert shares == pytest.approx([3 / 8, 0, 3 / 8, 0, 1 / 4], abs=0.04)
 
 
-def test_a_node_releases_its_own_images_with_its_noise_and_each_patient_counts_once(monkeypatch):
+@pytest.mark.parametrize("secret", [None, 0])
+def test_a_node_releases_its_own_images_with_its_noise_and_each_patient_counts_once(
+    monkeypatch, secret
+):
     labels = np.arange(6) % 2
     data = Dataset("own", IMAGES[:6], labels, IMAGES[6:], labels, 2, patients=np.arange(6) // 3)
     plan = SimpleNamespace(
@@ -218,7 +222,7 @@ def test_a_node_releases_its_own_images_with_its_noise_and_each_patient_counts_o
         shards={"a": np.arange(2, 6)},
         model=SimpleNamespace(image_shape=(1, 4, 4), classes=2, sites=(1, 10, 1)),
         config=SimpleNamespace(seed=0, privacy=SimpleNamespace(noise=2.5)),
-        secret=None,
+        secret=secret,
         size_table=SizeTable.of((1, 10, 1), "a", is_trusting=True),
         algorithm=algorithm("gossip-sites"),
         given_vectors={},
@@ -226,7 +230,8 @@ def test_a_node_releases_its_own_images_with_its_noise_and_each_patient_counts_o
     )
     monkeypatch.setattr(release, "released", lambda *arguments: arguments)
     task = MixtureFamily(plan.model).task(Experiment.setup(plan, ["a"]))
-    ((_, images, labels, weights, sigma, _),) = task.releases
+    ((_, images, labels, weights, sigma, noise),) = task.releases
+    assert isinstance(noise, SecretStream) == (secret is not None)
     np.testing.assert_array_equal(images, IMAGES[2:6])
     assert (labels.tolist(), weights.tolist(), sigma) == ([0, 1, 0, 1], [1, *[1 / 3] * 3], 2.5)
 
