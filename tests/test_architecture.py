@@ -449,7 +449,8 @@ def test_the_rule_sees_no_breach_where_there_is_none(
 def family_tests(source: Source) -> int:
     """Counts the places that ask which family a model is of, and not what it does."""
     asked = ("is_joint", "has_parts", "is_fitted", "is_site_model", "suits_rotation")
-    return sum(
+    called = [getattr(node.func, "id", "") for node in source.nodes if isinstance(node, ast.Call)]
+    return sum(name in ("is_mixture", "is_site_model") for name in called) + sum(
         node.attr in asked or (node.attr == "family" and "kind" in ast.unparse(node.value))
         for node in source.nodes
         if isinstance(node, ast.Attribute)
