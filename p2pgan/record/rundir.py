@@ -9,7 +9,7 @@ RUN/nodes/<id>/best.safetensors         the networks with the lowest FID so far
 RUN/nodes/<id>/personal.safetensors     the networks made by `p2pgan personalise`
 RUN/nodes/<id>/samples/<iterations>.png images generated during training
 RUN/nodes/<id>/machine.tape             inputs and outputs of a daemon's state machine (optional)
-RUN/keys/                               key pairs that were made for the run (`daemon/keys.py`)
+RUN/keys/                               key pairs made for the run (`daemon/network/keys.py`)
 RUN/start.safetensors                   the initial networks, if any were given
 RUN/state.zip                           the state from which a lockstep simulation resumes
 RUN/summary.json                        the result, as `--json` prints it

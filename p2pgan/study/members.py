@@ -56,7 +56,7 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     continues: bool = False
     """Whether the founder began from an earlier generator with a part for each site."""
     rotates: bool = False
-    """Whether sites with alike images train each other's parts (`_turns.py`)."""
+    """Whether sites with alike images train each other's parts (`_families/turns.py`)."""
     is_paced: bool = False
     """Whether rounds grow longer than `exchange_every` to suit the links (`_pace.py`)."""
     classes: Classes = ()

@@ -50,7 +50,7 @@ _BASIC_AXES: Final = 12
 """The number of coordinates that describe an image in the basic step; see `SiteTask.shards`."""
 
 _WARM_UP_WEIGHT, _PAIR_WEIGHT, _ROUGHNESS_WEIGHT = 20.0, 40.0, 15.0
-_ENERGY_WEIGHT, _LESSON_WEIGHT = 15.0, 60.0
+_ENERGY_WEIGHT, _REPLAY_WEIGHT = 15.0, 60.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -172,12 +172,11 @@ class SiteTask:
             loss_g = loss_g + _PAIR_WEIGHT * lengths.sum() / (len(real) * real[0].numel() ** 0.5)
         kept = real.new_zeros(())
         if self.lessons:
-            *lesson, weight = self.lessons.pop()
-            noise, code, wanted = (part.clone().to(real, non_blocking=True) for part in lesson)
+            *replayed, weight = self.lessons.pop()
+            noise, code, wanted = (part.clone().to(real, non_blocking=True) for part in replayed)
             with arithmetic(self.precision, real.device):
-                kept = (
-                    _LESSON_WEIGHT * weight * (generator.decode(noise, code) - wanted).abs().mean()
-                )
+                made = generator.decode(noise, code)
+                kept = _REPLAY_WEIGHT * weight * (made - wanted).abs().mean()
         made_by.descend(loss_g + kept)
         with torch.inference_mode():
             block.generator.correct()
