@@ -20,9 +20,9 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan import optional
 from p2pgan.gan.hardware import arithmetic, has_bfloat16
 from p2pgan.gan.losses import Loss
+from p2pgan.gan.modules.game import Bound
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._shared.distances import (
     energy_distance,
@@ -101,10 +101,7 @@ class SiteTask:
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
         with torch.inference_mode(False), torch.enable_grad():
-            networks = (
-                optional.module_game.Bound(block.generator),
-                optional.module_game.Bound(block.critics.player),
-            )
+            networks = Bound(block.generator), Bound(block.critics.player)
             sizes = networks[0].module.get_buffer("sizes")
             self.table.write(sizes, self.nodes[index], self.groups[index].sizes_KJ)
             warming = (1 - float(networks[1].module.get_buffer("warmth"))) * self._warm_up
@@ -131,12 +128,7 @@ class SiteTask:
         return _WARM_UP if self._is_whitened else _WARM_UP // 2
 
     def _iterate(
-        self,
-        block: Block,
-        feed: Feed,
-        index: int,
-        networks: "tuple[optional.module_game.Bound, optional.module_game.Bound]",
-        step: int,
+        self, block: Block, feed: Feed, index: int, networks: tuple[Bound, Bound], step: int
     ) -> tuple[Tensor, Tensor]:
         """Runs one iteration, and returns the discriminator's and the generator's loss.
 
@@ -197,7 +189,7 @@ class SiteTask:
         self,
         block: Block,
         feed: Feed,
-        node: "tuple[int, optional.module_game.Bound]",
+        node: tuple[int, Bound],
         images: tuple[Tensor, Tensor],
         code: Tensor,
     ) -> tuple[Tensor, Tensor]:

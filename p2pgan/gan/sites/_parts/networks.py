@@ -192,9 +192,7 @@ class Parcel(nn.Module):
 class PartsDiscriminator(nn.Module):
     """The discriminator of the `parts-` models: heads on two stages, or on three if `is_deep`."""
 
-    def __init__(
-        self, views: int, parcel: nn.Module | None = None, *, is_deep: bool = False
-    ) -> None:
+    def __init__(self, views: int, parcel: Parcel, *, is_deep: bool) -> None:
         super().__init__()
         of_view = STAGE_HEADS if is_deep else STAGE_HEADS[:2]
         self.heads = nn.ModuleList(Head(widths, PartsGenerator.CODE) for widths in of_view * views)
