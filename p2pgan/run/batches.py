@@ -117,10 +117,8 @@ class PrivacyCost:
         assert config.batch_size is not None
         if is_split is None:
             is_split = system_of(config).steps_per_batch > 1
-        steps, is_once = (
-            config.train.discriminator_steps,
-            model_kind(config.model).traits.is_private,
-        )
+        steps = config.train.discriminator_steps
+        is_once = model_kind(config.model).traits.is_private
         return cls(config.privacy, config.batch_size, steps, is_split, is_once)
 
     def spending(self, shard: int, iterations: int) -> "optional.privacy.Spending":

@@ -180,11 +180,8 @@ class Panel:
     def _set(self, rows_NE: Tensor, steps: int) -> None:
         self._rows_NE = rows_NE
         plan = self._parties.experiment
-        most = (
-            1
-            if plan.model.kind.traits.has_batch_per_worker
-            else plan.config.engine.block_nodes or len(rows_NE)
-        )
+        are_apart = plan.model.kind.traits.has_batch_per_worker
+        most = 1 if are_apart else plan.config.engine.block_nodes or len(rows_NE)
         self._blocks = []
         for rows in even(len(rows_NE), -(-len(rows_NE) // most)):
             own = slice(rows.start, rows.stop)

@@ -79,14 +79,13 @@ class Describer:
         units = images.new_tensor(generator.COLOR_UNITS[: generator.channels])
         channels, rows, columns, gains = generator.basis(images)
         amplitudes = ((opponent(generator, plain) @ columns * rows).sum(2) * channels).sum(1)
+        margins = [background_of(one[None], generator.MARGIN_MAX)[1] for one in pixels]
         pieces = [
             opponent(generator, color).flatten(1) * units,
             2 * (contrast.log().flatten(1) + generator.CONTRAST_SHIFT),
             amplitudes * gains / generator.side**2,
             (self._features(plain) - self._neutral) @ self._projection,
-            images.new_tensor(
-                [[background_of(one[None], generator.MARGIN_MAX)[1] / 2] for one in pixels]
-            ),
+            images.new_tensor(margins)[:, None] / 2,
         ]
         return torch.cat(pieces, 1)
 

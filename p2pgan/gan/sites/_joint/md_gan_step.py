@@ -199,9 +199,8 @@ class JointSource:
             self.table.write(site_table.sizes_KS1, worker, answer.sizes_K1)
             slot = self.table.slot(worker)
             self._note_images(worker, answer)
-            site_table.sign(
-                slot, round(float(site_table.clocks_S[slot]) * AGE_UNIT) + 1
-            )  # its own answers
+            answered = round(float(site_table.clocks_S[slot]) * AGE_UNIT)
+            site_table.sign(slot, answered + 1)
         site_table.age.fill_((age + 1) / AGE_UNIT)  # all workers together have made one step
         with torch.inference_mode():
             self.player.steps = descent.steps
@@ -212,9 +211,7 @@ class JointSource:
     def _note_images(self, worker: str, answer: Answer) -> None:
         """Begins a new edition of a worker's row if it has restarted with other images."""
         labels = answer.sizes_K1[:, 0].nonzero().flatten()
-        class_means = dict(
-            zip(labels.tolist(), answer.class_means_KD[labels].tolist(), strict=True)
-        )
+        class_means = {label: answer.class_means_KD[label].tolist() for label in labels.tolist()}
         if not are_alike(class_means, self._images.setdefault(worker, class_means)):
             self._images[worker] = class_means
             self._site_table.renew(self.table.slot(worker))
@@ -243,9 +240,8 @@ class JointSource:
         (replayed,) = replay.batches(self._generator, teacher, sizes_KS, 1, self.rng)
         made = self._decoded(replayed.noise_BZ, replayed.descriptions_BD, replayed.labels_B)
         losses = {"replay": replayed.loss(self._generator, made)}
-        return _flat(
-            descended(losses | {"prior": self._prior_loss(replayed.flow)}, self._tensors)[1]
-        )
+        losses["prior"] = self._prior_loss(replayed.flow)
+        return _flat(descended(losses, self._tensors)[1])
 
     def _prior_loss(self, flow: Flow) -> Tensor:
         return prior_loss(self._generator, self._descent.named(self._tensors), flow)
