@@ -171,7 +171,8 @@ def _run_locked(
         _close(trainer, transport, ended)
     if tape.problem:
         say(f"warning: the recording for `p2pgan logs replay` is incomplete: {tape.problem}")
-    if parts.neighbors and ended.reason == "finished" and _lacks_others(plan, experiment, log, say):
+    is_done = ended.reason == "finished" and not ended.failure
+    if parts.neighbors and is_done and _lacks_others(plan, experiment, log, say):
         return EXIT_ALONE
     return _status(ended, plan, say)
 

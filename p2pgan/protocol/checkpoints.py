@@ -43,6 +43,8 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     """The latest answers to each sender's retransmitted vectors."""
     used_s: float | msgspec.UnsetType = msgspec.UNSET
     """For how long the run has trained, if it has a time limit."""
+    progress: int | msgspec.UnsetType = msgspec.UNSET
+    """How much training the networks of a paired node hold."""
 
 
 def decoded(data: bytes, kind: type[S]) -> S:

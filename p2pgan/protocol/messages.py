@@ -305,7 +305,7 @@ class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
     number: Count = 0
     """A count that depends on the purpose: a moving discriminator's Adam steps, an update's
     training images, the iterations behind a `gift`, the iterations to make with a `model` (0 for a
-    whole round), the id of `sums`, the lag of a paired node, or the nodes in the last mean.
+    whole round), the id of `sums`, a paired node's progress, or the nodes in the last mean.
     """
     weight: Annotated[float, msgspec.Meta(ge=0, le=MOST_WEIGHT)] = 0.0
     """The mixing weight of the networks; 0 if the algorithm sends no weights."""
@@ -362,7 +362,7 @@ class Readiness(_Message, frozen=True, kw_only=True, tag="readiness"):
 
 OfferState = Literal["ready", "busy", "training", "away"]
 """`ready`: the sender waits for the receiver, to exchange networks. `busy`: it waits, but only to
-keep in step. `training`: it has not finished the round. `away`: it is paused, stopping or finished.
+keep in step. `training`: it has not finished the round. `away`: it will not come soon.
 """
 
 
@@ -399,8 +399,8 @@ class Branch(_Message, frozen=True, kw_only=True, tag="branch"):
     """`summed`: its parent has its networks and those of its children. `done`: it has the mean."""
     root: Name
     attempt: Count = 0
-    weight: Annotated[float, msgspec.Meta(ge=0, le=1)] = 0.0
-    """The root's weight. The tree of the latest attempt wins, and then that of the most weight."""
+    progress: Count = 0
+    """The root's progress. The tree of the latest attempt wins, and then that of most progress."""
     parent: Annotated[str, msgspec.Meta(max_length=MAX_NAME_CHARS, pattern=_PRINTABLE)] = ""
     """The neighbor that gets the sender's networks and returns the mean; empty at the root."""
     nodes: Count = 0

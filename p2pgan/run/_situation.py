@@ -49,6 +49,12 @@ LONG_MINUTES: Final = 15
 """The time that one core takes for `LONG_ITERATIONS` at up to 64 pixels. Daemons go by it, and not
 by their own speed, so that all sites choose the same batch."""
 
+_OF_PUSHES: Final = (
+    *("exchange.fanout", "exchange.fixed_points", "exchange.probability", "exchange.staleness"),
+    *("exchange.threshold", "train.tracking", "attack.", "robust."),
+)
+"""Keys that select pushes at any value, so that runs which vary one have the same exchange."""
+
 _FEW_NODES: Final = 10
 """The default number of nodes, for which the usual period was tuned."""
 
@@ -178,6 +184,8 @@ class Situation:
     @property
     def _may_pair(self) -> bool:
         """Whether every node can know the whole overlay, and that has no schedule of its own."""
+        if any(key.startswith(_OF_PUSHES) for key in self.given):
+            return False
         return self.nodes <= TABLE_NODES_MAX and not _has_other_draw(self.config)
 
     @property
@@ -187,7 +195,8 @@ class Situation:
         if config.overlay == "complete":
             is_counted = kind_of(config.dataset) == SITES and config.nodes is None
             return (len(self.sites) if is_counted else config.nodes) != 1
-        if self._sparse_overlay is not None:
+        # Without fixed points, the permutations of a sparse overlay may leave out its bridges.
+        if self._sparse_overlay is not None and config.revision < 7:
             neighbors = self._sparse_overlay.neighbor_indices()
             with suppress(OverlayError):
                 permutation(fixed_points=False)(neighbors, stream(0, EVERYONE, "draws"))

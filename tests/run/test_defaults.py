@@ -174,7 +174,7 @@ def test_many_nodes_exchange_more_often_unless_the_period_is_given():
         {"defaults": "plain"},
         {"nodes": 1001},
         {"overlay": "one-peer-exponential"},
-        {"exchange": {"fanout": 2}},
+        {"exchange": {"fanout": 1}},
         {"robust": {"generator": "clipped-gossip"}},
         {"membership": {"views": "partial"}},
     ],

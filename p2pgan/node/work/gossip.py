@@ -90,6 +90,9 @@ class OwnMixer:
         }
 
 
+_REPLACED: Final = 0.95
+"""A partner with a greater share replaces an old generator, whose running mean then restarts."""
+
 STORE: Final = "store"
 """The checkpoint key of a node's store of generated images."""
 
@@ -291,6 +294,8 @@ class CohortWork(ScoredWork):
                     ):
                         merged = self._mixers[net](own_E, list(parts.values()), order.own)
                 notes.add(net, self._mixers[net], [*parts], merged)
+                if net == "G" and self._experiment.is_paired and max(merged) > _REPLACED:
+                    self._scored.copy_(self._networks["G"])
             # Adding half a difference can make a second moment negative.
             self._clamp_moments(own_E, net)
         self._follow()

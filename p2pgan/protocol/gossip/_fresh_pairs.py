@@ -7,8 +7,7 @@ networks. A node waits only for a partner that is not ahead of it, so waits form
 - A partner that is ahead says so. A node that is out of step then skips to that round.
 - A transfer on a slow link is not awaited. It is merged after a later round, as its difference from
   what the node has sent, which keeps the steps made meanwhile.
-- Networks count by the work of their last round, and less if they have *lag*, which grows with
-  skipped rounds and missed meetings. So old networks catch up, and set no partner back.
+- Networks count by their progress (`_progress.py`), so old ones catch up and set no partner back.
 """
 
 import math
@@ -22,13 +21,13 @@ from msgspec.structs import replace
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._pace import SLACK, Pace
+from p2pgan.protocol.gossip._progress import ROUND, discount
 from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Strategy
 from p2pgan.protocol.instructions import CancelTimer, Forget, Mix, Send, SetTimer
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_SECONDS, Offer, OfferState, Speed
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
-from p2pgan.types import LEAST_WEIGHT
 
 _TIMER: Final = "meeting"
 
@@ -61,18 +60,11 @@ _SKIPS_MAX: Final = 4
 
 _BACKOFF_MAX: Final = 32
 
-_FREE_LAG: Final = 3
-"""The lag that costs no weight, since a node with one absent neighbor misses meetings too."""
-
-_LAG_MAX: Final = 3000
+_ALONE_MEETINGS: Final = 3
+"""After so many meetings without a merge, a node trains alone, and makes half the progress."""
 
 _TIMES_MAX: Final = 10.0
 """The most times that a partner's images count more than the node's own, against false claims."""
-
-
-def _freshness(lag: int) -> float:
-    """Returns the factor on the weight of networks with this lag."""
-    return (_FREE_LAG / min(max(lag, _FREE_LAG), _LAG_MAX)) ** 2
 
 
 @dataclass(slots=True, kw_only=True)
@@ -82,8 +74,7 @@ class _Transfer:
     exchange: str
     round: int
     sent_s: float
-    weight: float
-    lag: int
+    progress: int
     is_late: bool = False
     """Whether the node has trained since it sent."""
     arrival: Arrival | None = None
@@ -117,7 +108,7 @@ class FreshPairs(Strategy):
     """
 
     __slots__ = ("_awaited", "_has_missed", "_pace", "_pairing", "_partners", "_since_s", "_skips",
-                 "_transfers", "_view", "lags", "round")  # fmt: skip
+                 "_transfers", "_unmerged", "_view", "progress", "round")  # fmt: skip
 
     def __init__(
         self,
@@ -132,7 +123,10 @@ class FreshPairs(Strategy):
         self._pace, self._view, self._pairing = pace, core.view, settings.pairing(None)
         self.round = 0
         """The round of the node's latest meeting."""
-        self.lags = [0] * len(settings.groups)
+        self.progress = [0] * len(settings.groups)
+        """The progress of each group of networks."""
+        self._unmerged = [0] * len(settings.groups)
+        """The meetings that were due since each group's last merge."""
         self._partners: defaultdict[_Key, _Partner] = defaultdict(_Partner)
         self._transfers: dict[_Key, _Transfer] = {}
         self._awaited: dict[_Key, float] = {}
@@ -146,20 +140,21 @@ class FreshPairs(Strategy):
     def is_waiting(self) -> bool:
         return bool(self._awaited)
 
-    @property
-    def weight(self) -> float:
-        """How much the node's networks count in the last mean."""
-        return self._pace.work * _freshness(self.lags[0])
-
-    def gave(self) -> None:
-        """Notes that a newcomer starts from these networks, which do not lag behind its own."""
-        self.lags = [0] * len(self.lags)
+    def trained(self, iterations: int) -> None:
+        """Adds a round of this length to the progress of the node's networks."""
+        gain = min(ROUND, ROUND * iterations // self.settings.exchange_every)
+        for group, unmerged in enumerate(self._unmerged):
+            self.progress[group] += gain if unmerged < _ALONE_MEETINGS else gain // 2
 
     # -- meetings ----------------------------------------------------------------------------------
 
     def send(self, ready: Sequence[str], round: int) -> None:
         del ready
         self.round, self._skips = round, 0
+        if self._has_missed and self._pace.limit.is_set:  # it joins a neighbor that waits for it
+            offers = (partner.offer for partner in self._partners.values())
+            rounds = [one.round for one in offers if one and _waits(one) and one.round >= round]
+            self.round = min(*rounds, self.settings.rounds) if rounds else round
         self._drop_lost_transfers()
         self._seek_partners()
 
@@ -170,7 +165,7 @@ class FreshPairs(Strategy):
             self._pairing = self.settings.pairing(self._view.neighbors if self._view else None)
         self._since_s = self.core.now
         busy = {group for (_, group), one in self._transfers.items() if not one.is_late}
-        for group in range(len(self.lags)):
+        for group in range(len(self.progress)):
             peer = self._pairing(self.core.us.node, self.round, group)
             if peer is not None and group not in busy:
                 self._seek((peer, group))
@@ -182,7 +177,7 @@ class FreshPairs(Strategy):
         self._set_timer()
 
     def _seek(self, key: _Key) -> None:
-        self.lags[key[1]] += 1
+        self._unmerged[key[1]] += 1
         if key[0] not in self.neighborhood.ready():
             self._has_missed = True
             return
@@ -250,7 +245,7 @@ class FreshPairs(Strategy):
 
     def offered(self, peer: str, offer: Offer, *, is_away: bool) -> bool:
         """Handles a neighbor's message. Returns `False` if it is invalid."""
-        if offer.group >= len(self.lags):
+        if offer.group >= len(self.progress):
             return False
         key = peer, offer.group
         partner = self._partners[key]
@@ -282,8 +277,6 @@ class FreshPairs(Strategy):
             self._withdraw()
             self._skips += 1
             self.round += lead
-            # A partner that has trained alone meanwhile has missed as many meetings, but is newer.
-            self.lags = [min((lag + lead) * lead, _LAG_MAX) for lag in self.lags]
             self._seek_partners()
 
     def _withdraw(self) -> None:
@@ -336,8 +329,8 @@ class FreshPairs(Strategy):
             return
         sends_changes = offer is not None and offer.is_slow and settings.slow_transfer_s != math.inf
         parcel = Parcel(
-            weight=max(self._images * self._pace.work, LEAST_WEIGHT),
-            number=min(self.lags[group], _LAG_MAX),
+            weight=self._images,
+            number=self.progress[group],
             data=settings.encode(peer, nets) if sends_changes else b"",
             is_kept=True,
         )
@@ -345,8 +338,7 @@ class FreshPairs(Strategy):
             exchange=self.exchanges.send(peer, nets, round=self.round, parcel=parcel),
             round=self.round,
             sent_s=self.core.now,
-            weight=parcel.weight,
-            lag=parcel.number,
+            progress=parcel.number,
         )
         if not self._is_slow(partner):
             self._awaited[key] = self.core.now + 2 * self._slow_s
@@ -390,20 +382,28 @@ class FreshPairs(Strategy):
         """Returns the merge of the networks that have arrived while the node was training."""
         arrivals, weights, bases = [], [], {}
         for key, transfer in sorted(self._transfers.items()):
-            if (arrival := transfer.arrival) is None:
+            if key not in self._transfers or (arrival := transfer.arrival) is None:
                 continue
             del self._transfers[key]
-            theirs = min(arrival.weight, _TIMES_MAX * self._images) * _freshness(arrival.number)
             arrivals.append(arrival)
-            weights.append(theirs / (transfer.weight * _freshness(transfer.lag)))
+            weights.append(self._weigh(arrival, transfer.progress, group=key[1]))
             if transfer.is_late:
                 bases[arrival.exchange] = transfer.exchange
             else:
                 self.core.emit(Forget(exchange=transfer.exchange))
-            mended = transfer.lag - min(transfer.lag, arrival.number) // 2
-            self.lags[key[1]] = max(0, min(self.lags[key[1]], _LAG_MAX) - mended)
         mix = Mix(arrivals=tuple(arrivals), weights=tuple(weights), bases=bases)
         return mix if arrivals else None
+
+    def _weigh(self, arrival: Arrival, own: int, group: int) -> float:
+        """Counts a merge, and returns the arrival's weight against networks of `own` progress."""
+        theirs = min(arrival.number, ROUND * arrival.round)
+        by_progress = discount(theirs, own) / discount(own, theirs)
+        weight = min(arrival.weight / self._images, _TIMES_MAX) * by_progress
+        gain = round((theirs - own) * weight / (1 + weight))
+        self.progress[group], self._unmerged[group] = max(0, self.progress[group] + gain), 0
+        if gain > ROUND:  # the node has caught up, which its open transfers would do again
+            self._discard([key for key in self._transfers if key[1] == group], "superseded")
+        return weight
 
     def take(self, round: int) -> Mix | None:
         del round
@@ -425,7 +425,7 @@ class FreshPairs(Strategy):
         """Stops waiting for a neighbor. Networks that have arrived are still merged."""
         self._awaited.pop(key, None)
         if key in self._transfers and self._transfers[key].arrival is None:
-            self.core.emit(Forget(exchange=self._transfers.pop(key).exchange))
+            self._discard([key], "late")
 
     def refused(self, out: Outgoing, reason: str) -> None:
         """Gives up a transfer if the partner had stopped waiting, and so sends nothing."""
@@ -438,7 +438,7 @@ class FreshPairs(Strategy):
             self._give_up(key)
 
     def lost(self, peer: str) -> None:
-        for group in range(len(self.lags)):
+        for group in range(len(self.progress)):
             self._give_up((peer, group))
             self._partners.pop((peer, group), None)
 
@@ -452,17 +452,17 @@ class FreshPairs(Strategy):
 
     def let_go(self, *, now: bool) -> None:
         del now
-        self.exchanges.discard(self._arrivals(), "finished")
-        for transfer in self._transfers.values():
-            self.core.emit(Forget(exchange=transfer.exchange))
-        self._transfers.clear()
+        self._discard([*self._transfers], "finished")
         self._awaited.clear()
 
-    def _arrivals(self) -> tuple[Arrival, ...]:
-        return tuple(one.arrival for one in self._transfers.values() if one.arrival is not None)
+    def _discard(self, keys: Sequence[_Key], reason: str) -> None:
+        for transfer in map(self._transfers.pop, keys):
+            self.core.emit(Forget(exchange=transfer.exchange))
+            if transfer.arrival is not None:
+                self.exchanges.discard((transfer.arrival,), reason)
 
     def held_bytes(self) -> int:
-        return sum(len(arrival.data) for arrival in self._arrivals())
+        return sum(len(one.arrival.data) for one in self._transfers.values() if one.arrival)
 
     def validate(self) -> None:
         assert len({group for _, group in self._awaited}) == len(self._awaited), "two partners"

@@ -5,8 +5,8 @@ begins a tree of its own, and joins any higher one that a neighbor tells of. Onc
 are in its tree, a node merges its children's networks and hands the mean to its parent, with the
 sum of their weights. The root thus gets the mean of all, and the same bytes travel back.
 
-A node that loses its parent begins a higher tree. Weight that has been handed on stays where it is,
-so no node counts twice. A node ends when it has the mean and its neighbors have the same.
+A node that loses its parent begins a higher tree. Weight that it has handed on stays where it is,
+unless that neighbor is gone. A node ends when it has the mean and its neighbors have the same.
 """
 
 import math
@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.gossip._progress import discount
 from p2pgan.protocol.instructions import Mix, Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_COUNT, Branch
@@ -37,9 +38,9 @@ _WAITS_MAX: Final = 30
 _REFUSALS_MAX: Final = 3
 
 
-def _height(branch: Branch) -> tuple[int, float, int, str]:
+def _height(branch: Branch) -> tuple[int, int, int, str]:
     """Orders trees. A hash breaks ties, since nodes often finish in the order of their ids."""
-    return branch.attempt, branch.weight, zlib.crc32(branch.root.encode()), branch.root
+    return branch.attempt, branch.progress, zlib.crc32(branch.root.encode()), branch.root
 
 
 def _mean_of(branch: Branch | None) -> tuple[int, str]:
@@ -66,27 +67,29 @@ class LastMean:
         self._sent: dict[str, float] = {}
         """When networks were sent to each neighbor that may not have them yet."""
         self._refusals: dict[str, int] = {}
-        self._first_weight = self._weight = 0.0
-        """The weight of the node's own networks, and of those that it holds now."""
+        self._is_sound = False
+        self._weight, self._progress = 0.0, 0
+        """The weight and the progress of the networks that the node holds now."""
+        self._handed: dict[str, float] = {}
+        """The weight that each neighbor has taken."""
         self._began_s = self._asked_s = self._until_s = math.inf
-        self._greatest = (0, "")
-        """The greatest mean that any neighbor has told of."""
         self.held: Arrival | None = None
         """The mean. It has no data at the root, where it stands for the node's own networks."""
         self.round = 0
         """The rounds of the step that are over. The log counts all of it as one."""
         self.is_over = False
 
-    def begin(self, weight: float, trained_s: float) -> None:
-        """Takes part with networks of this `weight`, which is 0 if they have diverged."""
-        self._first_weight = self._weight = weight
+    def begin(self, progress: int | None, trained_s: float) -> None:
+        """Takes part with networks of this `progress`, which is `None` if they have diverged."""
+        self._is_sound = progress is not None
+        self._weight, self._progress = float(self._is_sound), progress or 0
         self._began_s = self._asked_s = self._core.now
         self._until_s = self._began_s + max(_WAITS_MAX * self._silence_s, trained_s)
         self._begin_tree(attempt=0)
 
     def _begin_tree(self, attempt: int) -> None:
-        us, weight = self._core.us.node, self._first_weight
-        self._own = Branch(clock=0, state="summing", root=us, attempt=attempt, weight=weight)
+        us, progress = self._core.us.node, self._progress
+        self._own = Branch(clock=0, state="summing", root=us, attempt=attempt, progress=progress)
 
     @property
     def _silence_s(self) -> float:
@@ -99,7 +102,6 @@ class LastMean:
         if peer not in self._branches or branch.clock > self._branches[peer].clock:
             self._branches[peer] = branch
         self._heard_s[peer] = self._core.now
-        self._greatest = max(self._greatest, _mean_of(branch))
         if branch.asks and answers and peer in self._neighborhood.ready():
             self._tell(peer)
 
@@ -110,6 +112,7 @@ class LastMean:
 
     def lost(self, peer: str) -> None:
         self._sent.pop(peer, None)
+        self._weight += self._handed.pop(peer, 0.0)
         if peer in self._heard_s:
             self._lost_s.setdefault(peer, self._core.now)
 
@@ -140,6 +143,7 @@ class LastMean:
             self._refusals[out.peer] = self._refusals.get(out.peer, 0) + 1
             self._sent.pop(out.peer, None)
         elif not reason and out.purpose == "average" and self.held is None:
+            self._handed[out.peer] = self._handed.get(out.peer, 0.0) + self._weight
             self._weight = 0.0
             self._sent.pop(out.peer, None)
 
@@ -197,6 +201,7 @@ class LastMean:
 
     def _sum(self, peers: Mapping[str, Branch | None], round: int) -> Mix | None:
         us, parent = self._core.us.node, self._own.parent
+        self._weight += sum(map(self._handed.pop, sorted(self._handed.keys() - peers.keys())))
         if any(map(self._is_sending, self._sent)):
             return None
         children = [branch for branch in peers.values() if branch and branch.parent == us]
@@ -204,21 +209,27 @@ class LastMean:
         if not is_whole or any(child.state != "summed" for child in children):
             return None
         if arrivals := self._exchanges.take("average"):
-            weights = tuple(arrival.weight for arrival in arrivals)
-            mix = Mix(arrivals=arrivals, own=self._weight, weights=weights)
-            self._weight += sum(weights)
-            return mix
-        nodes = min(bool(self._first_weight) + sum(child.nodes for child in children), MAX_COUNT)
+            return self._merge(arrivals)
+        nodes = min(self._is_sound + sum(child.nodes for child in children), MAX_COUNT)
         if not parent:
             (nets,) = self.settings.groups
             own = Arrival(peer=us, exchange="", nets=nets, round=round, data=b"", purpose="adopt")
             self._hold(replace(own, origin=us, number=nodes))
         elif self._weight:
             weight = min(max(self._weight, LEAST_WEIGHT), MOST_WEIGHT)
-            self._send(parent, Parcel(purpose="average", weight=weight), round)
+            self._send(
+                parent, Parcel(purpose="average", weight=weight, number=self._progress), round
+            )
         else:
             self._own = replace(self._own, state="summed", nodes=nodes)
         return None
+
+    def _merge(self, arrivals: tuple[Arrival, ...]) -> Mix:
+        parts = [(self._weight, self._progress), *((one.weight, one.number) for one in arrivals)]
+        self._progress = max(progress for weight, progress in parts if weight)
+        own, *weights = (weight * discount(progress, self._progress) for weight, progress in parts)
+        self._weight = own + sum(weights)
+        return Mix(arrivals=arrivals, own=own, weights=tuple(weights))
 
     def _expects_a_return(self) -> bool:
         """Returns whether a neighbor was lost a short time ago, and is not known to be dead."""
@@ -274,7 +285,9 @@ class LastMean:
         """Why the node has ended without the mean that its neighbors have; empty if it has not."""
         if self._own.state != "done":
             return "the last step has failed: the nodes did not finish their mean in time"
-        if _mean_of(self._own) < self._greatest:
+        links = self._neighborhood.links.values()
+        living = (self._branches.get(link.peer) for link in links if link.is_ready or link.left)
+        if any(_mean_of(branch) > _mean_of(self._own) for branch in living):
             return "the last step has failed: the other nodes' mean did not reach this node"
         return ""
 

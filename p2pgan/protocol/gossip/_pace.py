@@ -21,6 +21,9 @@ _VALID_ROUNDS: Final = 16
 
 _SPEEDS_KEPT: Final = 32
 
+_UNSCORED_MIN: Final = 4
+"""The fewest rounds between two timed scorings, so that a slow machine still gets to train."""
+
 CATCH_UP_MAX: Final = 4
 """The longest round, in usual ones, of a node that makes up for the rounds that it has missed."""
 
@@ -34,14 +37,15 @@ _OUTLIER: Final = 3.0
 class Pace:
     """Decides how long a node's rounds are, when it scores, and when its time is over."""
 
-    __slots__ = ("_measured", "_rounds", "_scores", "_settings", "_speeds", "is_regular",
-                 "is_scored", "iteration_s", "limit", "used_s", "work")  # fmt: skip
+    __slots__ = ("_measured", "_rounds", "_scores", "_settings", "_speeds", "_unscored",
+                 "is_regular", "is_scored", "iteration_s", "limit", "used_s")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
         self._settings, self.limit = settings, TimeLimit(settings.limit_s)
         self.used_s = 0.0
         """For how long the run had trained at the end of the node's last round."""
-        self._scores = 0
+        self._scores = self._unscored = 0
+        """The scorings that were due by time, and the rounds trained since the last one."""
         self.is_scored = False
         """Whether the generator is scored after that round."""
         self.is_regular = not (self.limit.is_set and settings.pairing)
@@ -53,8 +57,6 @@ class Pace:
         """The iterations that this time is a mean of, with older ones discounted."""
         self._speeds: dict[str, Speed] = {}
         """The latest speeds of the fastest other machines, in a run with a time limit."""
-        self.work = 1.0
-        """The iterations of the latest round, as a share of those that the fastest node makes."""
 
     @property
     def fastest(self) -> Speed | None:
@@ -84,7 +86,9 @@ class Pace:
         settings, self.used_s = self._settings, self.limit.used_s(now)
         before, self._scores = self._scores, self.limit.parts_over(settings.timed_scores, now)
         by_rounds = rounds <= settings.rounds and settings.is_scored(rounds)
-        self.is_scored = by_rounds or self._scores > before
+        by_time = self._scores > before and self._unscored >= _UNSCORED_MIN
+        self.is_scored = by_rounds or by_time
+        self._unscored = 0 if self.is_scored else self._unscored + 1
         self._rounds = rounds
         self._speeds = {node: one for node, one in self._speeds.items() if self._is_valid(one)}
 
@@ -92,11 +96,13 @@ class Pace:
         if not (iterations and train_s):
             return
         each_s = min(train_s / iterations, _OUTLIER * self.iteration_s or math.inf, MAX_SECONDS)
-        if self.iteration_s:  # the first round also prepares the training, so it is forgotten
+        # The first iterations also prepare the training, so they are forgotten.
+        if self._measured <= 1 and _OUTLIER * each_s < self.iteration_s:
+            self._measured = 0.0
+        if self.iteration_s:
             self._measured = self._measured * max(0.5, 1 - train_s / _MEASURED_S) + iterations
-        self.iteration_s += (
-            (each_s - self.iteration_s) * iterations / (self._measured or iterations)
-        )
+        share = iterations / (self._measured or iterations)
+        self.iteration_s += share * (each_s - self.iteration_s)
 
     def hear(self, speed: Speed | None) -> None:
         """Takes the speed of a neighbor, or one that the neighbor has passed on."""
@@ -125,7 +131,6 @@ class Pace:
             # A machine may be very slow, so a single iteration measures it first.
             fitting = int(SLACK * self.round_s / self.iteration_s) if self.iteration_s else 1
             length = max(1, min(usual, fitting))
-            self.work = length / usual
         else:
             due = math.ceil(left / (settings.rounds - rounds)) if rounds < settings.rounds else 0
             length = min(max(usual, due), CATCH_UP_MAX * usual)

@@ -167,7 +167,7 @@ class PeerMachine(Machine):
         """Starts training, or stops with an error if a resumed site can reach no neighbor.
 
         A site is a node with data that the others lack. Alone, it would spend the run's iterations
-        on its own images, and a generator that does not rehearse the others' would forget them.
+        on its own images, and a generator that does not replay the others' would forget them.
         """
         was_shared = self._settings.is_site and bool(self._exchanges.met) and self._iterations > 0
         if was_shared and not (self._neighborhood.ready() or self._is_finished()):
@@ -300,6 +300,8 @@ class PeerMachine(Machine):
         self._pace.trained(self._trained.iterations, self._trained.train_s)
         self._has_diverged = self._trained.loss_g == math.inf
         self._has_exchanged = False
+        if self._pairs is not None:
+            self._pairs.trained(self._trained.iterations)
         if late := self._pairs and self._pairs.take_late():
             self._enter(Cause.TRAINED)
             self._mix(late)
@@ -338,8 +340,6 @@ class PeerMachine(Machine):
         if self._has_trained and not self._reason:
             nets = self._settings.gift_nets
             self._gifts.give(link, round=self._round, iterations=self._iterations, nets=nets)
-            if self._pairs is not None:
-                self._pairs.gave()
 
     def _gift_adopted(self) -> None:
         """Continues training at the iteration of the neighbor that sent the initial networks."""
@@ -412,7 +412,9 @@ class PeerMachine(Machine):
             self._trade.finish()
         else:
             self._trade.go_on(self._neighborhood.ready(), self._round)
-        if self._is_finished() or self._pace.is_scored:
+        if self._is_finished() and self._mean is not None:
+            self._keep()  # a failure in the last step must not lose the training
+        elif self._is_finished() or self._pace.is_scored:
             self._score()
         else:
             self._keep_or_train(Cause.MIXED)
@@ -430,7 +432,10 @@ class PeerMachine(Machine):
             self._train(cause)
 
     def _kept(self) -> None:
-        self._train(Cause.KEPT)
+        if self._is_finished() and self._mean is not None:
+            self._score()
+        else:
+            self._train(Cause.KEPT)
 
     def _save_soon(self) -> None:
         if self.phase is Phase.PAUSED:
@@ -474,8 +479,8 @@ class PeerMachine(Machine):
         if isinstance(last, LastMean):
             assert self._pairs is not None
             self._enter(Cause.BEGUN)
-            weight = 0.0 if self._has_diverged else self._pairs.weight
-            last.begin(weight, self.used_s(self._core.now))
+            progress = None if self._has_diverged else self._pairs.progress[0]
+            last.begin(progress, self.used_s(self._core.now))
             self._end_round_of_last_step()
         else:
             last.settle()
@@ -593,6 +598,7 @@ class PeerMachine(Machine):
                 met=exchanges.met,
                 decided=exchanges.decided,
                 used_s=pace.used_s if pace.limit.is_set else msgspec.UNSET,
+                progress=self._pairs.progress[0] if self._pairs else msgspec.UNSET,
             )
         )
 
@@ -617,6 +623,8 @@ class PeerMachine(Machine):
         self._pace.restore(state.used_s or 0.0)
         if self._pairs is not None:
             self._pairs.round = self._round
+            self._pairs.progress = [state.progress or 0] * len(settings.groups)
+            self._pairs.trained(max(0, done - begun))
         self._core.clock = self._seen_clock = state.clock
         self._lonely_rounds = state.lonely_rounds
         if settings.weighting is not None:
@@ -644,6 +652,7 @@ class PeerMachine(Machine):
         if isinstance(message, Readiness):
             return self._trade.hear(link, message, is_away=is_away)
         if isinstance(message, Offer) and self._pairs is not None:
+            is_away |= self.phase is Phase.SCORING and self._pace.limit.is_set
             return self._pairs.offered(link.peer, message, is_away=is_away)
         if isinstance(message, Branch) and self._mean is not None:
             is_held_up = self.phase is Phase.PAUSED or self._is_degraded

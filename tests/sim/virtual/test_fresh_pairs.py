@@ -120,12 +120,28 @@ def test_old_or_untrained_networks_set_no_one_back(kind, every, length):
     assert played.agree
 
 
-@pytest.mark.parametrize(("every", "most"), [(4, 0.01), (0, 0.5)])
-def test_a_node_that_has_trained_alone_keeps_its_steps_when_its_partner_returns(every, most):
+@pytest.mark.parametrize("every", [4, 0])
+def test_a_node_that_has_trained_alone_keeps_its_steps_when_its_partner_returns(every):
     daemon = {"checkpoint_every": every}
     played = play(nx.Graph([(0, 3)]), {}, outage("crash", 11, 40), daemon=daemon, iterations=240)
     since = [body for at_s, body in played.records["0"] if at_s > 40]
-    assert next(body for body in since if isinstance(body, VectorMixed)).weight <= most
+    assert next(body for body in since if isinstance(body, VectorMixed)).weight < 0.02
+
+
+@pytest.mark.parametrize("kind", ["freeze", "crash"])
+def test_a_node_that_returns_only_for_the_last_step_does_not_undo_the_training(kind):
+    graph, daemon = nx.Graph([(0, 3)]), {"checkpoint_every": 4}
+    played = play(graph, {}, outage(kind, 10, 63), daemon=daemon, minutes=1.0)
+    assert played.agree
+    assert played.of("0", VectorMixed)[-1].weight < 0.01
+
+
+@pytest.mark.parametrize("back_s", range(40, 46))
+def test_a_node_that_returns_over_a_slow_link_catches_up_only_once(back_s):
+    graph = nx.Graph([(0, 1), (1, 3), (0, 3, {"transfer": 4})])
+    crash, daemon = outage("crash", 10, back_s), {"checkpoint_every": 2}
+    played = play(graph, {}, crash, daemon=daemon, minutes=1.2)
+    assert sum(one.weight > 0.98 for one in merges(played, "3")) == 1
 
 
 def test_a_late_node_ends_with_the_others_and_counts_only_its_own_iterations():
@@ -143,6 +159,7 @@ def test_the_others_agree_if_a_node_dies_in_the_last_step(node, at_s):
     death = Outage(kind="crash", nodes=frozenset(node), from_s=at_s, to_s=float("inf"))
     played = play(graph, {}, [death], iterations=PERIOD)
     assert played.agree
+    assert not any(played.failures.values())
     assert all(played.of(other, Averaged)[0].nodes >= 3 for other in {*"0123"} - {node})
 
 
