@@ -1,5 +1,6 @@
 """Hands the sources of a new run's settings to the resolver, and tells the user what it found."""
 
+from dataclasses import replace
 from typing import Any
 
 from p2pgan.config._model_kind import model_kind
@@ -10,8 +11,11 @@ from p2pgan.gan.scoring import resnet
 from p2pgan.library.paths import data_dir
 from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.run import compatibility
 from p2pgan.run._resolver import Resolved, resolve
 from p2pgan.run._situation import Situation, Way
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import Say
 from p2pgan.text.wording import printable
 
@@ -29,7 +33,7 @@ def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: A
     facts = {"given": flat(sources.given())} | facts
     run = Situation(config=config, way=way, data_dir=data_dir(), **facts)
     if is_stored(sources):
-        return Resolved(run)
+        return Resolved(replace(run, config=_without_unfit_pairs(config, sources)))
     if model_kind(config.model).is_pretrained:
         resnet.fetched(resnet.WEIGHTS, config.model or "")
     with reading_progress(say):
@@ -37,6 +41,17 @@ def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: A
     for line in result.warnings:
         say(line)
     return result
+
+
+def _without_unfit_pairs(config: RunConfig, sources: Sources) -> RunConfig:
+    """Drops a stored run's pairs and their last mean, if the user's changes rule pairs out."""
+    typed = flat(replace(sources, file=None).given())
+    if config.exchange.draw != "pairs" or "exchange.draw" in typed:
+        return config
+    chosen = algorithm(config.algorithm)
+    if chosen.family == "average" and not compatibility.conflicts(config, None, chosen):
+        return config
+    return with_settings(config, {"exchange.draw": "auto", "final": typed.get("final", "none")})
 
 
 def is_stored(sources: Sources) -> bool:

@@ -164,6 +164,16 @@ def test_the_others_agree_if_a_node_dies_in_the_last_step(node, at_s):
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:without effect")
+def test_the_settings_of_a_paired_run_serve_other_algorithms_too():
+    first = p2pgan.simulate(nodes=2, iterations=2, score={"samples": 20}, progress=False)
+    finals = {"gossip-ind": "average", "gosgd": "none", "standalone": "none"}
+    for algorithm, final in finals.items():
+        run = p2pgan.simulate(config=first.path / "run.toml", algorithm=algorithm, progress=False)
+        assert run.settings["final"] == final
+
+
+@pytest.mark.slow
 def test_a_run_whose_nodes_end_apart_says_so_and_fails(tmp_path):
     sessions = tmp_path / "sessions.csv"
     sessions.write_text("node,on_s,off_s\n0,0,9999\n1,0,9999\n2,0,0.1\n2,500,9999\n")
