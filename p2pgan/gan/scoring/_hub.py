@@ -1,32 +1,31 @@
 """Downloads a pinned file from the model hub into the cache of the hub's client.
 
-The client supplies the address, the credentials, the proxies and the cache's folder. Its own
-download is not used, because it retries for minutes behind a firewall that drops packets, and shows
-no sign of life that would tell a slow connection from a dead one.
+The client supplies the address, the credentials, the proxies, the cache and its locks, the
+timeouts, and the retries at a busy hub. Its whole download is not used, because it retries for
+minutes behind a firewall that drops packets, and shows no sign of life that would tell a slow
+connection from a dead one.
 """
 
 import hashlib
 import logging
 import os
-import queue
 import threading
 import time
-import uuid
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from p2pgan.text.wording import bytes_text
 
-SILENCE_S: Final = 12.0
-"""How long the hub may send nothing before a download is given up."""
+_TIMEOUTS: Final = 2.2
+"""For how many of the client's timeouts the hub may send nothing. That allows for one retry."""
 
 _REMEMBERED_S: Final = 300.0
 """How long a silent hub is not asked again, so that a command waits for it only once."""
 
-_PROGRESS_S: Final = 20.0
+_PROGRESS_S, _POLL_S = 20.0, 0.05
 _ATTEMPTS: Final = 5
 _BYTES_MAX: Final = 2**30
 
@@ -52,95 +51,158 @@ def cached(repository: str, name: str, revision: str, sha256: str) -> Path:
     """
     from huggingface_hub import constants, hf_hub_url
 
-    cache = Path(constants.HF_HUB_CACHE)
-    path = cache / f"models--{repository.replace('/', '--')}" / "snapshots" / revision / name
+    cache, folder = Path(constants.HF_HUB_CACHE), f"models--{repository.replace('/', '--')}"
+    path = cache / folder / "snapshots" / revision / name
     if os.path.isfile(path):
         return path
     if constants.HF_HUB_OFFLINE:
         raise UnavailableError("they are not in the cache, and `HF_HUB_OFFLINE` is set")
-    url = hf_hub_url(repository, name, revision=revision)
-    host = urlsplit(url).hostname or url
-    if time.monotonic() < _silent_at_s.get(host, -_REMEMBERED_S) + _REMEMBERED_S:
-        raise _silent(host)
-    part = path.with_name(f"{uuid.uuid4().hex}.incomplete")
+    download = _Download(
+        hf_hub_url(repository, name, revision=revision),
+        path,
+        lock=cache / ".locks" / folder / f"{sha256}.lock",
+        sha256=sha256,
+        timeout_s=max(constants.HF_HUB_DOWNLOAD_TIMEOUT, constants.HF_HUB_ETAG_TIMEOUT),
+    )
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with part.open("wb") as file:
-            _say("fetching the pretrained weights %s from %s, once", repository, host)
-            if _download(url, host, file) != sha256:
-                raise UnavailableError(f"{host} has sent something else; a proxy may be in the way")
-        part.replace(path)
+        download.complete(repository)
     except OSError as error:
         variable = "HF_HOME" if cache.is_relative_to(constants.HF_HOME) else "HF_HUB_CACHE"
         reason = f"cannot write to {cache}: {error.strerror or error}"
         raise UnavailableError(reason, f"set `{variable}` to a folder that you can write") from None
-    finally:
-        with suppress(OSError):
-            part.unlink()
     return path
 
 
-def _silent(host: str) -> UnavailableError:
-    return UnavailableError(f"{host} has sent nothing for {SILENCE_S:g} s, as behind a firewall")
+class _Download:
+    """Fetches one file in a thread, or waits for another process that is fetching it.
 
-
-def _download(url: str, host: str, file: BinaryIO) -> str:
-    """Writes what is at `url` to `file`, and returns its SHA-256.
-
-    A thread reads from the network, because no timeout bounds the look-up of a name, and that of a
-    connection applies to each of the host's addresses anew.
+    It takes a thread, because no timeout bounds the look-up of a name, and that of a connection
+    applies to each of the host's addresses anew. The sign of life is a change of the partial file,
+    which all waiting processes can see.
     """
-    news = queue.SimpleQueue[bytes | Exception]()
 
-    def read() -> None:
+    def __init__(self, url: str, path: Path, *, lock: Path, sha256: str, timeout_s: float) -> None:
+        self._url, self._host = url, urlsplit(url).hostname or url
+        self._path, self._part = path, lock.with_suffix(".incomplete")
+        self._lock, self._sha256, self._timeout_s = lock, sha256, timeout_s
+        self._error: Exception | None = None
+        self._is_given_up = False
+        self._is_busy = False
+        """Whether the hub has last answered with an error, after which the client pauses."""
+
+    def complete(self, repository: str) -> None:
+        """Returns once the file is in the cache, or raises `UnavailableError` or `OSError`."""
+        if time.monotonic() < _silent_at_s.get(self._host, -_REMEMBERED_S) + _REMEMBERED_S:
+            raise self._silence()
+        for file in (self._path, self._lock):
+            file.parent.mkdir(parents=True, exist_ok=True)
+        _say("fetching the pretrained weights %s from %s, once", repository, self._host)
+        thread = threading.Thread(target=self._run, name="p2pgan-download", daemon=True)
+        thread.start()
         try:
-            for chunk in _chunks(url):
-                news.put(chunk)
-            news.put(b"")
-        except Exception as error:  # noqa: BLE001 - the client passes on those of what it rests on
-            news.put(error)
+            self._watch(thread)
+        finally:
+            self._is_given_up = True
+        if self._error is not None:
+            raise self._error
 
-    threading.Thread(target=read, name="p2pgan-download", daemon=True).start()
-    digest, told_s = hashlib.sha256(), time.monotonic()
-    try:
-        while chunk := news.get(timeout=SILENCE_S):
-            if isinstance(chunk, Exception):
-                raise UnavailableError(_first_sentence(chunk))
-            file.write(chunk)
-            digest.update(chunk)
-            if time.monotonic() > told_s + _PROGRESS_S:
-                told_s = time.monotonic()
-                _say("%s so far", bytes_text(file.tell()))
-    except queue.Empty:
-        _silent_at_s[host] = time.monotonic()
-        raise _silent(host) from None
-    return digest.hexdigest()
+    def _watch(self, thread: threading.Thread) -> None:
+        heard_s = told_s = time.monotonic()
+        seen = None
+        while thread.is_alive():
+            now_s = time.monotonic()
+            if self._is_busy:
+                self._part.touch()
+            with suppress(FileNotFoundError):
+                stat = self._part.stat()
+                if seen != (stat.st_size, stat.st_mtime_ns):
+                    seen, heard_s = (stat.st_size, stat.st_mtime_ns), now_s
+                    if now_s > told_s + _PROGRESS_S:
+                        told_s = now_s
+                        _say("%s so far", bytes_text(stat.st_size))
+            if now_s > heard_s + _TIMEOUTS * self._timeout_s:
+                _silent_at_s[self._host] = now_s
+                raise self._silence()
+            thread.join(_POLL_S)
 
+    def _silence(self) -> UnavailableError:
+        return UnavailableError(
+            f"{self._host} has sent nothing for {_TIMEOUTS * self._timeout_s:.0f} s, as behind a "
+            "firewall (`HF_HUB_DOWNLOAD_TIMEOUT` gives a slow proxy more time)"
+        )
 
-def _chunks(url: str) -> Iterator[bytes]:
-    """Yields the bytes at `url` as they arrive, and resumes if the connection breaks midway."""
-    from huggingface_hub import get_session
-    from huggingface_hub.utils import build_hf_headers  # type: ignore[attr-defined]
+    def _run(self) -> None:
+        from huggingface_hub.utils import WeakFileLock  # type: ignore[attr-defined]
 
-    done = 0
-    for attempt in range(1, _ATTEMPTS + 1):
-        before, headers = done, {**build_hf_headers(), "Accept-Encoding": "identity"}
-        headers |= {"Range": f"bytes={done}-"} if done else {}
         try:
-            with get_session().stream(
-                "GET", url, headers=headers, follow_redirects=True, timeout=2 * SILENCE_S
+            with WeakFileLock(self._lock):
+                if not (self._is_given_up or self._path.is_file()):
+                    self._store()
+        except Exception as error:  # noqa: BLE001 - the waiting thread raises it
+            self._error = error
+
+    def _store(self) -> None:
+        digest = hashlib.sha256()
+        self._part.unlink(missing_ok=True)
+        try:
+            for chunk in self._chunks():
+                digest.update(chunk)
+                with self._part.open("ab") as file:
+                    file.write(chunk)
+            if digest.hexdigest() != self._sha256:
+                reason = f"{self._host} has sent something else; a proxy may be in the way"
+                raise UnavailableError(reason)
+            self._part.replace(self._path)
+        finally:
+            self._part.unlink(missing_ok=True)
+
+    def _chunks(self) -> Iterator[bytes]:
+        """Yields the file's bytes as they arrive, and resumes if the connection breaks."""
+        done = failures = 0
+        while True:
+            try:
+                for chunk in self._chunks_from(done):
+                    yield chunk
+                    done, failures = done + len(chunk), 0
+                    if done > _BYTES_MAX or self._is_given_up:
+                        break
+                return
+            except Exception as error:  # noqa: BLE001 - the client passes on its library's errors
+                failures += 1
+                is_refusal = hasattr(error, "response")
+                if is_refusal or failures == _ATTEMPTS or self._is_given_up:
+                    raise UnavailableError(_first_sentence(error)) from None
+
+    def _chunks_from(self, start: int) -> Iterator[bytes]:
+        from huggingface_hub import get_session
+        from huggingface_hub.utils import (  # type: ignore[attr-defined]
+            build_hf_headers,
+            http_stream_backoff,
+        )
+
+        headers = {**build_hf_headers(), "Accept-Encoding": "identity"}
+        headers |= {"Range": f"bytes={start}-"} if start else {}
+        hooks = get_session().event_hooks["response"]
+        hooks.append(self._note)
+        try:
+            with http_stream_backoff(
+                "GET",
+                self._url,
+                headers=headers,
+                follow_redirects=True,
+                timeout=self._timeout_s,
+                retry_on_exceptions=(),  # a machine without a network is told so at once
             ) as response:
                 response.raise_for_status()
-                if done and response.status_code != 206:
+                if start and response.status_code != 206:
                     raise ConnectionError("the connection broke, and the download cannot resume")
-                for chunk in filter(None, response.iter_bytes()):
-                    yield chunk
-                    if (done := done + len(chunk)) > _BYTES_MAX:
-                        return
-                return
-        except Exception:
-            if done == before or attempt == _ATTEMPTS:
-                raise
+                yield from filter(None, response.iter_bytes())
+        finally:
+            hooks.remove(self._note)
+            self._is_busy = False
+
+    def _note(self, response: Any) -> None:
+        self._is_busy = response.is_error
 
 
 def _first_sentence(error: Exception) -> str:

@@ -2,6 +2,7 @@
 
 import hashlib
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -53,6 +54,20 @@ def send(request, data=DATA, status=200, length=None):
     request.wfile.write(data)
 
 
+def set_timeouts(monkeypatch, seconds):
+    for name in ("HF_HUB_DOWNLOAD_TIMEOUT", "HF_HUB_ETAG_TIMEOUT"):
+        monkeypatch.setattr(huggingface_hub.constants, name, seconds)
+
+
+def kept_files(hub, folder):
+    """Returns the files other than locks that remain once all downloads have ended."""
+    hub.over.set()
+    for thread in threading.enumerate():
+        if thread.name == "p2pgan-download":
+            thread.join()
+    return [path for path in folder.rglob("*") if path.is_file() and path.suffix != ".lock"]
+
+
 @pytest.mark.slow
 def test_a_download_is_announced_and_made_once(hub, caplog, tmp_path):
     path = fetched(FILE, "net")
@@ -70,17 +85,17 @@ def test_a_download_is_announced_and_made_once(hub, caplog, tmp_path):
 @pytest.mark.parametrize("sent", [0, 50])
 def test_a_silent_hub_is_waited_for_once_for_all_files(hub, monkeypatch, caplog, tmp_path, sent):
     def stall(request):
-        if sent:
+        if sent and len(hub.asked) == 1:
             send(request, DATA[:sent], length=len(DATA))
         hub.over.wait()
 
     hub.answer = stall
-    monkeypatch.setattr(_hub, "SILENCE_S", 0.3)
+    set_timeouts(monkeypatch, 0.2)
     for file in FILE, replace(FILE, repository="trial/other"):
         with pytest.raises(ConfigError, match=r"firewall.*hf download trial/"):
             fetched(file, "net")
     assert caplog.text.count("fetching") == 1
-    assert not [path for path in tmp_path.rglob("*") if path.is_file()]
+    assert not kept_files(hub, tmp_path)
 
 
 def test_every_byte_of_a_slow_download_is_a_sign_of_life(hub, monkeypatch, caplog):
@@ -95,6 +110,7 @@ def test_every_byte_of_a_slow_download_is_a_sign_of_life(hub, monkeypatch, caplo
 
     hub.answer = trickle
     monkeypatch.setattr(_hub, "_PROGRESS_S", -1)
+    monkeypatch.setattr(_hub, "_POLL_S", 0.001)
     monkeypatch.setattr(_hub, "_say", lambda *words: reported.release())
     assert fetched(FILE, "net").read_bytes() == DATA
 
@@ -114,7 +130,7 @@ def test_the_page_of_a_proxy_is_not_kept(hub, tmp_path, status, reason):
     hub.answer = lambda request: send(request, b"<html>blocked</html>", status)
     with pytest.raises(ConfigError, match=reason):
         fetched(FILE, "net")
-    assert not [path for path in tmp_path.rglob("*") if path.is_file()]
+    assert not kept_files(hub, tmp_path)
 
 
 def test_a_cache_that_cannot_be_written_names_the_variable(hub, tmp_path):
@@ -129,3 +145,25 @@ def test_offline_nothing_is_asked(hub, monkeypatch):
     with pytest.raises(ConfigError, match="HF_HUB_OFFLINE"):
         fetched(FILE, "net")
     assert not hub.asked
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("status", [429, 503, None])
+def test_a_busy_hub_is_asked_again_even_after_a_pause_beyond_the_timeout(hub, monkeypatch, status):
+    def busy_once(request):
+        hub.answer = send
+        if status:  # otherwise it hangs up
+            send(request, b"busy", status)
+
+    hub.answer = busy_once
+    huggingface_hub.get_session()
+    set_timeouts(monkeypatch, 0.4)
+    assert fetched(FILE, "net").read_bytes() == DATA
+
+
+def test_nodes_that_start_together_fetch_once(hub, monkeypatch):
+    all_wait = threading.Barrier(3)
+    monkeypatch.setattr(_hub, "_say", lambda *words: all_wait.wait(60))
+    with ThreadPoolExecutor(3) as pool:
+        contents = [*pool.map(lambda _: fetched(FILE, "net").read_bytes(), range(3))]
+    assert (contents, hub.asked) == ([DATA] * 3, [None])
