@@ -25,6 +25,7 @@ from p2pgan.data.images._copies import COPIES, copied_tests, with_near_copies
 from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
+from p2pgan.data.images._sparing import Split
 from p2pgan.data.images._words import MASK
 from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
@@ -150,6 +151,8 @@ DAMAGED_SHARE: Final = 0.05
 NAMED_MAX: Final = 10
 """The maximum number of damaged files or classes that a message lists."""
 
+_MARKED: Final = "as the data mark them"
+
 _SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
 
 
@@ -268,12 +271,15 @@ def _parted(
     # Stored runs group patients in their own way, so they keep their own record of the split.
     rules = RULES.get()
     name = "held-out" if rules.is_by_structure else "split" if rules.is_planned else "parts"
+    if rules.least > 1:  # so does each limit, which spares other patients
+        name += f"-{rules.least}{'-pooled' * rules.keeps_small}"
     ledger = None if kept is None or wanted.is_shared else kept / name
     if copies := copied_tests(path, found, groups.names, say):
         found, groups = found.without({COPIES: copies}), groups.without({*copies})
     labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
-    (is_test, origin), remarks = _cut(found, wanted, groups.names, ledger, say), found.remarks
-    _patients.tell(groups, is_test.tolist(), say)
+    whole = [""] * len(labels) if groups.is_divided else groups.names
+    (is_test, origin), remarks = _cut(found, wanted, whole, ledger, say), found.remarks
+    _patients.tell(groups, is_test.tolist(), say, is_given=origin == _MARKED)
     if wanted.is_shared and wanted.together == "none" and not (is_test.any() or APART.get()):
         is_test[: max(TEST_MIN, round(wanted.test_share * len(is_test)))] = True
         say("warning: nearly all images are copies of one, so the test images are copies too")
@@ -288,7 +294,8 @@ def _parted(
         test_labels=labels[is_test],
         classes=max(1, len(names)),
     )
-    if wanted.together != "none":  # an image without a group is a group of its own
+    if wanted.together != "none" or groups.is_divided:
+        # An image without a group is a group of its own.
         each = [group or f"/{n}" for n, group in enumerate(groups.names)]
         numbers = np.unique(each, return_inverse=True)[1]
         dataset = replace(
@@ -515,7 +522,7 @@ def _cut(
         is_test = _private_tests(found.keys, groups, marks, wanted.test_share)
         if {*marks} == {False}:
             say("warning: all images are marked for training; `site.split=none` holds out more")
-        return is_test, by_content if {*marks} == {None} else "as the data mark them"
+        return is_test, by_content if {*marks} == {None} else _MARKED
     is_given = None not in marks
     if rules.is_planned:
         is_given = TEST_MIN <= is_test.sum() < len(is_test)
@@ -528,14 +535,14 @@ def _cut(
     if not is_given:
         is_test |= _by_content(found, wanted, groups, ledger, say)
         if rules.is_by_structure and not APART.get():
-            is_test = with_near_copies(found, is_test, say)
+            is_test = _spared(found, groups, with_near_copies(found, is_test, say))
         return is_test, by_content
     if unmarked := marks.count(None):
         say(f"warning: {unmarked:,} images are in none of the given splits, and are trained on")
     tests = {found.digests[place] for place in np.flatnonzero(is_test).tolist()}
     if copies := sum(found.digests[place] in tests for place in np.flatnonzero(~is_test).tolist()):
         say(f"{copies:,} training images are also test images")
-    return is_test, "as the data mark them"
+    return is_test, _MARKED
 
 
 def _private_tests(
@@ -569,7 +576,7 @@ def _by_content(
     same = (alike, alike) if APART.get() else (found.keys, found.digests)
     origins = list(map(ImageOrigin, *same, groups))
     known = {} if ledger is None else _known(ledger, wanted, say)
-    is_test = chosen_for_tests(origins, wanted.test_share, known)
+    is_test = _spared(found, groups, chosen_for_tests(origins, wanted.test_share, known))
     if ledger is not None:
         parts = _Parts(wanted.together, [], [], wanted.test_share)
         for key, each in zip(found.keys, is_test.tolist(), strict=True):
@@ -580,6 +587,13 @@ def _by_content(
         except DataError as error:
             say(f"cannot save the test split for the next start: {error}")
     return is_test
+
+
+def _spared(found: FittedImages, groups: list[str], is_test: np.ndarray) -> np.ndarray:
+    if (rules := RULES.get()).least == 1:
+        return is_test
+    split = Split([file.label for file in found.files], groups, found.digests)
+    return split.spared(is_test, rules.least, keeps_small=rules.keeps_small)
 
 
 def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:

@@ -11,8 +11,8 @@ from p2pgan.data.images._layout import (
     without_common_folders,
 )
 from p2pgan.data.images._masks import check_listed_classes
-from p2pgan.data.images._rules import RULES, unless_unused
-from p2pgan.data.images._words import is_id
+from p2pgan.data.images._rules import RULES, ChoiceError, unless_unused
+from p2pgan.data.images._words import is_id, may_be_patients
 from p2pgan.data.images.tree import (
     ImageEntry,
     ImageTree,
@@ -60,6 +60,17 @@ def missing_from(part: ImageTree, whole: ImageTree) -> list[ImageEntry]:
 
 def _of_folders(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
     labeled = classified(tree, agreed)
+    if not agreed and are_patients(labeled):
+        if not RULES.get().needs_labels:
+            return tree
+        if _are_flat(labeled):
+            raise DataError(
+                message=f"`site.together=folder` makes patients of {names_text(labeled.names, 3)}, "
+                "so the images have no classes, but the run needs some",
+                at=str(tree.root),
+                hint="give the classes in a table (`--labels FILE`), or leave out `site.together` "
+                "if these folders are classes",
+            )
     if tree.is_placed and not agreed:
         check_shared_classes(labeled)
     return labeled
@@ -83,10 +94,45 @@ def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
 
 def are_ids(tree: ImageTree) -> bool:
     """Returns whether the class subfolders are named like patients, dates or storage folders."""
-    names = tree.names
-    if len(names) < 2 or not all(map(is_id, names)):
+    return len(tree.names) > 1 and all(map(is_id, tree.names)) and _has_class_folders(tree)
+
+
+def are_patients(tree: ImageTree) -> bool:
+    """Returns whether `site.together=folder` means the folders that `tree` has taken for classes.
+
+    Otherwise it means their subfolders. It cannot if there are none, or if they repeat a few words,
+    such as `left` and `right`. In a private run, `_patients` judges each image on its own.
+    """
+    rules = RULES.get()
+    if not (rules.counts_patients and rules.together == "folder" and _has_class_folders(tree)):
         return False
-    return all(file.label in map(plain, file.inside) for file in tree.files)
+    if rules.is_private:
+        return rules.needs_labels and _are_flat(tree)
+    below = {file.others[0] for file in tree.files if file.others}
+    are_views = len(below) < len(tree.names) and not all(map(is_id, below))
+    return _are_flat(tree) or are_views or may_be_patients(tree.names)
+
+
+def check_not_patients(tree: ImageTree) -> None:
+    """Raises `ChoiceError` if the classes are folders that nothing tells from patients."""
+    is_said = RULES.get().together not in ("auto", "file") or all(f.patient for f in tree.files)
+    if not is_said and may_be_patients(tree.names) and _has_class_folders(tree):
+        raise ChoiceError(
+            message=f"cannot tell whether the folders {names_text(tree.names, 3)} are patients or "
+            "classes",
+            at=str(tree.root),
+            hint="use `--set site.together=folder` if they are patients, or `--set "
+            "train.conditional=true` if they are classes (in a study, `--set site.together=none`)",
+        )
+
+
+def _has_class_folders(tree: ImageTree) -> bool:
+    return bool(tree.files) and all(file.label in map(plain, file.inside) for file in tree.files)
+
+
+def _are_flat(tree: ImageTree) -> bool:
+    """Returns whether most class folders have no subfolders."""
+    return 2 * len({file.label for file in tree.files if file.others}) < len(tree.names)
 
 
 def spellings_of(labels: set[str], agreed: Sequence[str], at: str) -> dict[str, str]:

@@ -44,6 +44,8 @@ class Groups(NamedTuple):
     """Where each image's patient id comes from; empty if it has no certain id."""
     unit: str = "image"
     """The largest unit that is certain to lie in one group: `image`, `file` or `patient`."""
+    is_divided: bool = False
+    """Whether the split ignores the groups, because nearly all images are in one."""
 
     def without(self, places: Collection[int]) -> "Groups":
         kept = [place for place in range(len(self.names)) if place not in places]
@@ -53,12 +55,15 @@ class Groups(NamedTuple):
     @property
     def text(self) -> str:
         """Says where the ids come from, for the reading plan."""
-        if self.together == "none":
-            return "images are not grouped" if any(self.sources) else "no ids are known"
         sources = " and ".join(sorted({*self.sources} - {""}))
+        if self.together == "none" and not self.is_divided:
+            known = "images are not grouped" if sources else "no ids are known"
+            return f"{known}, so each image counts as a patient"
         if all(self.sources):
             return f"from {sources}"
-        return f"from {sources}, for some images" if sources else "no ids (files stay whole)"
+        if sources:
+            return f"from {sources}, for some images; each other file counts as a patient"
+        return "no ids (files stay whole), so each file or study counts as a patient"
 
 
 def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> Groups:
@@ -72,6 +77,9 @@ def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> G
     if together in ("auto", "patient"):
         names, sources = _by_ids(found)
         together = _resolved(path, found, together, names, say)
+        is_single = together == "none" and _largest(names) > 1 and not APART.get()
+        if is_single and RULES.get().counts_patients:
+            return Groups(together, names, sources, is_divided=True)
     else:
         names = [_group(file, together) for file in found.files]
         sources = [_source(*pair, together) for pair in zip(found.files, names, strict=True)]
@@ -118,7 +126,7 @@ def _resolved(
     path: Path | str, found: FittedImages, together: str, names: list[str], say: Say
 ) -> str:
     """Returns whether images are grouped by their ids (`patient`) or not (`none`)."""
-    largest = max(Counter(filter(None, names)).values(), default=0)
+    largest = _largest(names)
     if together == "patient":
         if not largest:
             hint = "list the patients in a table with `--labels FILE`, or change `site.together`"
@@ -133,6 +141,10 @@ def _resolved(
     elif folder := next((n for f in found.files for n in f.others[:1] if n and not is_part(n)), ""):
         say(f"if folders such as `{folder}` are patients, set `site.together = folder`")
     return "none"
+
+
+def _largest(names: Sequence[str]) -> int:
+    return max(Counter(filter(None, names)).values(), default=0)
 
 
 def _patient_in(path: str) -> str:
@@ -151,7 +163,8 @@ def _group(file: ImageEntry, together: str) -> str:
     if together == "folder":
         rules = RULES.get()
         is_top = not (rules.is_old or rules.needs_labels) and file.label in file.inside[:-1]
-        if is_top and is_id(file.label):
+        is_alone = rules.counts_patients and rules.is_private
+        if is_top and (is_id(file.label) or (is_alone and not file.others)):
             return file.label
         return plain(file.others[0]) if file.others else ""
     if together == "file":
@@ -182,7 +195,7 @@ def _source(file: ImageEntry, name: str, together: str) -> str:
     return "file names" if name != plain(file.inside[-1]) else ""
 
 
-def tell(groups: Groups, is_test: Sequence[bool], say: Say) -> None:
+def tell(groups: Groups, is_test: Sequence[bool], say: Say, *, is_given: bool) -> None:
     """Tells the user what the split really keeps together."""
     if groups.together == "none":
         return
@@ -190,10 +203,14 @@ def tell(groups: Groups, is_test: Sequence[bool], say: Say) -> None:
     tested = Counter(name for name, each in zip(groups.names, is_test, strict=True) if each)
     unknown = groups.sources.count("")
     if both := sorted(name for name, count in tested.items() if count < sizes[name]):
+        cause = "the given split, or a duplicate,"
+        remedy = "with `site.split=none`, a given split is not used"
+        if not is_given and RULES.get().least > 1:
+            cause = "a duplicate, or a lack of patients to spare for tests,"
+            remedy = "scores will be too good"
         say(
-            f"warning: the given split, or a duplicate, divides {len(both):,} of the "
-            f"{len(sizes):,} patients or volumes, such as `{both[0]}`; with `site.split=none`, a "
-            "given split is not used"
+            f"warning: {cause} divides {len(both):,} of the "
+            f"{len(sizes):,} patients or volumes, such as `{both[0]}`; {remedy}"
         )
     elif max(sizes.values(), default=0) < 2:
         say(f"warning: `site.together = {groups.together}` finds no images that belong together")

@@ -59,6 +59,13 @@ class Rules(NamedTuple):
     is_by_names: bool = False
     """Whether to know splits, masks and tables by their names alone, as revision 5 did."""
     skip: tuple[str, ...] = ()
+    together: str = "auto"
+    counts_patients: bool = False
+    """Whether patients are found as from revision 7 on: even a single one, and in top folders."""
+    least: int = 1
+    """The patients that the choice of test images leaves to a site or class that has as many."""
+    keeps_small: bool = False
+    """Whether that choice also spares the smaller ones, because they are pooled."""
 
     @property
     def is_planned(self) -> bool:

@@ -1,6 +1,8 @@
 """Splits the names of files and folders into words, and says which of them name a split."""
 
 import re
+from collections import Counter
+from collections.abc import Collection
 from functools import lru_cache
 from itertools import takewhile
 from typing import Final
@@ -49,6 +51,14 @@ _SUBJECT: Final = re.compile(r"sub-[a-zA-Z0-9]+|derivatives|sourcedata")
 
 _PART: Final = re.compile(r".*[-_ ](part|batch|shard|chunk|fold)[-_ ]?[0-9]+", re.IGNORECASE)
 """Matches one of the folders that a large data set was cut into."""
+
+_KIND: Final = re.compile(
+    r"class|cls|label|category|kind|type|grade|stage|level|score|digit|age|defect", re.IGNORECASE
+)
+"""Matches the words that make a numbered name, such as `grade_3`, that of a class."""
+
+_CODES_MIN: Final = 5
+"""Fewer folders with codes for names, such as `T1` and `T2`, are taken for classes."""
 
 
 def common_folders(paths: set[tuple[str, ...]]) -> tuple[str, ...]:
@@ -115,6 +125,26 @@ def is_id(name: str) -> bool:
     """Returns whether a name looks like that of a patient, a date or a storage folder."""
     is_subject = RULES.get().is_planned and _SUBJECT.fullmatch(name)
     return bool(_ID.fullmatch(name) or is_subject or is_part(name))
+
+
+def may_be_patients(names: Collection[str]) -> bool:
+    """Returns whether at least half of some folders are named by ids, or by codes such as `s7`."""
+    words = Counter(word for name in names for word in {*words_of(name)})
+    common = {word for word, count in words.items() if 2 * count >= len(names)}
+    ids = {name for name in names if is_id(name)}
+    codes = ids | {name for name in names if _is_code(name, common)}
+    if len(names) <= 10:  # they may be the ten digits, or numbered classes
+        codes -= {name for name in codes - ids if name.isdigit()}
+    return 2 * len(codes) >= len(names) and (len(ids) > 1 or len(codes) >= _CODES_MIN)
+
+
+def _is_code(name: str, common: Collection[str]) -> bool:
+    """Returns whether a name has a number, and no real word beside those that are `common`."""
+    words = words_of(name)
+    if not any(word.isdigit() for word in words) or any(map(_KIND.fullmatch, words)):
+        return False
+    own = (word for word in words if word.isalpha() and word not in common)
+    return not any(len(word) > 3 and word.lower().strip("abcdef") for word in own)
 
 
 def is_part(name: str) -> bool:

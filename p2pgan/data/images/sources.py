@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
 from p2pgan.data.images import _survey
-from p2pgan.data.images._classes import are_ids, spellings_of, with_classes
+from p2pgan.data.images._classes import are_ids, are_patients, spellings_of, with_classes
 from p2pgan.data.images._layout import placed
 from p2pgan.data.images._masks import without_masks
 from p2pgan.data.images._rules import RULES, changed_rules
@@ -170,7 +170,8 @@ def _labels(source: ImageTree | Arrays) -> Counter[str]:
         return Counter(label for part in source.parts for label in part.labels)
     # Reading the images reports an error, unless `classes` settles it.
     with changed_rules(needs_labels=True), suppress(DataError):
-        if not are_ids(tree := with_classes(source, (), [])):
+        tree = with_classes(source, (), [])
+        if not (are_ids(tree) or are_patients(tree)):
             return Counter(file.label for file in tree.files if file.label)
     return Counter()
 

@@ -1,0 +1,96 @@
+"""Keeps the choice of test images from pushing a site or a class below `site.min_patients`."""
+
+import hashlib
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+import numpy as np
+
+from p2pgan.data.images.sources import TEST_MIN
+
+_SITE: Final = None
+"""Stands for all of a site's images, where otherwise a class is named."""
+
+
+class Split:
+    """Test images that were chosen by content, and the patients that they leave for training."""
+
+    def __init__(
+        self, labels: Sequence[str], patients: Sequence[str], digests: Sequence[bytes]
+    ) -> None:
+        """Takes each image's class, its patient or "", and a digest that its duplicates share."""
+        self._labels, self._digests = labels, digests
+        self._patients = [name or place for place, name in enumerate(patients)]
+        self._twins = _places_by(digests)
+        pairs = zip(patients, digests, strict=True)
+        groups = _places_by(name.encode() or digest for name, digest in pairs)
+        order = sorted(groups, key=lambda name: hashlib.sha256(name).digest())
+        self._groups = [groups[name] for name in order]
+        self._is_test = np.ones(len(labels), bool)
+        self._trained = defaultdict[str | None, Counter[str | int]](Counter)
+        """The training images of each patient, by class."""
+        self._move(range(len(labels)), to_tests=False)
+        self._totals = {label: len(own) for label, own in self._trained.items()}
+
+    def spared(self, is_test: np.ndarray, least: int, *, keeps_small: bool) -> np.ndarray:
+        """Returns `is_test`, changed so that all that has `least` patients trains on as many.
+
+        With `keeps_small`, a smaller site or class trains on all of its patients. Scores need
+        `TEST_MIN` test images all the same. If no patient can be spared, these are single images of
+        patients who have others, and as a last resort images of the smallest class.
+        """
+        floors = {
+            label: min(total, least)
+            for label, total in self._totals.items()
+            if keeps_small or total >= least
+        }
+        self._move(np.flatnonzero(is_test).tolist(), to_tests=True)
+        if not self._are_short(floors, range(len(is_test))):
+            return is_test
+        for group in self._groups:
+            if self._are_short(floors, group):
+                self._move(group, to_tests=False)
+        singles = [[place] for group in self._groups for place in group]
+        self._fill(self._groups, floors)
+        self._fill(singles, floors)
+        singles.sort(key=lambda one: (self._totals[self._labels[one[0]]], self._labels[one[0]]))
+        self._fill(singles, {})
+        return self._is_test
+
+    def _fill(self, groups: Iterable[list[int]], floors: dict[str | None, int]) -> None:
+        """Holds out `groups` that the `floors` can spare, until there are enough test images."""
+        tests = int(self._is_test.sum())
+        for group in groups:
+            if tests >= TEST_MIN:
+                return
+            moved = self._move(group, to_tests=True)
+            if self._are_short(floors, moved) or 2 * (tests + len(moved)) > len(self._labels):
+                self._move(moved, to_tests=False)
+            else:
+                tests += len(moved)
+
+    def _are_short(self, floors: dict[str | None, int], places: Iterable[int]) -> bool:
+        """Returns whether the site, or a class of these images, has too few patients left."""
+        labels = {_SITE, *(self._labels[place] for place in places)}
+        return any(len(self._trained[label]) < floors.get(label, 0) for label in labels)
+
+    def _move(self, places: Iterable[int], *, to_tests: bool) -> list[int]:
+        """Puts images and their duplicates on one side, and returns those that have moved."""
+        digests = {self._digests[place] for place in places}
+        twins = (twin for digest in digests for twin in self._twins[digest])
+        moved = [place for place in twins if self._is_test[place] != to_tests]
+        for place in moved:
+            self._is_test[place], patient = to_tests, self._patients[place]
+            for counts in (self._trained[_SITE], self._trained[self._labels[place]]):
+                counts[patient] += -1 if to_tests else 1
+                if not counts[patient]:
+                    del counts[patient]
+        return moved
+
+
+def _places_by(keys: Iterable[bytes]) -> dict[bytes, list[int]]:
+    places = defaultdict(list)
+    for place, key in enumerate(keys):
+        places[key].append(place)
+    return places
