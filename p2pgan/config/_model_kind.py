@@ -34,7 +34,7 @@ class _Traits(NamedTuple):
     is_private: bool = False
     """Whether a site releases noisy statistics once, and so needs no DP-SGD and tells no count."""
     small_classes: Literal["kept", "warned of", "left out"] = "kept"
-    """What becomes of a site's classes that have fewer patients than `site.min_patients`."""
+    """What becomes of a site's classes below `site.min_patients`, up to revision 6."""
     gathers_classes: bool = False
     """Whether a study can collect its classes from its sites, since no weight depends on them."""
     admits_newcomers: bool = True
@@ -140,11 +140,6 @@ class ModelKind:
     def is_pretrained(self) -> bool:
         """Whether training needs the pretrained network, which is downloaded once."""
         return self.traits.is_pretrained
-
-    @property
-    def omits_classes(self) -> bool:
-        """Whether a site does not train on its classes that have too few patients."""
-        return self.traits.small_classes == "left out"
 
     @property
     def is_joint(self) -> bool:

@@ -29,9 +29,9 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     together: str = "auto"
     """How to group images, such as one patient's, so that no group is split between the training
     and test sets. `patient`: by the patient id in tables, file names or scans. `auto`: the same, if
-    there are such ids and privacy is off. `folder`: by the subfolders of each class.
-    `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `file`: the pages,
-    frames or slices of each file. `none`: no groups.
+    there are such ids and privacy is off. `folder`: by the subfolders of each class, or else by the
+    top folders. `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `file`: the
+    pages, frames or slices of each file. `none`: no groups.
     """
     labels: str | None = None
     """A table that gives each image's class and patient (`--labels`). `None`: the tables among
@@ -75,11 +75,21 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     test_share: Annotated[float, INSIDE_ONE] = 0.1
     """Fraction of the images that is held out for scoring."""
     min_patients: Annotated[int, SOME, LATER] = 16
-    """The fewest patients, or images if there are no patient ids, that a statistic which leaves a
-    site may describe. A `joint-` model leaves out a site's classes with fewer."""
+    """The fewest patients, or images if there are no patient ids, that a site or one of its classes
+    needs. It holds for every generator that sites train without differential privacy, and for other
+    runs if you set it."""
+    small_groups: Annotated[Literal["auto", "omit", "pool"], LATER] = "auto"
+    """What a site does below `site.min_patients`. `omit`: it leaves out a small class, and stops if
+    nothing is left. `auto`: the same, in runs for which the limit holds unasked. `pool`: a `joint-`
+    model learns the class once all sites together reach the limit. The export then mixes the sites'
+    patients, but other members can tell from a site's updates who was among them."""
     share_classes: bool = False
     """Write class names and counts to the log even for private images (`data`, or differential
     privacy). Everyone who may read the log then sees them."""
+
+    @property
+    def _pools(self) -> bool:
+        return self.small_groups == "pool"
 
     @property
     def _names_groups(self) -> bool:

@@ -9,6 +9,7 @@ import numpy as np
 from p2pgan.config._windows import PLANES
 from p2pgan.data._small_classes import at_site, classes_text, patients_text, small_classes
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
+from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._words import is_id
 from p2pgan.data.own import OwnImages
 from p2pgan.text.wording import names_text
@@ -24,20 +25,24 @@ def plan_lines(
     *,
     uses_classes: bool,
     least: int = 1,
+    pools: bool = False,
 ) -> list[str]:
     """Returns the plan's heading and its indented lines, followed by its warnings.
 
-    A site leaves out its classes with fewer than `least` patients.
+    A site leaves out its classes with fewer than `least` patients, unless it `pools` them.
     """
     if not reading.found.sizes:
         return []
-    classes, warnings = _classes(sites, uses_classes, least)
+    classes, warnings = _classes(sites, uses_classes, 1 if pools else least)
+    limit = f"{'a class' if uses_classes else 'the run'} needs {least} "
+    limit += "at all sites together" if pools else "at a site"
+    patients = f"{_by_site(sites, 'patients')}; {limit if least > 1 else 'no limit applies'}"
     skipped = sum((own.skipped for own in sites.values()), Counter[str]())
     counts = ", ".join(f"{count:,} {kind}" for kind, count in skipped.items())
     lines = [
         *pixel_lines(reading, shape),
         f"classes: {classes} (`train.conditional`, `classes`, `site.labels`)",
-        f"patients: {_by_site(sites, 'patients')} (`site.together`)",
+        f"patients: {patients} (`site.together`, `site.min_patients`, `site.small_groups`)",
         f"test images: {_by_site(sites, 'tests')} (`site.split`, `site.test_share`)",
         f"skipped: {counts or 'nothing'} ({_skipping_settings(skipped)})",
     ]
@@ -98,7 +103,7 @@ def _classes(sites: Mapping[str, OwnImages], are_used: bool, least: int) -> tupl
         return names_text(names) + (left_out and f"; left out, with {fewer}: {left_out}"), []
     if len(names) > 1 and all(map(is_id, names)):
         return "none, as the subfolders are named like patients or storage", []
-    if not (reason := why_no_classes(counts)):
+    if not (reason := why_no_classes(counts, by_site=RULES.get().counts_patients)):
         for name, own in small.items():
             if len(own) == len(np.unique(sites[name].dataset.labels)):
                 return f"none, as every class{at_site(name)} has {fewer}", []

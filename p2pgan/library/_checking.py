@@ -12,17 +12,23 @@ import numpy as np
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
 from p2pgan.data._briefing import is_of_plan
+from p2pgan.data._small_classes import Census
 from p2pgan.data.images._examples import evenly_spaced
 from p2pgan.data.images._words import is_id
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.own import OwnImages
-from p2pgan.errors import DataError
+from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.inspect.pictures import image_rows
 from p2pgan.library.paths import absolute, data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
-from p2pgan.run._min_patients import protected
+from p2pgan.run._min_patients import (
+    census_of,
+    check_applicable,
+    check_sites,
+    warnings_of,
+)
 from p2pgan.run._reading import read_sites, wanted_shape
 from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
@@ -54,12 +60,14 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
             wanted = replace(wanted, is_shared=True, shows_skipped=True)
             only = absolute(paths[0]) if len(paths) == 1 else None
             sites, plan = read_sites(config, wanted, said.append, only)
-            _tell_of_few_patients(config, sites, said.append)
+            census = _census(config, sites, said.append)
     finally:
         lines = [line for line in said if is_of_plan(line)]
         remarks = [line for line in said if line not in lines]
         for line in (*lines, *sorted(remarks, key=lambda line: "warning: " in line)):
             say(line)
+    left_out = census.having("left out")
+    rows = {name: _rows(name, own, left_out[name]) for name, own in sites.items()}
     _draw(sites, sheet, by_class=config.uses_labels, say=say)
     owns = [*sites.values()]
     names = max((own.classes for own in owns), key=len)
@@ -69,9 +77,16 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
         "uses_classes": config.uses_labels,
         "plan": [line.strip() for line in lines[1:]],
         "settings": {"site.plan": plan},
-        "all": _counts(owns),
-        "sites": {name: _counts([own]) for name, own in sites.items() if name},
-        "classes": _class_counts(owns, names),
+        "all": _counted([row for own in rows.values() for row in own]),
+        "sites": {name: _counted(own) for name, own in rows.items() if name},
+        "classes": _class_counts([rows[name] for name in sites if sites[name].classes], names),
+        "groups": [
+            {"site": site, "class": name, "patients": count, "fate": census.fate(site, name)}
+            for site, own in census.patients.items()
+            for name, count in own.items()
+        ],
+        "missing_classes": census.lacking() if config.uses_labels else [],
+        "table": census.table() if census.least > 1 else [],
         "images_by_patient": sorted(patients),
         "has_patient_ids": all(own.dataset.unit == "patient" for own in owns),
         "skipped": dict(sum((own.skipped for own in owns), Counter[str]())),
@@ -80,37 +95,43 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
     }
 
 
-def _tell_of_few_patients(config: RunConfig, sites: Mapping[str, OwnImages], say: Say) -> None:
+def _census(config: RunConfig, sites: Mapping[str, OwnImages], say: Say) -> Census:
     """Warns of what `site.min_patients` means for each site. The images can be checked anyway."""
-    for name, own in sites.items():
-        try:
-            shard = np.arange(len(own.dataset.labels))
-            protected(config, own.dataset, {name: shard}, own.classes, say)
-        except DataError as error:
-            say(f"warning: a run on these images would be refused: {error}")
+    shards = {
+        name: (own.dataset, np.arange(len(own.dataset.labels))) for name, own in sites.items()
+    }
+    census = census_of(config, shards, max((own.classes for own in sites.values()), key=len))
+    if census.pools and len(sites) == 1:  # the sites that it pools with are elsewhere
+        census = replace(census, is_complete=False)
+    try:
+        check_applicable(config)
+        check_sites(census, shards)
+    except P2PGanError as error:
+        say(f"warning: a run on these images would be refused: {error}")
+    else:
+        for line in warnings_of(census):
+            say(line)
+    return census
 
 
-def _counts(owns: Sequence[OwnImages]) -> dict[str, int]:
-    return _counted([row for number, own in enumerate(owns) for row in _rows(number, own)])
-
-
-_Row = tuple[int, bool, tuple[int, str]]
+_Row = tuple[int, bool, tuple[str, str]]
 """An image's label, whether it is a test image, and its site and patient."""
 
 
-def _rows(site: int, own: OwnImages) -> list[_Row]:
-    data = own.dataset
+def _rows(site: str, own: OwnImages, left_out: Collection[str]) -> list[_Row]:
+    """Returns the rows of a site's images, without the training images of classes `left_out`."""
+    data, unused = own.dataset, {k for k, name in enumerate(own.classes) if name in left_out}
     labels = [*data.labels.tolist(), *data.test_labels.tolist()]
     groups = own.groups or [""] * len(labels)
-    return [(label, n >= len(data.labels), (site, groups[n])) for n, label in enumerate(labels)]
+    rows = [(label, n >= len(data.labels), (site, groups[n])) for n, label in enumerate(labels)]
+    return [row for row in rows if row[1] or row[0] not in unused]
 
 
-def _class_counts(owns: Sequence[OwnImages], names: Sequence[str]) -> dict[str, dict[str, int]]:
+def _class_counts(sites: Sequence[list[_Row]], names: Sequence[str]) -> dict[str, dict[str, int]]:
     by_label: list[list[_Row]] = [[] for _ in names]
-    for number, own in enumerate(owns):
-        if own.classes:
-            for row in _rows(number, own):
-                by_label[row[0]].append(row)
+    for rows in sites:
+        for row in rows:
+            by_label[row[0]].append(row)
     return dict(zip(names, map(_counted, by_label), strict=True))
 
 
@@ -178,6 +199,7 @@ def report_lines(report: dict[str, Any]) -> list[str]:
         lines.append(f"`--json` lists {more:,} more classes")
     if sizes:
         lines.append(f"images per {group}: {sizes[0]} to {sizes[-1]}, median {median_low(sizes)}")
+    lines += report["table"]
     kind = f"{width} x {height} {'gray' if channels == 1 else 'color'} images"
     lines.append(f"the model sees {kind}{' and their classes' if report['uses_classes'] else ''}")
     return [*lines, f"contact sheet: {report['contact_sheet']}  (shows real images)"]

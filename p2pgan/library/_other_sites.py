@@ -2,6 +2,7 @@
 
 import bisect
 import itertools
+import math
 from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
@@ -29,7 +30,9 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.links._meeting import READING, Meeting
 from p2pgan.protocol.messages import MAX_LISTED, Findings, SiteImages
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._min_patients import large_classes
+from p2pgan.run import compatibility
+from p2pgan.run._min_patients import trained_classes
+from p2pgan.run._reading import patient_limit
 from p2pgan.run._resolver import resolve
 from p2pgan.run._situation import Situation, surveys_of
 from p2pgan.run.defaults import with_settings
@@ -95,9 +98,11 @@ def _introduction(
                 classes = _classes_to_tell(config, given, own[0])
             if kept := labels.keys() - {*classes}:
                 say(f"the names of the classes {names_text(kept)} stay at this node")
-        has_classes = is_wanted and bool(classes or config.classes or is_hub)
-        images = SiteImages(count, min(sides), channels > 1, has_classes)
-    told = "size, color and class names" if classes else "size and color"
+        # A site whose classes are all too small must not take the others' classes from them.
+        is_small = config.revision > 6 and len(labels) <= CLASSES_MAX
+        has_classes = is_wanted and bool(classes or config.classes or is_hub or is_small)
+        images = SiteImages(_rounded(count), min(sides), channels > 1, has_classes)
+    told = "rounded number, " + ("size, color and class names" if classes else "size and color")
     wait_s = config.daemon.wait_s
     say(
         f"telling the other nodes the {told} of this node's images, and waiting up to {wait_s:g} s "
@@ -105,6 +110,11 @@ def _introduction(
         "still reading them"
     )
     return images, classes
+
+
+def _rounded(count: int) -> int:
+    """Rounds a number of images up to a quarter octave, so that no class seems too small."""
+    return int(2 ** (math.ceil(4 * math.log2(max(1, count))) / 4))
 
 
 def _wants_classes(config: RunConfig, given: Collection[str]) -> bool:
@@ -119,28 +129,27 @@ def _classes_to_tell(config: RunConfig, given: Collection[str], own: Survey) -> 
     """
     run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=[own])
     alone = resolve(run, resnet.fetched).config
+    if config.site._pools:  # a node that cannot pool must not name its small classes
+        compatibility.check(alone, "daemons")
     if alone.train.conditional:
         return _trained_classes(alone, own.labels)
     # With the other sites' images, the run may get classes, and a site model for small images.
-    is_settled = model_kind(alone.model).is_site_model
+    if not model_kind(alone.model).is_site_model and alone.site.small_groups == "auto":
+        alone = with_settings(alone, {"site.small_groups": "omit"})
     if len(own.labels) <= CLASSES_MAX:
         with suppress(DataError):
-            return (_trained_classes if is_settled else _large_classes)(alone, own.labels)
+            return _trained_classes(alone, own.labels)
     return ()
 
 
 def _trained_classes(config: RunConfig, names: Collection[str]) -> tuple[str, ...]:
-    """Returns those of a node's classes that a conditional run does not leave out."""
-    return _large_classes(config, names) if model_kind(config.model).omits_classes else (*names,)
-
-
-def _large_classes(config: RunConfig, names: Collection[str]) -> tuple[str, ...]:
     """Reads a node's images, since only that tells their patients, and applies `min_patients`."""
-    if config.data is None:  # all nodes split one folder, and so know all its classes
+    # Without `data`, all nodes split one folder, and so know all its classes.
+    if config.data is None or patient_limit(config) == 1:
         return (*names,)
     labeled = _with_classes(config, names)
     images = own_images(labeled, model(labeled.model or "").image_shape, unheard)
-    return large_classes(labeled, images.dataset, labeled.classes)
+    return trained_classes(labeled, images.dataset, labeled.classes)
 
 
 def _with_classes(config: RunConfig, names: Collection[str]) -> RunConfig:

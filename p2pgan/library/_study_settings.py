@@ -1,7 +1,6 @@
 """The settings of a study: those that a new one gets, and those that each site chooses."""
 
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -14,14 +13,14 @@ from p2pgan.gan.models import model
 from p2pgan.library._resolving import resolved
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
-from p2pgan.run._min_patients import NoLargeClassError, large_classes
+from p2pgan.run._min_patients import NoLargeClassError, trained_classes
 from p2pgan.run._resolver import Resolved
-from p2pgan.run._situation import surveys_of
+from p2pgan.run._situation import check_folders, surveys_of
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, own_images, unheard
 from p2pgan.run.prepare import check_images
-from p2pgan.study._classes import offered_classes, with_classes
+from p2pgan.study._classes import are_classes, offered_classes, with_classes
 from p2pgan.study._families import slots_for
 from p2pgan.study._families.turns import is_long_enough, turn_iterations
 
@@ -58,19 +57,30 @@ def own_classes(config: RunConfig, data: str | None) -> tuple[str, ...]:
     """Returns the classes that a site brings to a study that gathers them.
 
     Every member learns them with the site's name, so they lack those that the site leaves out.
+
+    Raises:
+        DataError: if they may be patients, or if all are too small. Bringing none would take the
+            classes from all other sites.
     """
     unnamed = with_settings(with_classes(config, ()), {"data": data})
-    if classes := offered_classes(surveys_of(unnamed, data_dir())):
-        with suppress(P2PGanError):  # preparing the site reports it
-            alone = with_settings(with_classes(unnamed, classes), {"nodes": 1})
-            try:
-                check_images(alone, data_dir())
-            except NoLargeClassError:
-                return ()
-            if model_kind(config.model).omits_classes:
-                images = own_images(alone, model(config.model or "").image_shape, unheard)
-                return large_classes(alone, images.dataset, classes)
-    return classes
+    surveys, is_strict = surveys_of(unnamed, data_dir()), config.revision > 6
+    if not config.classes:
+        check_folders(unnamed, surveys, data_dir())
+    found = tuple(sorted({name for survey in surveys for name in survey.labels}))
+    classes = found if is_strict else offered_classes(surveys)
+    if not (classes and are_classes(classes)):
+        return ()
+    try:
+        alone = with_settings(with_classes(unnamed, classes), {"nodes": 1})
+        check_images(alone, data_dir())
+        images = own_images(alone, model(config.model or "").image_shape, unheard)
+    except NoLargeClassError:
+        if is_strict:
+            raise
+        return ()
+    except P2PGanError:  # preparing the site reports it
+        return classes
+    return trained_classes(alone, images.dataset, classes)
 
 
 def founding_classes(

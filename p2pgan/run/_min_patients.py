@@ -1,7 +1,7 @@
 """Applies `site.min_patients`: nothing that leaves a site may describe fewer patients.
 
-A `joint-` model learns the statistics of each class at each site, so a smaller class is left out of
-that site's shard. A `parts-` model trains on all images, with a warning.
+A smaller class is left out of that site's shard, whatever the model is. A site that pools such
+classes keeps them, and its training step waits until all sites together have enough patients.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,26 +14,36 @@ from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data._small_classes import (
+    ALL_IMAGES,
+    Census,
     at_site,
     classes_text,
     patients_by_class,
     patients_text,
-    small_classes,
 )
-from p2pgan.data.datasets import Dataset
+from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.types import Indices
-from p2pgan.errors import DataError
+from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.sites._shared.clusters import CLUSTER_MIN
-from p2pgan.run._reading import Say, read_sites, wanted_shape
+from p2pgan.run._reading import Say, asks_for_limit, patient_limit, read_sites, wanted_shape
 from p2pgan.run._situation import surveys_of
-from p2pgan.text.wording import names_text
+from p2pgan.text.wording import count_text, names_text
 
 _KEY = "site.min_patients"
 
+_POOLING = (
+    "`--set site.small_groups=pool` learns small groups together with other sites: the export then "
+    "reveals about as much as of one group of their total size, but other members can tell from "
+    "a site's updates who was in its group"
+)
+
+Shards = Mapping[str, tuple[Dataset, Indices]]
+"""The training images of each site, by its name. The only site's name is empty."""
+
 
 class NoLargeClassError(DataError):
-    """A site has enough patients in all, but not in any one class."""
+    """A site has enough patients in all, but not in any one class, and no others have classes."""
 
 
 def protected(
@@ -47,51 +57,110 @@ def protected(
     Raises:
         DataError: if a site would be left without images.
     """
-    kind, least = model_kind(config.model), config.site.min_patients
-    if kind.traits.small_classes == "kept":
+    sites = {site: (data, shard) for site, shard in shards.items()}
+    if patient_limit(config) == 1:
+        check_applicable(config)
+        _warn_of_sketches(config, sites, say)
         return dict(shards)
-    small = {
-        site: small_classes(data, least, shard) if config.train.conditional else []
-        for site, shard in shards.items()
+    census = census_of(config, sites, names)
+    if any(census.having("pooled", "left out").values()):
+        for line in census.table():
+            say(line)
+    check_sites(census, sites)
+    for line in warnings_of(census):
+        say(line)
+    left_out = census.having("left out")
+    named = np.array([*names] or [str(label) for label in range(data.classes)])
+    return {
+        site: own[~np.isin(named[data.labels[own]], left_out[site])] if left_out[site] else own
+        for site, own in shards.items()
     }
-    named = {site: [names[k] if names else str(k) for k in own] for site, own in small.items()}
-    listed, fewer = classes_text(named), f"fewer than {patients_text(data, least)}"
-    if not kind.omits_classes:
-        narrow = [site for site, own in shards.items() if _may_isolate(config, data, own)]
-        if listed or narrow:
-            where = f" at {names_text(narrow)}" if any(narrow) else ""
-            which = f"the classes {listed}" if listed else f"some groups{where}"
-            say(
-                "warning: a `parts-` model publishes a sketch of each group of images, and "
-                f"{which} may have {fewer} (`{_KEY}`), which can identify them; the default model "
-                "avoids that"
-            )
-        return dict(shards)
-    for site, shard in shards.items():
-        _check_enough(data, shard, site, least)
-    kept = {site: own[~np.isin(data.labels[own], small[site])] for site, own in shards.items()}
-    if emptied := [site for site, own in kept.items() if not len(own)]:
-        raise NoLargeClassError(
-            message=f"every class{at_site(emptied[0])} has {fewer}, so that the generator could "
-            "give them away",
+
+
+def census_of(config: RunConfig, sites: Shards, names: Sequence[str]) -> Census:
+    """Counts the patients of the groups that the run's model tells apart."""
+
+    def counted(data: Dataset, shard: Indices) -> dict[str, int]:
+        if not config.uses_labels:
+            return {ALL_IMAGES: _patients(data, shard)}
+        counts = patients_by_class(data, shard)
+        return {names[label] if names else str(label): count for label, count in counts.items()}
+
+    has_ids = any(data.patients is not None for data, _ in sites.values())
+    return Census(
+        patients={site: counted(*own) for site, own in sites.items()},
+        least=patient_limit(config),
+        pools=config.site._pools,
+        is_complete=config.dataset != OWN and config.data is None,
+        noun="patient" if has_ids else "training image",
+    )
+
+
+def check_applicable(config: RunConfig) -> None:
+    """Raises `ConfigError` if the settings ask for a limit that this run cannot apply."""
+    if asks_for_limit(config) and patient_limit(config) < config.site.min_patients:
+        why = "the patients in the batches of a `Task` cannot be counted"
+        if config.privacy.is_on:
+            why = "under differential privacy, one patient must not decide whether others are used"
+        hint = "leave out this setting and `site.small_groups`"
+        raise ConfigError(message=f"cannot apply the limit: {why}", at=_KEY, hint=hint)
+
+
+def check_sites(census: Census, sites: Shards) -> None:
+    """Raises `DataError` if a site would be left without images."""
+    emptied = [site for site, own in census.having("trained", "pooled").items() if not own]
+    if not emptied:
+        return
+    site = min(emptied, key=lambda site: _patients(*sites[site]))
+    count, enough = _patients(*sites[site]), patients_text(sites[site][0], census.least)
+    others = "add sites that have such images" if census.pools else _POOLING
+    if count < census.least:
+        ids = "; `site.together` says who is one patient" if count == 1 else ""
+        raise DataError(
+            message=f"a site needs at least {enough}, or the generator could give them away, but "
+            f"the training set{at_site(site)} has {count}",
             at=_KEY,
-            hint="train without classes (`--set train.conditional=false` at all nodes), or lower "
-            "the setting if the images are not private",
+            hint=f"add images, or use `--set {_KEY}={max(1, count)}` if they are not private"
+            f"{ids}; or else {others}",
         )
-    if listed:
-        say(_left_out_text(fewer, listed))
-    return kept
+    costs_others = len(census.classes) - len(census.lacking()) > 1
+    raise (DataError if costs_others else NoLargeClassError)(
+        message=f"every class{at_site(site)} has fewer than {enough}, so that the generator could "
+        "give them away",
+        at=_KEY,
+        hint="train without this site, or without classes (`--set train.conditional=false` at all "
+        f"nodes), or lower the setting if the images are not private; or else {others}",
+    )
 
 
-def large_classes(config: RunConfig, data: Dataset, names: Sequence[str]) -> tuple[str, ...]:
+def warnings_of(census: Census) -> list[str]:
+    """Returns a line on the classes that are left out, and one on those that are pooled."""
+    lines, fewer = [], f"fewer than {count_text(census.least, census.noun)}"
+    if listed := classes_text(census.having("left out")):
+        line = _left_out_text(fewer, listed)
+        if census.is_complete and (lacking := census.lacking()):
+            line += f"; the generator will lack {names_text(lacking, 20)}"
+        lines.append(line)
+        if not census.pools and any(replace(census, pools=True).having("pooled").values()):
+            lines.append(_POOLING)
+    if listed := classes_text(census.having("pooled")):
+        lines.append(
+            f"warning: groups with {fewer} (`{_KEY}`) are trained on once all sites together have "
+            "enough; other members learn their sizes, and can tell from a site's updates who was "
+            f"in them: {listed}"
+        )
+    return lines
+
+
+def trained_classes(config: RunConfig, data: Dataset, names: Sequence[str]) -> tuple[str, ...]:
     """Returns the names of the classes that a site with the images `data` may train on."""
-    counts = patients_by_class(data)
-    return tuple(names[k] for k, count in counts.items() if count >= config.site.min_patients)
+    census = census_of(config, {"": (data, np.arange(len(data.labels)))}, names)
+    return tuple(census.having("trained", "pooled")[""])
 
 
 def unlisted_classes(config: RunConfig) -> list[str]:
-    """Returns the classes of a site's images that a conditional `joint-` model does not have."""
-    is_site = config.data is not None and model_kind(config.model).omits_classes
+    """Returns the classes of a site's images that a conditional run with a limit does not have."""
+    is_site = config.data is not None and patient_limit(config) > 1
     if not (is_site and config.train.conditional and config.classes):
         return []
     found = {name for survey in surveys_of(config, Path()) for name in survey.labels}
@@ -115,7 +184,7 @@ def without_unlisted(
     except DataError:  # the caller reports why the images do not fit the run's own classes
         return None
     ((site, own),) = sites.items()
-    large = large_classes(config, own.dataset, names)
+    large = trained_classes(config, own.dataset, names)
     data = _of_first_classes(own.dataset, len(config.classes))
     if not large or {*large} & {*unlisted} or len(data.test_labels) < TEST_MIN:
         return None
@@ -147,13 +216,21 @@ def _left_out_text(fewer: str, listed: str) -> str:
     )
 
 
-def _check_enough(data: Dataset, shard: Indices, site: str, least: int) -> None:
-    if (count := len(np.unique(data.patients_of(shard)))) < least:
-        raise DataError(
-            message=f"a site needs at least {patients_text(data, least)}, or the generator could "
-            f"give them away, but the training set{at_site(site)} has {count}",
-            at=_KEY,
-            hint=f"add images, or use `--set {_KEY}={max(1, count)}` if they are not private",
+def _patients(data: Dataset, shard: Indices) -> int:
+    return len(np.unique(data.patients_of(shard)))
+
+
+def _warn_of_sketches(config: RunConfig, sites: Shards, say: Say) -> None:
+    """Warns of the small groups of a `parts-` model, which has no limit up to revision 6."""
+    if config.revision > 6 or model_kind(config.model).traits.small_classes != "warned of":
+        return
+    if narrow := [site for site, own in sites.items() if _may_isolate(config, *own)]:
+        where = f" at {names_text(narrow)}" if any(narrow) else ""
+        enough = patients_text(sites[narrow[0]][0], config.site.min_patients)
+        say(
+            f"warning: a `parts-` model publishes a sketch of each group of images, and some groups"
+            f"{where} may have fewer than {enough} (`{_KEY}`), which can identify them; the "
+            "default model avoids that"
         )
 
 

@@ -13,9 +13,11 @@ from p2pgan.config._windows import COMMON_READING, plan_of, window_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.toml import value_of
+from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
-from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, SITES
+from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
 from p2pgan.errors import DataError
+from p2pgan.gan.models import task_of
 from p2pgan.user_code import is_own
 
 Say = Callable[[str], None]
@@ -34,6 +36,28 @@ def has_secrets(config: RunConfig) -> bool:
     """Whether a run protects a user's images by differential privacy."""
     is_public = config.dataset in DATASETS and config.data is None
     return config.privacy.is_on and config.revision > 2 and not is_public
+
+
+def asks_for_limit(config: RunConfig) -> bool:
+    """Returns whether the settings ask for `site.min_patients`, whatever the run trains."""
+    is_changed = config.revision > 6 and config.site.min_patients != SiteConfig().min_patients
+    return is_changed or config.site.small_groups != "auto"
+
+
+def patient_limit(config: RunConfig) -> int:
+    """Returns the patients that a site, and each of its classes, needs in this run; 1 for no limit.
+
+    Unasked, it holds for all generators of sites. Under differential privacy one patient must not
+    decide about the others, and the examples of a user's `Task` cannot be counted.
+    """
+    kind, task = model_kind(config.model), task_of(config.model)
+    if config.privacy.is_on or task == "own":
+        return 1
+    has_sites = config.data is not None or kind_of(config.dataset) in (OWN, SITES)
+    has_sites = has_sites or (task == "sites" and config.dataset not in DATASETS)
+    is_usual = config.revision > 6 and has_sites and task != "single"
+    is_usual = is_usual or kind.traits.small_classes == "left out"
+    return config.site.min_patients if is_usual or asks_for_limit(config) else 1
 
 
 @contextmanager
@@ -68,6 +92,8 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         has_whole_files=site._names_groups,
         is_by_names=config.revision < 6,
         skip=site.skip,
+        together=site.together,
+        counts_patients=config.revision > 6,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
@@ -115,7 +141,12 @@ def read_sites(
     with reading_rules(config):
         if config.revision < 5 or not places:
             return read(), config.site.plan
-        with optional.image_plan.planned(places, store, wanted.shape) as reading:
+        least, pools = patient_limit(config), config.site._pools
+        sparing = {"least": least, "keeps_small": pools} if config.revision > 6 else {}
+        with (
+            optional.image_rules.changed_rules(**sparing),
+            optional.image_plan.planned(places, store, wanted.shape) as reading,
+        ):
             sites = read()
         if not all(own.choices for own in sites.values()):  # they are examples, not images
             return sites, config.site.plan
@@ -127,9 +158,8 @@ def read_sites(
             config.site.color,
         )
         uses_classes = config.uses_labels or wanted.is_exact
-        least = config.site.min_patients if model_kind(config.model).omits_classes else 1
         for line in optional.image_briefing.plan_lines(
-            reading, sites, wanted.shape, uses_classes=uses_classes, least=least
+            reading, sites, wanted.shape, uses_classes=uses_classes, least=least, pools=pools
         ):
             say(line)
     return sites, str(reading.plan) or config.site.plan

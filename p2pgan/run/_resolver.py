@@ -25,7 +25,8 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run._min_patients import NoLargeClassError
-from p2pgan.run._situation import SMALL_SIDE, Situation, has_own_images, surveys_of
+from p2pgan.run._reading import patient_limit
+from p2pgan.run._situation import SMALL_SIDE, Situation, check_folders, has_own_images, surveys_of
 from p2pgan.run.components import Clock
 from p2pgan.run.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
 from p2pgan.run.prepare import check_images, prepare_all
@@ -36,6 +37,12 @@ Fetch = Callable[[resnet.HubFile, str], object]
 
 _NEEDY: Final = {"model": "makes less realistic images", "score.scorer": "is a coarser measure"}
 """The keys for which a later row is a weaker fallback, and what that costs."""
+
+_NO_LAST_STEP: Final = ("early stopping", "study")
+"""The traits of runs that have no last step even with the default model."""
+
+_DIAGNOSTICS: Final = ("score.", "samples.", "log.")
+"""The settings that only observe a run, and so must not choose its model."""
 
 _OF_ONE_MACHINE: Final = {"daemon.threads", "samples.nodes"}
 """The keys that even a run without tuned training settings takes from the table."""
@@ -57,6 +64,8 @@ class Resolved:
     reasons: dict[str, str] = field(default_factory=dict)
     obstacles: dict[str, str] = field(default_factory=dict)
     """Why the run could not take the best model or scorer, by key."""
+    conflicting: set[str] = field(default_factory=set)
+    """The keys of the settings that have ruled out a default."""
     lost_classes: str = ""
     """Why the run does not use the classes of its images, if they are too small."""
 
@@ -69,11 +78,27 @@ class Resolved:
         """A line for each fallback to a weaker model or scorer or to no classes, and its cause."""
         lost = "warning: this run trains without classes (`site.min_patients`): "
         return ([lost + self.lost_classes] if self.lost_classes else []) + [
-            f"warning: this run falls back to `{key}={self.values[key]}`, which {_NEEDY[key]}: "
-            + why
+            f"warning: this run falls back to `{key}={self.values[key]}`, which {_NEEDY[key]}"
+            + (self._further_losses() if key == "model" else "")
+            + f": {why}"
             for key, why in self.obstacles.items()
             if key in self.values
         ]
+
+    def _further_losses(self) -> str:
+        """Words what else the default model would have given this run."""
+        traits = self.run.traits
+        unset = self.open(dict.fromkeys(("train.conditional", "final")))
+        losses = {
+            "does not use your classes (`train.conditional`)": "class folders" in traits
+            and "train.conditional" in unset,
+            "has no last step, so that each node ends with its own generator (`final`)": (
+                "peers" in traits and "final" in unset and traits.isdisjoint(_NO_LAST_STEP)
+            ),
+            "keeps the discriminators local (`algorithm`)": "algorithm" in self.values,
+            "cannot withdraw a site": "site model" not in traits,
+        }
+        return "".join(f", and {loss}" for loss, holds in losses.items() if holds)
 
     def open(self, values: Mapping[str, Any]) -> dict[str, Any]:
         """Returns those of `values` whose keys neither the user nor an earlier default has set."""
@@ -130,9 +155,13 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     resolved = Resolved(replace(run, given=_settled_keys(run.config, run.given)))
     resolved.take(_of_start(run.config), "the checkpoint of `--from` has it")
     if run.config.defaults == "plain":
+        _keep_limit(resolved)
         return resolved
     if not run.sites and run.config.virtual.train == "networks":
         resolved.run = replace(resolved.run, sites=surveys_of(run.config, run.data_dir))
+    is_settled = run.config.classes or not resolved.open({"train.conditional": True})
+    if not (is_settled or is_single(run.config.model)):
+        check_folders(run.config, resolved.run.sites, run.data_dir)
     if (kind := model_kind(resolved.values.get("model"))).traits.starts_by_site:
         # The run of `start_from` may have had other sites.
         name = kind.with_slots(min(resolved.run.slots(kind), kind.slots_max) or kind.slots).name
@@ -150,11 +179,45 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
             continue
         if is_tuned or row.values.keys() <= _OF_ONE_MACHINE:
             _apply(resolved, row.values, row.why, held, fetch)
+    _note_swaps(resolved)
+    _check_diagnostics(run, resolved)
+    _keep_limit(resolved)
     if why := _why_no_large_class(resolved):
         sites = [site._replace(labels=Counter()) for site in resolved.run.sites]
         resolved = _by_table(replace(run, sites=sites), fetch)
         resolved.lost_classes = resolved.reasons["train.conditional"] = why
     return resolved
+
+
+def _note_swaps(resolved: Resolved) -> None:
+    """Notes that `gossip-swap` has cost the run the default model, whose row comes too late."""
+    if "model" in resolved.values and resolved.run.traits >= {*JOINT_ROW.when, "gossip-swap"}:
+        why = "the default model cannot swap its discriminators (`algorithm=gossip-swap`)"
+        if not resolved.config.start_from:
+            resolved.obstacles.setdefault("model", why)
+
+
+def _check_diagnostics(run: Situation, resolved: Resolved) -> None:
+    """Raises `ConfigError` if the run has a weaker model for the sake of a diagnostic."""
+    if "model" not in resolved.obstacles or run.config.revision < 7:
+        return
+    for key in sorted(key for key in resolved.conflicting if key.startswith(_DIAGNOSTICS)):
+        without = with_settings(run.config, {key: value_of(RunConfig(), key)})
+        usual = _by_table(replace(run, config=without)).config.model
+        if usual != resolved.config.model:
+            raise ConfigError(
+                message=f"the model for these images, `{usual}`, does not support this diagnostic",
+                at=key,
+                hint=f"leave it out, or take a weaker one with `--model {resolved.config.model}`",
+            )
+
+
+def _keep_limit(resolved: Resolved) -> None:
+    """Makes `site.min_patients` hold if the user has set it, or the default model would have it."""
+    config = resolved.config
+    is_meant = "site.min_patients" in resolved.run.given or "model" in resolved.obstacles
+    if is_meant and config.revision > 6 and patient_limit(config) < config.site.min_patients:
+        resolved.take({"site.small_groups": "omit"}, "the limit on patients holds for this model")
 
 
 def _why_no_large_class(resolved: Resolved) -> str:
@@ -167,7 +230,7 @@ def _why_no_large_class(resolved: Resolved) -> str:
     if is_unasked and run.sites and not (run.has_met or run.config.start_from):
         with suppress(P2PGanError):  # starting the run reports it
             try:
-                if run.model.kind.omits_classes:
+                if patient_limit(run.config) > 1:
                     check_images(run.config, run.data_dir)
             except NoLargeClassError as error:
                 return error.message
@@ -203,7 +266,7 @@ def _apply(
         has_its_loss = row.get("train.loss", changed.train.loss) == changed.train.loss
         if not (values and has_its_loss) or model_kind(values.get("model")).family in held:
             return
-        _check_conflicts(config, changed)
+        _check_conflicts(resolved, changed)
         _fetch_weights(values, fetch)
     except ConfigError as error:
         for key in _NEEDY.keys() & values.keys():
@@ -220,11 +283,11 @@ def _fetch_weights(values: Mapping[str, Any], fetch: Fetch | None) -> None:
         fetch(dino.WEIGHTS, DINO)
 
 
-def _check_conflicts(before: RunConfig, changed: RunConfig) -> None:
-    """Raises a `ConfigError` for the first conflict that `changed` has and `before` had not."""
-    rules = [
-        compatibility.ROWS[place] for place, _ in sorted(_conflicts(changed) - _conflicts(before))
-    ]
+def _check_conflicts(resolved: Resolved, changed: RunConfig) -> None:
+    """Notes the conflicts that are new in `changed`, and raises a `ConfigError` for the first."""
+    new = sorted(_conflicts(changed) - _conflicts(resolved.config))
+    resolved.conflicting |= {key for _, key in new}
+    rules = [compatibility.ROWS[place] for place, _ in new]
     try:
         compatibility.refuse(rules, changed, algorithm(changed.algorithm), _clock(changed))
     except ConfigError as error:  # its hint is for those who have named the model

@@ -18,8 +18,11 @@ from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
 from p2pgan.data.examples import Examples
 from p2pgan.data.folder import class_names
 from p2pgan.data.images import sources
-from p2pgan.data.images._plan import why_no_classes
+from p2pgan.data.images._classes import check_not_patients, with_classes
+from p2pgan.data.images._plan import Place, why_no_classes
+from p2pgan.data.images._words import may_be_patients
 from p2pgan.data.images.sources import Survey
+from p2pgan.data.images.tree import ImageTree
 from p2pgan.data.own import site_places
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.models import Model, fitting_model, fitting_site_model, is_single, model
@@ -110,7 +113,8 @@ class Situation:
             "own images": has_own_images(config),
             "built-in data": not has_own_images(config),
             "over 16 pixels": kind.is_site_model or bool(config.size) or side > SMALL_SIDE,
-            "class folders": knows_classes and not why_no_classes(labels),
+            "class folders": knows_classes
+            and not why_no_classes(labels, by_site=config.revision > 6),
             "named classes": bool(config.classes),
             "all classes seen": sees_all and len(config.classes) in (0, _DIGITS),
             "site model": kind.is_site_model,
@@ -263,6 +267,21 @@ def has_own_images(config: RunConfig) -> bool:
 
 def surveys_of(config: RunConfig, data_dir: Path) -> list[Survey]:
     """Returns the image shape and class labels of each of the user's readable data sets."""
+    with reading_rules(config):
+        return sources.survey_sites(_places(config, data_dir))
+
+
+def check_folders(config: RunConfig, surveys: Sequence[Survey], data_dir: Path) -> None:
+    """Raises `DataError` if the classes in `surveys` are folders that may as well be patients."""
+    if config.revision > 6 and any(may_be_patients(one.labels) for one in surveys):
+        with reading_rules(config):
+            for place in _places(config, data_dir):
+                source = sources.images_at(place) if isinstance(place, Path) else None
+                if isinstance(source, ImageTree):
+                    check_not_patients(with_classes(source, (), []))
+
+
+def _places(config: RunConfig, data_dir: Path) -> list[Place]:
     kind, path = kind_of(config.dataset), config.dataset.partition(":")[2]
     if (given := held_images(config)) is not None:
         places = [*given.sites.values()]
@@ -272,9 +291,7 @@ def surveys_of(config: RunConfig, data_dir: Path) -> list[Survey]:
         places = [place for _, place in site_places(Path(path).expanduser())]
     else:
         places = [folder_at(path, data_dir)] if kind == FOLDER else []
-    images = [place for place in places if not isinstance(place, Examples)]
-    with reading_rules(config):
-        return sources.survey_sites(images)
+    return [place for place in places if not isinstance(place, Examples)]
 
 
 def _has_other_draw(config: RunConfig) -> bool:

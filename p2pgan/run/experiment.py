@@ -32,6 +32,7 @@ from p2pgan.gan.models import CLASSIFIERS, Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
+from p2pgan.run._reading import patient_limit
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.scoring import Scoring
@@ -301,6 +302,7 @@ class Experiment(RunPlan):
             sent=(*self.algorithm.mixed, *self.algorithm.swapped),
             given=None if given_V is None else (given_V, self._given_model.sites),
             is_secret=self.secret is not None,
+            least=patient_limit(self.config),
         )
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:

@@ -204,7 +204,7 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
     try:
         sites, plan = read_sites(config, wanted_shape(config, shape), say)
     except DataError:
-        is_site = config.data is not None and model_kind(config.model).omits_classes
+        is_site = config.data is not None
         read = is_site and optional.min_patients.without_unlisted(config, shape, say)
         if not read:
             raise

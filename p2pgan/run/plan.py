@@ -212,7 +212,8 @@ class RunPlan(ABC):
 
         Models that do not tell sites apart are returned unchanged.
         """
-        return generator_P if self.size_table is None else self.size_table.only(generator_P, node)
+        table = self.size_table
+        return self.model.family.for_site(generator_P, table, node) if table else generator_P
 
     def mixing(
         self, net: Net, own_P: Tensor, arrivals: Mapping[str, Tensor]

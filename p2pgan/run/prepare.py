@@ -27,6 +27,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run import compatibility
 from p2pgan.run._guarantee import check_unit
+from p2pgan.run._reading import asks_for_limit, patient_limit
 from p2pgan.run.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.run.compatibility import refuse
 from p2pgan.run.components import Clock
@@ -395,7 +396,7 @@ def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) ->
 
 def _protected(config: RunConfig, images: RunImages, say: Say) -> RunImages:
     """Returns `images` with only those in each shard that `site.min_patients` lets it train on."""
-    if not model_kind(config.model).is_site_model:
+    if patient_limit(config) == 1 and not (asks_for_limit(config) or model_of(config).sites):
         return images
     nodes = tuple(images.sites)
     is_alone = config.dataset == OWN or len(nodes) == 1
@@ -458,7 +459,7 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
         rng = stream(config.seed, EVERYONE, "partition")
         count = len(experiment.nodes) + since
         last = partition(config.partition, experiment.dataset.labels, count, rng)[-1]
-        if experiment.model.kind.omits_classes:
+        if patient_limit(config) > 1:
             kept = optional.min_patients.protected(
                 config, experiment.dataset, {node: last}, (), unheard
             )

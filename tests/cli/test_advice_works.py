@@ -56,7 +56,8 @@ PRIVATE = "--set privacy.noise=1"
 
 # fmt: off
 SITUATIONS = [
-    Situation("train five -i 2", "--set batch_size=…", "--set batch_size=2"),
+    Situation("train five -i 2 --set site.min_patients=3", "--set batch_size=…",
+              "--set batch_size=2"),
     Situation(f"train five -i 2 {PRIVATE}", "at batch_size", "--set batch_size=2"),
     Situation("train wide -i 2", "--set site.fit=pad"),
     Situation("train up-to-1 up-to-4 -i 2", "--set site.window=0..4"),
@@ -94,7 +95,7 @@ SITUATIONS = [
     Situation("config --for study --data sites/a --data sites/b", "--for train"),
     Situation(f"config {SITES} --set exchange_epochs=1", "--set exchange_every=…",
               "--set exchange_every=2", "--set exchange_epochs=1"),
-    Situation("up --data five --data wide -i 2", "--batch-size", "--batch-size 2"),
+    Situation(f"up {FIVE} --data wide -i 2", "--batch-size", "--batch-size 2"),
     Situation("up -n 4 -i 2 --overlay erdos-renyi:0.01", "--allow-disconnected"),
     Situation(NODE.replace(" --id 0", ""), "--id", "--id 0", before=OVERLAY),
     Situation(f"{NODE} --dataset own", "--data ./scans", "--data sites/a", before=OVERLAY),

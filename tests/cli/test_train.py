@@ -169,7 +169,7 @@ def test_wrong_input_is_refused_before_anything_is_written(words, kind, at):
 @pytest.mark.parametrize(
     ("words", "nodes"),
     [
-        (("simulate", "--data", "north", "-n", "3"), 3),
+        (("simulate", "--data", "north", "-n", "3", "--set", "site.min_patients=7"), 3),
         (("simulate", "--data", "north", "--data", "south", "--clock", "virtual"), 2),
         (("up", "--data", "north", "--data", "south"), 2),
     ],

@@ -74,7 +74,7 @@ def test_a_node_of_revision_5_and_one_with_plain_defaults_are_of_the_same_run(tm
         ({"batch_size": 4}, None),
         ({"revision": 5, "algorithm": "fl-gan"}, "fl-gan"),
         ({"algorithm": "fl-gan"}, None),
-        ({"algorithm": "gossip-swap"}, None),
+        ({"algorithm": "gossip-swap"}, "gossip-swap"),
         ({"model": "projected-24-gray", "train": {"ema": 0.9}}, None),
         ({"revision": 4, "train": {"ema": 0.9}}, None),
     ],

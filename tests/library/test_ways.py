@@ -73,7 +73,7 @@ def test_the_model_fits_the_images(sites, way, algorithm, kind):
     assert_fits(result.config.model, kind)
     assert result.reasons.keys() == result.values.keys()
     compatibility.check(result.config, None)
-    is_best = result.reasons["model"].startswith(("the best model for", "the model that a rot"))
+    is_best = result.reasons["model"].startswith("the best model for")
     assert bool(said) != is_best
 
 

@@ -184,7 +184,9 @@ def test_images_of_a_group_stay_in_one_part(tmp_path: Path) -> None:
         patient = int(path.stem[4:]) // 4
         path.rename(path.with_name(f"p{patient}_{path.name}"))
     settings = config(
-        data=str(folder / "a"), nodes=2, site=SiteConfig(together="name:_", test_share=0.3)
+        data=str(folder / "a"),
+        nodes=2,
+        site=SiteConfig(together="name:_", test_share=0.3, min_patients=1),
     )
     assert len(prepare(settings, NOWHERE).tests["0"]) % 4 == 0
 

@@ -1,15 +1,20 @@
-"""Nothing that a site trains a `joint-` model on has fewer patients than `site.min_patients`."""
+"""Nothing that a site trains on unasked has fewer patients than `site.min_patients`."""
 
 from dataclasses import replace
 
 import numpy as np
 import pytest
+import torch
+from PIL import Image
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
-from p2pgan.errors import DataError
-from p2pgan.library._checking import checked
+from p2pgan.errors import ConfigError, DataError
+from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites._shared.clusters import Clustering, narrow_clusters
+from p2pgan.library._checking import checked, report_lines
 from p2pgan.library._new_settings import settings_of_new_run
+from p2pgan.library._resolving import resolved
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config
 from p2pgan.run._min_patients import NoLargeClassError, protected
@@ -63,14 +68,15 @@ def test_a_site_with_too_few_patients_in_all_is_refused_even_without_classes():
 @pytest.mark.parametrize(
     ("labels", "patients", "words"),
     [
-        ([0] * 40 + [1], None, "the classes `y`"),
+        ([0] * 40 + [1], None, "some groups"),
         ([0] * 40, [0] * 20 + [*range(20)], "some groups"),
         ([0] * 40, None, ""),
     ],
 )
-def test_parts_keep_all_images_and_warn_of_narrow_groups(labels, patients, words):
+def test_parts_of_revision_6_keep_all_images_and_warn_of_narrow_groups(labels, patients, words):
     said, shards = [], {"": np.arange(len(labels))}
     config, data = configured("parts-24-x1", 5), labeled(labels, patients)
+    config = with_settings(config, {"revision": 6})
     assert len(protected(config, data, shards, "xy", said.append)[""]) == len(labels)
     assert [words in line for line in said] == [True] * bool(words)
 
@@ -118,11 +124,166 @@ def test_a_split_data_set_leaves_out_the_small_classes_of_each_shard(site, tmp_p
 
 
 @pytest.mark.slow
-def test_without_a_large_class_a_run_trains_without_classes_unless_it_was_told(site, tmp_path):
-    paths = [site("a", {0: 9, 1: 9, 2: 9}), site("b", {0: 40, 1: 40})]
+def test_without_two_large_classes_a_run_trains_without_classes_unless_it_was_told(site, tmp_path):
+    paths = [site("a", {0: 9, 1: 9, 2: 9}), site("b", {0: 90, 1: 9})]
     plan, said = started(sources().with_sites(paths), tmp_path)
     assert not plan.config.train.conditional
     assert sum(map(len, plan.shards.values())) == len(plan.dataset.labels)
     assert any("trains without classes" in line and "at `a" in line for line in said)
     with pytest.raises(NoLargeClassError, match="every class at `a"):
         started(sources("train.conditional=true").with_sites(paths), tmp_path)
+
+
+def test_a_small_site_stops_the_run_or_pools_and_never_costs_the_others_their_classes(
+    site, tmp_path
+):
+    paths = [site("a", dict.fromkeys(range(7), 3)), site("b", {0: 30, 1: 30})]
+    with pytest.raises(DataError, match=r"every class at `a.*small_groups=pool"):
+        started(sources().with_sites(paths), tmp_path)
+    plan, _ = started(sources("site.small_groups=pool").with_sites(paths), tmp_path)
+    assert [{*plan.dataset.labels[own]} for own in plan.shards.values()] == [{0, 1}] * 2
+
+
+@pytest.mark.parametrize(
+    ("way", "fate", "lacking"), [("omit", "left out", "12"), ("pool", "pooled", "2")]
+)
+def test_the_table_of_data_check_is_what_a_run_trains_on(site, tmp_path, way, fate, lacking):
+    paths = [site("a", {0: 60, 1: 5, 2: 4}), site("b", {0: 61, 1: 5, 2: 4})]
+    given = sources(f"site.small_groups={way}")
+    report = checked(given, paths, tmp_path / "sheet.png", print)
+    plan, said = started(given.with_sites(paths), tmp_path)
+    trained = np.bincount(plan.dataset.labels[np.concatenate([*plan.shards.values()])], minlength=3)
+    assert [one["training"] for one in report["classes"].values()] == trained.tolist()
+    assert report["missing_classes"] == [*lacking]
+    assert report["table"][2].count(fate) == 2
+    assert {*report["table"]} <= {*said} & {*report_lines(report)}
+
+
+def go_offline(monkeypatch):
+    def refuse(*_):
+        raise ConfigError(message="cannot get the pretrained weights", at="test")
+
+    monkeypatch.setattr(resnet, "fetched", refuse)
+
+
+LAYOUTS = {
+    "{kind}/{id}/{n}.png": ["site.together=folder"],
+    "all/{kind}/{id}+{n}.png": ["site.together=name:+"],
+    "{id}/{n}.png": ["site.together=folder"],
+    "study/{id}/{n}.png": ["site.together=folder"],
+    "{n}.png": [],  # with a table
+}
+IDS = ("s{}", "patient{}", "AB_{}_x", "10{}0", "Zoë{}")
+CHOICES = (
+    *("seed=1", "offline", "train.augment=true", "train.discriminator_steps=2"),
+    *("model=parts-17-gray-x1", "model=mlp-digits", "algorithm=gossip-swap"),
+)
+
+
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("seed", range(42))
+def test_no_layout_model_fallback_or_way_trains_on_a_small_group(tmp_path, monkeypatch, seed):
+    """Each image's gray level tells its patient, whatever the reader makes of the names."""
+    rng, root = np.random.default_rng(seed), tmp_path / "site"
+    layout, name = [*LAYOUTS][seed % 5], rng.choice(IDS)
+    choice, way = CHOICES[seed % 7], ("all nodes", "daemon", "study")[seed % 3]
+    counts = rng.integers([10, 10, 1], [13, 13, 10]) if seed % 4 else [rng.choice([1, 9]), 0, 0]
+    kinds, rows = np.repeat(["cyst", "mass", "rare"], counts), ["file_name,label,patient_id"]
+    for n, patient in enumerate(np.repeat(range(len(kinds)), 3 if seed % 4 else 14)):
+        code = name.format(patient) if patient else "odd"
+        path = root / layout.format(kind=kinds[patient], id=code, n=n)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        pixels = rng.integers(256, size=(17, 17), dtype="u1")
+        pixels[:9, :9] = patient
+        Image.fromarray(pixels).save(path)
+        rows.append(f"{path.name},{kinds[patient]},{code}")
+    if not LAYOUTS[layout]:
+        (root / "metadata.csv").write_text("\n".join(rows))
+    if choice == "offline":
+        go_offline(monkeypatch)
+    words = [*LAYOUTS[layout], *[choice] * ("=" in choice), "batch_size=2"]
+    words += ["train.conditional=true"] * bool(
+        seed % 2 and ("{kind}" in layout or not LAYOUTS[layout])
+    )
+    given = sources(*words, f"data={root}", "nodes=1")
+    if way == "all nodes":
+        given = sources(*words).with_sites([root])
+    config = resolved(given.config(), given, way, print).config
+    if len(kinds) < 10:
+        with pytest.raises(DataError, match=r"min_patients|one patient"):
+            prepare(config, tmp_path)
+        return
+    plan = prepare(config, tmp_path)
+    (shard,) = plan.shards.values()
+    labels = plan.dataset.labels[shard] * plan.config.train.conditional
+    patients = plan.dataset.images[shard, 0, 0, 0]
+    assert min(len({*patients[labels == label]}) for label in {*labels}) >= 10
+    assert len({*labels}) == 1 + plan.config.train.conditional
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "site.min_patients=16 privacy.epsilon=5",
+        "site.small_groups=pool train.augment=true",
+        "site.small_groups=pool algorithm=md-gan",
+        "site.small_groups=pool robust.generator=median",
+    ],
+)
+def test_a_run_that_cannot_protect_as_it_was_told_stops(site, tmp_path, words):
+    given = Sources({}, None, ("score.scorer=random", *words.split()), {})
+    with pytest.raises(ConfigError, match=words.partition("=")[0]):
+        started(given.with_sites([site("a", {0: 40}), site("b", {0: 41})]), tmp_path)
+
+
+@pytest.mark.parametrize("words", ["model=mlp-digits", "train.discriminator_steps=2"])
+def test_the_default_limit_holds_for_other_models_from_revision_7(site, tmp_path, words):
+    def given(revision):
+        return Sources({}, None, ("score.scorer=random", words, f"revision={revision}"), {})
+
+    paths = [site("a", {0: 12})]
+    started(given(6).with_sites(paths), tmp_path)
+    with pytest.raises(DataError, match="at least 16"):
+        started(given(7).with_sites(paths), tmp_path)
+
+
+def test_a_fallback_names_its_losses_and_no_diagnostic_causes_one(site, tmp_path):
+    paths = [site("a", {0: 30, 1: 30}), site("b", {0: 30, 1: 31})]
+    for words, losses in (
+        ("train.discriminator_steps=2", ["your classes", "last step"]),
+        ("algorithm=gossip-swap", ["parts-"]),
+    ):
+        said = started(sources(words).with_sites(paths), tmp_path)[1]
+        (line,) = (line for line in said if "falls back" in line)
+        assert all(loss in line for loss in losses)
+    with pytest.raises(ConfigError, match=r"diagnostic.*score\.discriminators"):
+        started(sources("score.discriminators=true").with_sites(paths), tmp_path)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_no_cluster_of_an_older_model_has_too_few_patients(seed):
+    rng = np.random.default_rng(seed)
+    patients = np.repeat(range(20), rng.integers(1, 30, 20))
+    rows = torch.tensor(np.stack([patients, rng.random(len(patients))], 1))
+    clusters = Clustering(patients, 5).merged(narrow_clusters(rows, 32), rows, np.arange(len(rows)))
+    assert sum(map(len, clusters)) == len(rows)
+    assert 5 <= min(len(one[:, 0].unique()) for one in clusters) < 20
+
+
+@pytest.mark.parametrize("name", IDS)
+def test_folders_that_may_be_patients_stop_a_run_until_the_user_says_what_they_are(tmp_path, name):
+    rng = np.random.default_rng(0)
+    for folder in ("odd", *map(name.format, range(5))):
+        (place := tmp_path / "site" / "study" / folder).mkdir(parents=True)
+        for n in range(4):
+            Image.fromarray(rng.integers(256, size=(17, 17), dtype="u1")).save(place / f"{n}.png")
+
+    def plan(*words):
+        given = Sources({}, None, ("score.scorer=random", "site.min_patients=1", *words), {})
+        return started(given.with_sites([tmp_path / "site"]), tmp_path)[0]
+
+    with pytest.raises(DataError, match=r"site\.together=folder.*train\.conditional=true"):
+        plan()
+    assert len(plan("train.conditional=true").config.classes) == 6
+    data = plan("site.together=folder").dataset
+    assert (data.classes, len({*data.patients, *data.test_patients})) == (1, 6)

@@ -24,6 +24,8 @@ from p2pgan.study import _classes, _pace
 from p2pgan.study._families import first_contribution
 from p2pgan.study.replica import Replica
 from p2pgan.study.training import Means, SiteTrainer, codec_of
+from tests.daemon.forked import Forked
+from tests.docs import terminal
 from tests.docs.terminal import done
 from tests.sites import write_shaded
 from tests.study.processes import free_address, run_both, status
@@ -194,13 +196,13 @@ def test_labels_that_are_no_classes_stay_at_the_site_and_spellings_must_agree():
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
-def test_a_founder_whose_classes_are_all_too_small_gets_a_study_without_classes(tmp_path):
+def test_a_founder_whose_classes_are_all_too_small_must_ask_for_a_study_without_classes(tmp_path):
     for shade in ("dark", "light"):
         write_shaded(tmp_path / "images", shade, 24, side=17)
     founding = f"study new {tmp_path / 'a'} --data {tmp_path / 'images'} --address none -i 8"
-    assert "classes: none" in done(
-        f"{founding} --set site.min_patients=30 --set score.scorer=random"
-    )
+    founding += " --set site.min_patients=30 --set score.scorer=random"
+    assert "every class has fewer" in str(terminal.p2pgan(founding).exception)
+    assert "classes: none" in done(f"{founding} --set train.conditional=false")
 
 
 @pytest.mark.slow
@@ -252,3 +254,44 @@ def test_a_default_study_makes_all_sites_classes_until_a_site_is_removed(tmp_pat
     assert sorted(one["is_removed"] for one in exported["study"]["members"]) == [False, True]
     assert status("a")["unaware"] == []
     assert Run.open(Path("a")).checkpoint("a").state  # so that the study can be extended
+
+
+def found_study(*settings):
+    """Founds the study `a` on `images/a`, and returns its terms and the command that joins `b`."""
+    small = "score.scorer=random", "score.samples=8", "score.times=1", "batch_size=2", *settings
+    founding = f"study new a --data images/a --name a --address {free_address()}"
+    terms = done(f"{founding} --set {' --set '.join(small)}")
+    ticket = done("study invite a b").strip()
+    return terms, f"join b {ticket} --data images/b --address none --yes"
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("pretrained")
+def test_a_small_site_joins_only_by_its_own_choice_to_pool(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_shaded(Path("images/a"), "dark", 30, side=17)
+    write_shaded(Path("images/a"), "light", 9, side=17)
+    write_shaded(Path("images/b"), "light", 10, side=17)
+    terms, joining = found_study("iterations=32", "site.small_groups=pool")
+    assert "who was in it" in terms
+    with Forked("-m", "p2pgan", "study", "run", "a") as founder:
+        terminal.wait_until(lambda: "listens at" in founder.output, founder)
+        assert "at least 16" in str(terminal.p2pgan(f"study {joining}").exception)
+    generator, model = run_both("run a", f"{joining} --set site.small_groups=pool")
+    assert model.family.class_sizes(generator)[:, -1].gt(0).tolist() == [False, True]
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("pretrained")
+def test_a_class_that_comes_too_late_for_a_part_is_reported(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for site, count in (("a", 24), ("b", 25)):
+        write_shaded(Path("images", site), "dark", count, side=17)
+    _, joining = found_study("iterations=2", "model=parts-17-gray-x2", "classes=dark,light")
+    run_both("run a", joining)
+    write_shaded(Path("images/a"), "light", 24, side=17)
+    with Forked("-m", "p2pgan", "study", "extend", "a", "-i", "2") as founder:
+        terminal.wait_until(lambda: "listens at" in founder.output, founder)
+        with Forked("-m", "p2pgan", "study", "run", "b"):
+            founder.wait()
+    assert "began without" in founder.output

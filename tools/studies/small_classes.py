@@ -2,10 +2,12 @@
 
     python -m tools.studies.small_classes rare
     python -m tools.studies.small_classes identified IMAGES.npz [ITERATIONS]
+    python -m tools.studies.small_classes pooled mnist|IMAGES [ITERATIONS [SEED ...]]
 
 `rare` trains on MNIST classes of 3,000, 3,000 and 20 images, and counts the samples that show their
 class. `identified` deals the `images` of a file at random into classes of several sizes, trains on
 all of them, and then looks for each class's images among 1,000 others, with only the export.
+`pooled` measures what `site.small_groups=pool` learns and reveals.
 """
 
 import runpy
@@ -25,6 +27,7 @@ from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.library.paths import data_dir
 from p2pgan.pixels import to_uint8
 from p2pgan.run.results.saved import Run
+from tools.studies._pooled_classes import pooled
 
 _SIZES = (1, 1, 3, 3, 5, 5, 8, 8, 10, 10, 12, 12, 16, 16, 20, 20, 32, 200)
 _OTHERS, _SAMPLES, _SLICES = 1000, 300, 20
@@ -111,5 +114,8 @@ if __name__ == "__main__":
             rare(Path(place))
         elif sys.argv[1:2] == ["identified"] and sys.argv[2:]:
             identified(Path(place), Path(sys.argv[2]), int((sys.argv[3:] or [400])[0]))
+        elif sys.argv[1:2] == ["pooled"] and sys.argv[2:]:
+            length, *seeds = map(int, sys.argv[3:] or ["400"])
+            pooled(Path(place), sys.argv[2], length, seeds or [0, 1, 2])
         else:
             sys.exit(__doc__)

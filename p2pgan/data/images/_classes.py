@@ -116,7 +116,7 @@ def are_patients(tree: ImageTree) -> bool:
 def check_not_patients(tree: ImageTree) -> None:
     """Raises `ChoiceError` if the classes are folders that nothing tells from patients."""
     is_said = RULES.get().together not in ("auto", "file") or all(f.patient for f in tree.files)
-    if not is_said and may_be_patients(tree.names) and _has_class_folders(tree):
+    if not (is_said or are_ids(tree)) and may_be_patients(tree.names) and _has_class_folders(tree):
         raise ChoiceError(
             message=f"cannot tell whether the folders {names_text(tree.names, 3)} are patients or "
             "classes",

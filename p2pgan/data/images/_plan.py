@@ -117,8 +117,11 @@ def _derived(found: Findings, at: str) -> Plan:
     return Plan(windows, plane)
 
 
-def why_no_classes(sites: Mapping[str, Counter[str]]) -> str:
-    """Returns why a run does not use these sites' classes unasked, or "" if it does."""
+def why_no_classes(sites: Mapping[str, Counter[str]], *, by_site: bool) -> str:
+    """Returns why a run does not use these sites' classes unasked, or "" if it does.
+
+    With `by_site`, it is enough that one site's classes are large, whatever the others add.
+    """
     labels = sum(sites.values(), Counter[str]())
     if not labels:
         return "the images have no usable labels"
@@ -128,7 +131,8 @@ def why_no_classes(sites: Mapping[str, Counter[str]]) -> str:
         return "there is only one"
     if len(labels) > CLASSES_MAX:
         return f"there are more than {CLASSES_MAX}"
-    if labels.total() < CLASS_IMAGES_MIN * len(labels):
+    judged = [labels, *(own for own in sites.values() if by_site and len(own) > 1)]
+    if all(own.total() < CLASS_IMAGES_MIN * len(own) for own in judged):
         return f"they have fewer than {CLASS_IMAGES_MIN} images on average"
     return ""
 

@@ -25,6 +25,7 @@ from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites._shared.clusters import Clustering
 from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.gan.tasks import Task
@@ -55,6 +56,8 @@ class Setup(NamedTuple):
     """The generator of the checkpoint that the run starts from, and the shape of its table."""
     is_secret: bool
     """Whether privacy noise must not follow from the run's seed."""
+    least: int = 1
+    """The fewest patients that a group of images may have."""
 
 
 class Family:
@@ -88,9 +91,10 @@ class Family:
         """Yields each node's groups of similar images, as many as the table has room for."""
         data, (classes, _, clusters) = setup.data, self.model.sites
         labels, shape = data.labels * bool(self.model.classes), (classes, clusters)
+        way = Clustering(data.patients, setup.least, clustering)
         for node, shard in data.shards.items():
             rng = stream(setup.config.seed, node, "clusters")
-            yield Groups.of(data.images, labels, shard, shape, rng, _clustering=clustering)
+            yield Groups.of(data.images, labels, shard, shape, rng, _clustering=way)
 
     # Training
 
@@ -155,6 +159,10 @@ class Family:
     def class_sizes(self, generator_V: Tensor) -> Tensor:
         """Returns the image counts, with the class as their first dimension."""
         return self.sizes(generator_V)
+
+    def for_site(self, generator_V: Tensor, table: SizeTable, node: str) -> Tensor:
+        """Returns a copy of a generator that makes only images like those of one node's site."""
+        return table.only(generator_V, node)
 
     def youngest(self, generator_V: Tensor) -> tuple[str, float]:
         """Returns the name of what has trained least, and its iterations; infinite if unknown."""

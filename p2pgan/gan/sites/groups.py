@@ -4,7 +4,7 @@ Shape letters: M images, D values of a thumbnail, K classes, S slots, J clusters
 """
 
 import hashlib
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan.gan.sites._shared.clusters import AT_ONCE, CLUSTER_MIN, CLUSTER_USUAL
+from p2pgan.gan.sites._shared.clusters import AT_ONCE, CLUSTER_MIN, CLUSTER_USUAL, Clustering
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.pixels import to_float
 
@@ -53,13 +53,13 @@ class Groups:
         shape_KJ: tuple[int, int],
         rng: np.random.Generator,
         *,
-        _clustering: Callable[[Tensor, int], list[Tensor]] | None = None,
+        _clustering: Clustering | None = None,
     ) -> "Groups":
         """Clusters the uint8 images whose indices are in `shard`, separately for each class.
 
         `shape_KJ` is the number of classes and the maximum number of clusters per class.
         """
-        values = 256 * images.shape[1]
+        values, way = 256 * images.shape[1], _clustering or Clustering()
         centres, sizes = torch.zeros(*shape_KJ, values).double(), torch.zeros(shape_KJ)
         axes = torch.zeros(*shape_KJ, values, _AXES).double()
         for label in np.unique(labels[shard]):
@@ -67,7 +67,8 @@ class Groups:
             fitted = places[:_CLUSTERED_MAX]
             parts = np.split(fitted, range(AT_ONCE, len(fitted), AT_ONCE))
             x_MD = torch.cat([_thumbnails(torch.from_numpy(to_float(images[p]))) for p in parts])
-            for cluster, own_MD in enumerate((_clustering or _clusters)(x_MD, shape_KJ[1])):
+            found = way.merged((way.divide or _clusters)(x_MD, shape_KJ[1]), x_MD, fitted)
+            for cluster, own_MD in enumerate(found):
                 centres[label, cluster] = centre_D = own_MD.mean(0)
                 sizes[label, cluster] = len(own_MD) * len(places) / len(x_MD)
                 _, spread, rows = torch.linalg.svd(own_MD - centre_D, full_matrices=False)

@@ -45,9 +45,10 @@ def learned_part(data: Dataset, sampler: Sampler) -> Dataset:
     Otherwise an attack would tell training images from held-out ones by their classes.
     """
     model = sampler.model
-    if not (model.kind.omits_classes and model.classes):
+    if not (model.sites and model.classes) or model.kind.traits.is_private:
         return data
-    learned = _sizes(sampler).sum(1).gt(0).nonzero().flatten().numpy()
+    sizes = [model.family.class_sizes(one).flatten(1) for one in sampler.generators.values()]
+    learned = torch.cat(sizes, 1).sum(1).gt(0).nonzero().flatten().numpy()
     own, tests = np.isin(data.labels, learned), np.isin(data.test_labels, learned)
     if not (own.any() and tests.any()) or (own.all() and tests.all()):
         return data
@@ -99,9 +100,14 @@ class JointAuditor:
         sizes_KS, data = _sizes(self._sampler), self._data
         if not self._model.classes:
             data = replace(data, labels=np.zeros_like(data.labels))
-        counts = patients_by_class(data)
-        learned = sizes_KS.sum(1).gt(0).nonzero().flatten().tolist()
-        is_counted = self._config.robust.is_trusting and bool(learned)  # or else it holds shares
+        counts, site = patients_by_class(data), self._config.site
+        if site._pools:  # a pooled group has no statistics of its own
+            counts = {k: count for k, count in counts.items() if count >= site.min_patients}
+        learned = (
+            JointGenerator.offered(sizes_KS / SIZE_UNIT).sum(1).gt(0).nonzero().flatten().tolist()
+        )
+        # Under a robust rule, the table holds proportions.
+        is_counted = self._config.robust.is_trusting and bool(sizes_KS.gt(0).any())
         return {
             "smallest_count": round(float(sizes_KS[sizes_KS > 0].min())) if is_counted else None,
             "fewest_patients": min((counts[k] for k in learned if k in counts), default=None),
@@ -148,7 +154,7 @@ class JointAuditor:
         """Returns descriptions from a generator's prior, equally many of each class and site."""
         network = cast(ModuleNetwork, self._model.generator)
         generator = cast(JointGenerator, network.with_weights(vector_P))
-        pairs = generator.sizes[..., 0].gt(0).nonzero()
+        pairs = generator.offered(generator.sizes[..., 0]).gt(0).nonzero()
         pairs = pairs if len(pairs) else pairs.new_zeros(1, 2)
         labels, slots = pairs[torch.arange(_DRAWS) % len(pairs)].unbind(1)
         noise = self._normal(_DRAWS, generator.described)

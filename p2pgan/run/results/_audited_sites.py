@@ -153,8 +153,8 @@ def _parts(whole: Sampler, table: SizeTable | None, node: str | None = None) -> 
         return whole
     (vector_P,) = whole.generators.values()
     parts = {
-        one: table.only(vector_P, one)
+        one: whole.model.family.for_site(vector_P, table, one)
         for one in ([node] if node else table.slots)
-        if (table.view(vector_P)[:, table.slot(one)] > 0).any()
+        if table.view(vector_P)[:, table.slot(one)].any()
     }
     return replace(whole, generators=parts, stream="") if parts else whole

@@ -40,7 +40,7 @@ def gaps_of(
         return Gaps([])
     lines = [short] if (short := shortness(model, vector_V)) else []
     sizes_KSJ = model.family.sizes(vector_V)
-    if missing := [name for name, slot in slots.items() if not (sizes_KSJ[:, slot] > 0).any()]:
+    if missing := [name for name, slot in slots.items() if not sizes_KSJ[:, slot].any()]:
         lines.append(
             f"the generator makes the images of only {len(slots) - len(missing)} of the "
             f"{len(slots)} sites: nothing has arrived from {names_text(missing)}"

@@ -10,6 +10,7 @@ from p2pgan.data.datasets import OWN, Dataset, kind_of
 from p2pgan.data.images.cache import remembered
 from p2pgan.errors import DataError
 from p2pgan.gan.scoring.utility import Labels
+from p2pgan.run._reading import patient_limit
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import RunImages, Say, has_own, own_images, shared_images
 from p2pgan.run.results.saved import Run
@@ -80,8 +81,10 @@ def images_of(
             privacy=config.privacy,
             revision=config.revision,
         )
-        if run.model.kind.omits_classes:  # the site may have small classes that the run lacks
+        if patient_limit(run.config) > 1:  # the site may have small classes that the run lacks
             own = replace_settings(own, model=config.model, train=config.train)
+        else:  # a limit would choose other test images than the run had
+            own = replace_settings(own, site=replace_settings(config.site, min_patients=1))
         return own_images(own, shape, say)
     if has_own(config):
         return own_images(config, shape, say)

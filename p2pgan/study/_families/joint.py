@@ -92,7 +92,7 @@ class JointStudy(SummedStudy):
         for site, contribution in sorted(replica.contributions.items()):
             own, slot = Portion.of(contribution.sum_P, self._plan), slots.slot(site)
             table.age.add_(own.age)
-            if site in replica.members.current and own.sizes_K.gt(0).any():
+            if site in replica.members.current and own.sizes_K.any():
                 table.sizes_KS1[:, slot, 0] = own.sizes_K[: len(table.sizes_KS1)]
                 table.clocks_S[slot], table.presence_S[slot] = own.clock[0].abs(), 1
                 if own.clock < 0:

@@ -65,6 +65,16 @@ class Examples:
     describe: Describer
     stages: Stages
     device: torch.device
+    pools: bool = False
+    """Whether the classes with fewer than `least` patients are pooled with other sites'."""
+
+    @cached_property
+    def shares(self) -> dict[int, float]:
+        """The patients of each pooled class as a fraction of `least`, by label."""
+        labels = self.labels[self.shard]
+        known = np.unique(labels).tolist() if self.pools else []
+        counts = {label: len(np.unique(self.patients[labels == label])) for label in known}
+        return {label: count / self.least for label, count in counts.items() if count < self.least}
 
     @cached_property
     def sizes_K1(self) -> Tensor:
@@ -77,12 +87,13 @@ class Examples:
         """The places in `shard` of each class's images, and how often training draws the class.
 
         That goes by the square root of its size, but is at least about half of an even share, so
-        that a rare class gets enough training.
+        that a rare class gets enough training. A pooled class gets its share of that.
         """
         labels = self.labels[self.shard]
         members = [np.flatnonzero(labels == label) for label in np.unique(labels)]
         roots = np.sqrt([len(one) for one in members])
         chances = np.maximum(roots / roots.sum(), 0.5 / len(roots))
+        chances *= [self.shares.get(label, 1) for label in np.unique(labels).tolist()]
         return members, chances / chances.sum()
 
     @cached_property

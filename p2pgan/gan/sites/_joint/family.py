@@ -24,10 +24,12 @@ from p2pgan.gan.sites._joint.conditioning import Describer, Stages
 from p2pgan.gan.sites._joint.examples import Examples
 from p2pgan.gan.sites._joint.networks import JointDiscriminator, JointGenerator, new_joint
 from p2pgan.gan.sites._joint.site_table import VALUE_MAX, SiteTable, keeping_newest_rows
+from p2pgan.gan.sites._joint.small_groups import merge_shares
 from p2pgan.gan.sites._joint.step import JointTask
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
 from p2pgan.gan.sites._shared.features import Features, frozen_network
 from p2pgan.gan.sites._shared.merging import Merger
+from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.sites.networks import views_of
 from p2pgan.text.wording import count_text, names_text
 
@@ -92,6 +94,7 @@ class JointFamily(NamedFamily):
                 shard=shard,
                 patients=shard if data.patients is None else data.patients[shard],
                 least=config.site.min_patients,
+                pools=config.site._pools,
                 generator=cast(JointGenerator, self.layer.module),
                 describe=describe,
                 stages=stages,
@@ -131,6 +134,16 @@ class JointFamily(NamedFamily):
         theirs = theirs if merger.is_trusting else [one.credible(own[0]) for one in theirs]
         return keeping_newest_rows(own, theirs, merger.slot, is_resumed=merger.is_resumed)
 
+    def class_sizes(self, generator_V: Tensor) -> Tensor:
+        return JointGenerator.offered(self.sizes(generator_V)[..., 0])
+
+    def for_site(self, generator_V: Tensor, table: SizeTable, node: str) -> Tensor:
+        """A class that the site pools is made as all sites have it."""
+        own_V, sizes_KS1 = table.only(generator_V, node), self.sizes(generator_V)
+        is_pooled_K = sizes_KS1[:, table.slot(node), 0] < 0
+        self.sizes(own_V)[is_pooled_K] = sizes_KS1[is_pooled_K]
+        return own_V
+
     def youngest(self, generator_V: Tensor) -> tuple[str, float]:
         return "the generator", self.site_table(generator_V).iterations()
 
@@ -149,6 +162,7 @@ class JointFamily(NamedFamily):
     def anonymize(self, generator_V: Tensor, digest: Callable[[Tensor], str]) -> None:
         for tensor in self.site_table(generator_V)[:-1]:
             tensor.zero_()
+        merge_shares(self.sizes(generator_V)[..., 0])
 
     def disclosures(self, config: RunConfig, nets: str, *, rotates: bool) -> Iterator[str]:
         yield f"changes to the weights of the {nets}, from training on this site's images"
@@ -157,6 +171,11 @@ class JointFamily(NamedFamily):
             f"on Gaussians of clusters of at least {config.site.min_patients} patients (or "
             "images, without patient ids; `site.min_patients`)"
         )
+        if config.site._pools:
+            yield (
+                "the name and the number of patients of each smaller class, and changes from which "
+                "a member can tell who was in it (`site.small_groups`)"
+            )
 
 
 def _behind_text(
@@ -176,7 +195,7 @@ def _behind_text(
         f"the images of {sites_text(behind)} have had at most {count_text(most, 'iteration')}, "
         "too few for the generator to make them"
     )
-    has_KS = table.sizes_KS1[..., 0] > 0
+    has_KS = table.sizes_KS1[..., 0] != 0
     are_theirs_K = has_KS.any(1) & (has_KS.sum(1) == has_KS[:, behind].sum(1))
     if classes and (labels := are_theirs_K.nonzero().flatten().tolist()):
         text += f", and no other site has {names_text((classes[k] for k in labels), len(labels))}"

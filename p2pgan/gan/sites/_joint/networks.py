@@ -54,6 +54,9 @@ class JointGenerator(nn.Module):
     """What gives the color and the logarithm of the contrast a spread of about 1 around 0."""
     MARGIN_MAX = 4
     """The most gray levels from which a pixel is drawn onto a flat background."""
+    SHARE, POOL_SIZE = -0.1, 0.0016
+    """The entry in the table of image counts for a pooled group that has just enough patients, and
+    the count that it stands for. The prior knows all pooled groups by the slot after the last."""
 
     def __init__(self, channels: int, side: int, classes: int) -> None:
         super().__init__()
@@ -144,12 +147,23 @@ class JointGenerator(nn.Module):
         """Picks a class and a site for each latent, whose first values serve as random numbers."""
         # An angle is uniform, and stays the same when latents are scaled.
         turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
-        sizes = self.sizes.flatten(1).clamp(min=0)
+        sizes = self.offered(self.sizes.flatten(1))
         labels = self.pick(sizes.sum(1)[None], turns[:, 0])
         if self.classes:
             asked = latents[:, -self.classes :]
             labels = torch.where(asked.sum(1) > 0, asked.argmax(1), labels)
         return labels, self.pick(sizes[labels], turns[:, 1])
+
+    @classmethod
+    def offered(cls, sizes: Tensor) -> Tensor:
+        """Turns image counts `(K, S)` into weights for sampling, with a last column for the pools.
+
+        A pool counts only if it has enough patients, and then at least as an average site does.
+        """
+        own, shares = sizes.clamp(min=0), sizes.clamp(max=0).sum(1) / cls.SHARE
+        average = own.sum(1) / own.sign().sum(1).clamp(min=1)
+        pools = torch.maximum(shares * cls.POOL_SIZE, average) * (shares > 0.999).to(own.dtype)
+        return torch.cat([own, pools[:, None]], 1)
 
     def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
         """Samples an index in proportion to `weights` for each uniform number in `turns`."""

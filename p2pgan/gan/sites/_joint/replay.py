@@ -97,10 +97,12 @@ def batches(
     """Prepares the replay batches of `count` iterations, on the images of the teacher's sites."""
     slots = torch.tensor([*teacher.slots], device=sizes_KS.device)
     # Every site gets as much replay, and its rare classes get more than their share.
-    chances_KS = sizes_KS[:, slots].clamp(min=0).sqrt().cpu().numpy().astype(float)
+    counts_KS = sizes_KS.maximum(sizes_KS * generator.POOL_SIZE / generator.SHARE)
+    chances_KS = counts_KS[:, slots].sqrt().cpu().numpy().astype(float)
     chances = (chances_KS / chances_KS.sum(0)).ravel()
     drawn = torch.from_numpy(rng.choice(len(chances), count * _POINTS, p=chances / chances.sum()))
     labels, slots = (drawn // len(slots)).to(slots), slots[drawn % len(slots)]
+    slots = slots.masked_fill(sizes_KS[labels, slots] < 0, generator.SLOTS)
     starts, others = normal(rng, 2, len(drawn), generator.described, like=sizes_KS)
     descriptions = generator.draw(teacher.weights, starts, labels, slots)
     times, codes = times_of(rng, len(drawn), starts), generator.codes(labels, slots)

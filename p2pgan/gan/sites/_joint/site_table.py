@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 import torch
 from torch import Tensor
 
+from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, iterations_of
 from p2pgan.gan.sites._shared.merging import copy_slots, newer
@@ -75,7 +76,7 @@ class SiteTable(NamedTuple):
 
     def clocks(self) -> dict[int, float]:
         """Returns the iterations of each site that has images in the site table, by its slot."""
-        slots = self.sizes_KS1.sum((0, 2)).gt(0).nonzero().flatten()
+        slots = self.sizes_KS1.abs().sum((0, 2)).gt(0).nonzero().flatten()
         clocks = (self.clocks_S / self.presence_S.clamp(min=_PRESENCE_MIN))[slots] * AGE_UNIT
         return dict(zip(slots.tolist(), clocks.nan_to_num(0, 0, 0).tolist(), strict=True))
 
@@ -86,9 +87,9 @@ class SiteTable(NamedTuple):
         """
         is_present_S = self.presence_S > _PRESENCE_MIN
         factors_S = is_present_S / self.presence_S.clamp(min=_PRESENCE_MIN)
-        self.sizes_KS1.mul_(factors_S[:, None]).clamp_(0, VALUE_MAX)
-        self.sizes_KS1.mul_(self.sizes_KS1 > 0.5 / SIZE_UNIT)
-        self.presence_S.copy_(self.sizes_KS1.sum((0, 2)) > 0)
+        self.sizes_KS1.mul_(factors_S[:, None]).clamp_(JointGenerator.SHARE, VALUE_MAX)
+        self.sizes_KS1.mul_(self.sizes_KS1.abs() > 0.5 / SIZE_UNIT)
+        self.presence_S.copy_(self.sizes_KS1.abs().sum((0, 2)) > 0)
         self.clocks_S.mul_(factors_S * self.presence_S).clamp_(0, VALUE_MAX)
         self.age.clamp_(max=VALUE_MAX)
 
@@ -155,6 +156,11 @@ class SiteTable(NamedTuple):
         """Begins a new edition of a site's row, whose clock starts at 0."""
         self.editions_S[slot] += 1 / AGE_UNIT
         self.clocks_S[slot] = 0
+
+    def enter(self, slot: int) -> None:
+        """Makes the row of a site that cannot train yet newer than an empty one."""
+        self.clocks_S[slot].clamp_(min=0.25 / AGE_UNIT)
+        self.presence_S[slot] = 1
 
     def sign(self, slot: int, own: int, began: int = 0) -> None:
         """Notes that the site in `slot` has just finished its iteration number `own`.

@@ -32,9 +32,10 @@ from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, Examples
 from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, feature_distances, pixel_distance
 from p2pgan.gan.sites._joint.momentum import OuterMomentum
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
-from p2pgan.gan.sites._joint.prior import Flow, Regression, normal, prior_loss
+from p2pgan.gan.sites._joint.prior import Clusters, Flow, Regression, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, ReplayBatch, Teacher
 from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, class_means_of
+from p2pgan.gan.sites._joint.small_groups import SmallGroups, taught_clusters
 from p2pgan.gan.sites._shared.ages import WARM_UP
 from p2pgan.gan.sites._shared.distances import relative_errors, total
 from p2pgan.gan.sites._shared.lanes import Gradients, Lanes, lanes_on
@@ -153,6 +154,9 @@ class _Learner:
         self.examples, self.slot, self.descent = examples, slot, descent
         self.period = period
         """The length of the site's current round."""
+        self.small = SmallGroups(examples, slot)
+        self.taught: Clusters | None = None
+        """The Gaussians that the prior learns in the next iterations."""
         self.tenure = Tenure()
         self.drift_P = torch.zeros_like(descent.change_P)
         """The sum of the site's steps in this round."""
@@ -223,13 +227,19 @@ class JointTask:
         table = SiteTable(*(tensor[0] for tensor in player.tensors[len(self.entries) :]))
         if self.table.is_trusting:  # a robust rule keeps the rows whole (`SizeTable.guarded`)
             table.restore()
-        self.table.write(table.sizes_KS1, self.nodes[index], learner.examples.sizes_K1)
+        self.table.write(table.sizes_KS1, self.nodes[index], learner.small.whole.sizes_K1)
+        learner.small.announce(table.sizes_KS1[..., 0])
+        if (examples := learner.small.admitted(table.sizes_KS1[..., 0])) is None:
+            table.enter(learner.slot)
+            return self._wait(learner, block, feed, iterations)
+        if examples is not learner.examples:
+            learner.examples, learner.taught = examples, None
         with (
             torch.inference_mode(False),
             torch.enable_grad(),
             lanes_on(table.age.device, iterations if self.batch < _WIDE_BATCH else 1) as lanes,
         ):
-            class_means = class_means_of(learner.examples.clusters)
+            class_means = class_means_of(learner.small.whole.clusters)
             with torch.inference_mode():
                 learner.tenure.note(table, learner.slot, class_means, learner.descent.steps)
             judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
@@ -241,6 +251,25 @@ class JointTask:
                 with torch.inference_mode():
                     block.critics.player.correct()
         return Losses.mean_of(losses)
+
+    def _wait(self, learner: _Learner, block: Block, feed: Feed, iterations: int) -> Losses:
+        """Computes gradients and discards them, for a site that may train on nothing yet.
+
+        The site thus keeps the others' pace. Otherwise it would use up its iterations before it has
+        heard of them, and a trial would find that an iteration takes no time.
+        """
+        with torch.inference_mode(False), torch.enable_grad():
+            learner.examples = learner.small.whole
+            learner.taught = learner.examples.clusters
+            tensors, judge = self._trained(block.generator), Bound(block.critics.player)
+            for _ in range(iterations):
+                drawn = self._drawn(learner, _rng_from(feed), is_warming_up=False)
+                self._gradients(learner, tensors, judge, drawn)
+        learner.taught, nothing = None, learner.drift_P.new_zeros(())
+        return Losses.mean_of([(nothing, nothing)])
+
+    def _trained(self, player: Player) -> list[Tensor]:
+        return [recordable(one[0]).requires_grad_() for one in player.tensors[: len(self.entries)]]
 
     def _played(self, learner: _Learner) -> int:
         """Returns the iterations of this round so far. No replay outlasts it, so none is saved."""
@@ -260,9 +289,7 @@ class JointTask:
         All their gradients are computed at the same weights, and then applied in turn.
         """
         (player, judge), descent = networks, learner.descent
-        tensors = [
-            recordable(one[0]).requires_grad_() for one in player.tensors[: len(self.entries)]
-        ]
+        tensors = self._trained(player)
         rngs = [_rng_from(feed) for _ in range(count)]
         is_warming_up = table.iterations() < WARM_UP
         if self._played(learner) % replay.PLANNED == 0 or not learner.replays:
@@ -270,6 +297,10 @@ class JointTask:
             if not self._played(learner):
                 self._outer_step(learner, tensors, table)
             learner.replays = self._replays(learner, tensors, table, rngs[0])
+            learner.taught = None
+        if learner.taught is None:
+            weights, sizes_KS = descent.named(tensors), recordable(table.sizes_KS1)[..., 0]
+            learner.taught = taught_clusters(learner.examples, weights, sizes_KS, rngs[0])
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
         for gradients in found:
@@ -334,8 +365,9 @@ class JointTask:
         noise_BZ = normal(rng, self.batch, self.generator.NOISE, like=real.images)
         uniforms = torch.from_numpy(rng.random((6, 1, 1), np.float32))
         uniforms[0] = (2 * uniforms[0] - 1).clamp(min=0)  # zooming blurs, so half go without
-        labels, points, times, velocities = examples.clusters.flow(rng, _FLOW_POINTS)
-        codes = self.generator.codes(labels, torch.full_like(labels, learner.slot))
+        assert learner.taught is not None
+        labels, points, times, velocities = learner.taught.flow(rng, _FLOW_POINTS)
+        codes = self.generator.codes(labels, learner.small.slots(labels))
         replayed = learner.replays.pop() if learner.replays else None
         if not is_warming_up:
             assert examples.scales  # computed here, before the lanes need them

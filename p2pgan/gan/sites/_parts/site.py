@@ -48,6 +48,11 @@ _DISPLACED: Final = (
     "the other nodes hold a part that this site has trained on other images, and the result will "
     "show those too; to be rid of them, start all nodes anew"
 )
+_NEW_CLASS: Final = (
+    "this site has a class that its part of the generator began without, and a part that has "
+    "trained learns hardly any new class, so its samples may show other classes; to learn it, "
+    "start a new run or study with `--from`"
+)
 _ANEW: Final = (
     "a site's groups match no part of the checkpoint, so its part begins anew with the warm-up; "
     "that also happens to a class of over 2,000 images if the site's place or the seed has changed"
@@ -114,6 +119,9 @@ class Site:
         `parts` is the node's generator, and `given` that of the checkpoint which the run starts
         from. After a crash, the shared copy of a part may have trained for longer than the site's.
         """
+        had_K = parts.sizes_KSJ[:, self.slot].gt(0).any(1)
+        if had_K.any() and self.groups.sizes_KJ[~had_K].any():
+            note(_NEW_CLASS, "this site's images")
         age = parts.iterations()[self.held]
         if age > self.iterations:
             if self.is_displaced(parts):

@@ -1,7 +1,9 @@
 """Divides a site's images into narrow clusters."""
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
+import numpy as np
 import torch
 from torch import Tensor
 from torch.nn import functional
@@ -15,6 +17,38 @@ _CLUSTER_NARROW: Final = 24
 
 CLUSTER_USUAL, CLUSTER_MIN = 100, 16
 """The target and the minimum number of images per cluster. A smaller cluster would leak them."""
+
+
+class Clustering(NamedTuple):
+    """How images are clustered, so that no cluster describes fewer than `least` patients."""
+
+    patients: np.ndarray | None = None
+    """The patient of each image; `None` if every image counts as one."""
+    least: int = 1
+    divide: Callable[[Tensor, int], list[Tensor]] | None = None
+    """Divides rows into at most so many clusters; `None` stands for k-means."""
+
+    def merged(self, clusters: list[Tensor], x_MD: Tensor, indices: np.ndarray) -> list[Tensor]:
+        """Merges each cluster that has too few patients into the nearest other one.
+
+        The clusters consist of the rows of `x_MD`, which are those of the images at `indices`.
+        """
+
+        def count(own_MD: Tensor) -> int:
+            if self.patients is None or self.least == 1:
+                return len(own_MD)
+            rows = torch.cdist(own_MD, x_MD).argmin(1).numpy()
+            return len(np.unique(self.patients[indices[rows]]))
+
+        clusters, counts = [*clusters], [*map(count, clusters)]
+        while len(clusters) > 1 and min(counts) < self.least:
+            small_MD = clusters.pop(place := counts.index(min(counts)))
+            del counts[place]
+            gaps = [float(small_MD.mean(0).dist(one.mean(0))) for one in clusters]
+            nearest = gaps.index(min(gaps))
+            clusters[nearest] = torch.cat([clusters[nearest], small_MD])
+            counts[nearest] = count(clusters[nearest])
+        return clusters
 
 
 def narrow_clusters(x_MD: Tensor, most: int) -> list[Tensor]:

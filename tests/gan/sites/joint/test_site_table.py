@@ -15,6 +15,7 @@ import torch
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.sites._joint.family import JointFamily
+from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.replay import Attendance
 from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, keeping_newest_rows
 from p2pgan.gan.sites._shared.ages import AGE_UNIT
@@ -195,7 +196,9 @@ def test_a_damaged_site_table_leaves_the_rows_usable_and_the_own_one_whole(pair)
         gaps_at(own)
         own.site_table.restore()
         attendance.note(own.site_table.clocks(), now)
-        assert all(one.isfinite().all() and one.min() >= 0 for one in own.site_table[1:])
+        assert all(one.isfinite().all() and one.min() >= 0 for one in own.site_table[1:-1])
+        sizes = own.site_table.sizes_KS1
+        assert (sizes.isfinite() & (sizes >= JointGenerator.SHARE)).all()
         sizes = SiteTable.of(start, SHAPE).sizes_KS1
         assert own.site_table.sizes_KS1[:, own.slot].equal(sizes[:, own.slot])
 

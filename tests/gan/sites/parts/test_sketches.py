@@ -6,7 +6,7 @@ import torch
 
 from p2pgan.gan.sites._parts.networks import SKETCH
 from p2pgan.gan.sites._parts.sketches import codes_of, latent_axes, sketches_of
-from p2pgan.gan.sites._shared.clusters import narrow_clusters
+from p2pgan.gan.sites._shared.clusters import Clustering, narrow_clusters
 from p2pgan.gan.sites.groups import Groups
 
 RAMP = np.linspace(-1, 1, 16)
@@ -19,7 +19,12 @@ def groups_of(seed, pattern, channels=1):
     images = (images + rng.normal(0, 2, (24, channels, 16, 16))).clip(0, 255).astype(np.uint8)
     shape = (1, 4)
     return Groups.of(
-        images, np.zeros(24, int), np.arange(24), shape, rng, _clustering=narrow_clusters
+        images,
+        np.zeros(24, int),
+        np.arange(24),
+        shape,
+        rng,
+        _clustering=Clustering(divide=narrow_clusters),
     )
 
 

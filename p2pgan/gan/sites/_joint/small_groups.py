@@ -1,0 +1,102 @@
+"""Pools the classes of which a site has too few patients with the same classes at other sites.
+
+For such a group, a site's row holds its *share*: its patients as a fraction of the site's limit.
+
+| the table shows | the site's images of the class train |
+| --- | --- |
+| shares that sum to 1 | both networks, and the prior under a code that all sites share |
+| less, but a site with enough patients | the decoder and the discriminator |
+| neither | nothing |
+
+The prior never learns a Gaussian of the group alone. It learns its own present distribution, moved
+toward the group by a part of the share, and so comes to rest at the mean and the variances of all
+pooled patients together.
+
+Shape letters: K classes, S slots, D description, G clusters, M images, B draws.
+"""
+
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.gan.sites._joint.examples import Examples
+from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
+from p2pgan.gan.sites._joint.prior import Clusters, normal
+
+_DRAWS: Final = 64
+
+_PULL: Final = 0.75
+"""The weight of a group that is just below the limit, against the prior's own draws."""
+
+_VARIANCE_MAX: Final = 4.0
+"""A bound on the variances of those draws, which feed back into the prior."""
+
+
+class SmallGroups:
+    """Decides what a site trains on. It changes nothing for a site that pools no class."""
+
+    def __init__(self, examples: Examples, slot: int) -> None:
+        self.whole, self._slot = examples, slot
+        self._admitted: dict[tuple[int, ...], Examples] = {(): examples}
+        """The site's images without some classes, by their labels."""
+
+    def announce(self, sizes_KS: Tensor) -> None:
+        """Replaces the image counts of the small classes in the site's row by their shares."""
+        for label, share in self.whole.shares.items():
+            sizes_KS[label, self._slot] = share * JointGenerator.SHARE
+
+    def admitted(self, sizes_KS: Tensor) -> Examples | None:
+        """Returns the images of the classes of which all sites together have enough, if any."""
+        whole, is_offered_K = self.whole, JointGenerator.offered(sizes_KS).sum(1) > 0
+        waiting = tuple(label for label in whole.shares if not is_offered_K[label])
+        if waiting not in self._admitted:
+            kept = ~np.isin(whole.labels[whole.shard], waiting)
+            rest = replace(whole, shard=whole.shard[kept], patients=whole.patients[kept])
+            self._admitted = {(): whole, waiting: rest}
+        return self._admitted[waiting] if len(self._admitted[waiting].shard) else None
+
+    def slots(self, labels: Tensor) -> Tensor:
+        """Returns the slots under which the site teaches the prior these classes."""
+        is_pooled = torch.isin(labels, labels.new_tensor([*self.whole.shares]))
+        return torch.full_like(labels, self._slot).masked_fill(is_pooled, JointGenerator.SLOTS)
+
+
+@torch.no_grad()
+def taught_clusters(
+    examples: Examples, weights: Weights, sizes_KS: Tensor, rng: np.random.Generator
+) -> Clusters:
+    """Returns the Gaussians that a site teaches the prior with these `weights` next."""
+    own, generator = examples.clusters, examples.generator
+    if not examples.shares:
+        return own
+    means_GD, variances_GD = own.means_GD.clone(), own.variances_GD.clone()
+    axes_GDD, is_full_K = own.axes_GDD.clone(), generator.offered(sizes_KS)[:, -1] > 0
+    for label, share in examples.shares.items():
+        cluster = own.labels_G.tolist().index(label)  # it is too small to have been divided
+        slot = generator.SLOTS if is_full_K[label] else int(sizes_KS[label].argmax())
+        noise_BD = normal(rng, _DRAWS // 2, generator.described, like=means_GD)
+        noise_BD = torch.cat([noise_BD, -noise_BD]) / generator.TEMPERATURE
+        labels, slots = (own.labels_G.new_full((_DRAWS,), one) for one in (label, slot))
+        drawn_BD = generator.draw(weights, noise_BD, labels, slots).nan_to_num(0, 0, 0)
+        mean_D, variance_D = drawn_BD.mean(0), drawn_BD.var(0, correction=0)
+        offset_D = own.means_GD[cluster] - mean_D
+        pull = _PULL * share * bool(is_full_K[label])
+        spread_D = own.axes_GDD[cluster].square() @ own.variances_GD[cluster]
+        spread_D += (1 - pull) * offset_D.square()
+        means_GD[cluster] = mean_D + pull * offset_D
+        variances_GD[cluster] = variance_D.clamp(max=_VARIANCE_MAX).lerp(spread_D, pull)
+        axes_GDD[cluster] = torch.eye(generator.described)
+    return replace(own, means_GD=means_GD, variances_GD=variances_GD, axes_GDD=axes_GDD)
+
+
+def merge_shares(sizes_KS: Tensor) -> None:
+    """Replaces the sites' shares by their sum for each full pool, in the slot of no site."""
+    is_full_K = JointGenerator.offered(sizes_KS)[:, -1] > 0
+    sums_K = sizes_KS.clamp(max=0).sum(1)
+    sizes_KS.clamp_(min=0)
+    for label in is_full_K.nonzero().flatten().tolist():
+        uses_S = sizes_KS.gt(0).sum(0) + len(sizes_KS) * sizes_KS[label].gt(0)
+        sizes_KS[label, uses_S.argmin()] = sums_K[label]

@@ -1,0 +1,76 @@
+"""The manual's table of what leaves a site agrees with the messages that nodes really send."""
+
+import re
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from p2pgan.compression.formats import numbers
+from p2pgan.gan.sites.groups import SIZE_UNIT
+from p2pgan.sim.virtual.network import Endpoint
+from p2pgan.types import COORDINATOR
+from tests.docs.terminal import done
+
+PAGE = (Path(__file__).parents[2] / "docs" / "security.md").read_text()
+SECTION = PAGE.partition("## What leaves a site")[2].partition("\n## ")[0]
+ROWS = [line.strip("| ").split(" | ") for line in SECTION.splitlines() if line.startswith("| `")]
+
+COUNTS, ROUNDED = (17, 20), (16, 2**4.25)
+MODELS = {"`parts-`": "parts-8-gray-x3", "`mixture-`": "mixture-8-gray-x3", "`mlp-`": "mlp-digits"}
+WORDS = {"G": "generator", "D": "discriminator", "masked": "masked update", "shares": "key shares"}
+
+
+def has_class_sizes(data):
+    """Returns whether a payload begins with the rounded sizes, or has them in a sparse table."""
+    for start in range(4):
+        values = numbers(data[start : start + (len(data) - start) // 4 * 4])
+        if values[:2].tolist() == pytest.approx(ROUNDED):
+            return True
+        # The mean of three workers' tables holds a third of each count.
+        for unit in (SIZE_UNIT, 3 * SIZE_UNIT):
+            lone = unit * values[:-2][(values[1:-1] == 0) & (values[2:] == 0)]
+            if all(((lone - size).abs() < 0.05).any() for size in ROUNDED):
+                return True
+    return False
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("row", ROWS, ids=lambda row: f"{row[0]} {row[1]}")
+def test_a_row_lists_what_its_messages_hold(tmp_path, monkeypatch, row):
+    models, settings, receivers, payloads, total, classes, _ = row
+    for site in range(3):
+        images = np.random.default_rng(site).integers(256, size=(sum(COUNTS) + 4, 8, 8), dtype="u1")
+        training = {"x_train": images[4:], "y_train": np.repeat([0, 1], COUNTS)}
+        np.savez(tmp_path / f"{site}.npz", **training, x_test=images[:4], y_test=[0, 0, 1, 1])
+    sent, send = [], Endpoint.send_vector
+
+    def overheard(endpoint, order, data, chunk_bytes):
+        sent.append((endpoint._node, order, bytes(data)))
+        return send(endpoint, order, data, chunk_bytes)
+
+    monkeypatch.setattr(Endpoint, "send_vector", overheard)
+    family, (algorithm, *words) = models.partition(",")[0], re.findall("`(.+?)`", settings)
+    model = MODELS.get(family, f"{family.strip('`')}8-gray")
+    words += ["train.conditional=true", "exchange_every=1", "engine.threads=1", "batch_size=2"]
+    words += ["score.scorer=random", "score.samples=8", "score.times=1"]
+    done(
+        f"simulate --clock virtual --dataset sites:{tmp_path} --model {model} -i 2 "
+        f"--algorithm {algorithm} --out {tmp_path / '.run'} --set {' --set '.join(words)}"
+    )
+    orders = [order for node, order, _ in sent if node != COORDINATOR]
+    kinds = {
+        kind
+        for one in orders
+        for kind in ([one.purpose] if one.purpose in WORDS else one.nets or [one.purpose])
+    }
+    told = {number for one in orders for number in (one.number, one.weight)}
+    found = (
+        {"coordinator" if one.peer == COORDINATOR else "peers" for one in orders},
+        {WORDS.get(kind, kind) for kind in kinds},
+        "exact" if sum(COUNTS) in told else "a power of two" if told & {32, 64} else "no",
+        # The mean that a coordinator sends back shows what masked updates have told it.
+        any(has_class_sizes(data) for _, _, data in sent),
+    )
+    assert found == ({*receivers.split(", ")}, {*payloads.split(", ")}, total, classes == "rounded")
