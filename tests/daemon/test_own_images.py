@@ -14,8 +14,9 @@ from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.data.own import ImageSpec, read_own
 from p2pgan.pixels import to_float
 from p2pgan.run.images import unheard
+from p2pgan.run.results.saved import Run
 from tests.daemon.forked import node_start
-from tests.sites import write_sites
+from tests.sites import write_shaded, write_sites
 
 pytestmark = pytest.mark.slow
 
@@ -123,3 +124,24 @@ def test_a_node_that_has_met_nobody_says_so(tmp_path: Path, taps: dict[str, Wire
     with node_start(*words, *brief, cwd=tmp_path) as process:
         assert process.wait() == 3
     assert "warning: no neighbor" in process.output
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_daemons_pool_a_class_that_neither_has_enough_of(tmp_path, taps):
+    for node, shade, count in (("a", "dark", 40), ("a", "light", 9), ("b", "light", 10)):
+        write_shaded(tmp_path / node, shade, count, side=17)
+    rows = [{"id": node, "address": f"tcp://127.0.0.1:{taps[node]._port}"} for node in NODES]
+    edges = [{"source": "a", "target": "b"}]
+    (tmp_path / "two.json").write_text(json.dumps({"nodes": rows, "edges": edges}))
+    words = (
+        "--id {0} --data {0} --out run-{0} --overlay two.json -i 24 --batch-size 2 "
+        "--set site.small_groups=pool --set daemon.threads=1 "
+        "--set score.scorer=random --set score.samples=8 --set score.times=1"
+    )
+    a, b = (node_start(*words.format(node).split(), cwd=tmp_path) for node in NODES)
+    with a, b:
+        assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
+    run = Run.open(tmp_path / "run-b")
+    generator, family = run.checkpoint("b").generator, run.model.family
+    assert family.class_sizes(generator)[:, -1].gt(0).tolist() == [False, True]
+    assert min(family.site_table(generator).clocks().values()) >= 1
