@@ -20,7 +20,7 @@ from torch import Tensor
 from p2pgan import optional
 from p2pgan.errors import ConfigError
 from p2pgan.gan._moving_average import follow_round
-from p2pgan.gan.checkpoint import Checkpoint
+from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
@@ -41,6 +41,7 @@ from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
 from p2pgan.run._merging import has_clocks, versions_of
+from p2pgan.run._reading import has_secrets
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
@@ -149,6 +150,15 @@ class Lockstep(Simulation):
         restored(self, unpacked(next(pieces), self.experiment.device))
         for place in range(len(self.rank.own)):
             self.cohort.restore(place, next(pieces))
+        if not self.round and has_secrets(self.experiment.config) and self.experiment.price.is_once:
+            self._keep_releases()
+
+    def _keep_releases(self) -> None:
+        """Starts from any statistics that are saved, since new noise would spend ε again."""
+        plan = self.experiment
+        for generator_V, index in zip(self.cohort.vectors["G"], self.rank.own, strict=True):
+            if (path := self.directory.checkpoint(plan.nodes[index])).is_file():
+                generator_V.copy_(load(path, plan.model).generator)
 
     @property
     def generator(self) -> Tensor:
