@@ -137,6 +137,8 @@ def _final_traffic(experiment: Experiment) -> str:
         return f", and at the end all parts ({whole}) until every node has them"
     groups = experiment.algorithm.last_step_groups
     whole = bytes_text(sum(experiment.codecs[net].bytes for nets in groups for net in nets))
+    if experiment.is_paired:
+        return f", and at the end about twice {whole} for the mean of all nodes"
     return f", and at the end {whole} in each of the rounds that make all nodes agree"
 
 
