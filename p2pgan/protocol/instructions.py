@@ -276,7 +276,7 @@ class Score(Instruction, frozen=True, kw_only=True):
 
 
 class FinalScore(Score, frozen=True, kw_only=True):
-    """Score the generator of a node whose time is over, although it has iterations left."""
+    """Score the generator of a node whose training is over, although it has iterations left."""
 
 
 class Save(Instruction, frozen=True, kw_only=True):

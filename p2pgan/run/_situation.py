@@ -171,7 +171,7 @@ class Situation:
         """The run's overlay, unless it is the complete one, or preparing the run will refuse it."""
         config = self.config
         if kind_of(config.dataset) == SITES and config.nodes is None and is_family(config.overlay):
-            config = msgspec.structs.replace(config, nodes=len(self.sites))
+            config = msgspec.structs.replace(config, nodes=len(self.sites) or None)
         with suppress(OverlayError):
             return None if config.overlay == "complete" else system_of(config).overlay()
         return None
@@ -190,7 +190,8 @@ class Situation:
         """Whether every node can know the whole overlay, and that has no schedule of its own."""
         if any(key.startswith(_OF_PUSHES) for key in self.given):
             return False
-        return self.nodes <= TABLE_NODES_MAX and not _has_other_draw(self.config)
+        is_group = self.nodes != 1 and self.nodes <= TABLE_NODES_MAX
+        return is_group and not _has_other_draw(self.config)
 
     @property
     def _has_partners(self) -> bool:

@@ -203,7 +203,8 @@ COMPONENTS: Final = (
     _C("a last step", "final", needs="member_table"),
     _C("a vote", "final=agree", ALL, loses="private_outputs"),
     _C("a last step at the nodes' own pace", f"final & {_OWN_PACE}", reads="daemon.final_"),
-    _C("early stopping before a last step", "score.patience & final", needs="common_clock"),
+    _C("early stopping before a last step",
+       "score.patience & final & final=agree or exchange.draw!=pairs", needs="common_clock"),
     # Attacks and defenses.
     _C("a robust rule", RULE, None, "individual_updates member_table", "plain_mean"),
     _C("a robust rule among peers", RULE, {"average", "feedback"}, "weights_only one_process"),

@@ -65,7 +65,8 @@ def test_all_ways_stand_side_by_side_with_their_models_costs_and_differences():
     assert "diverged" not in Path("c/table.md").read_text()
     for one, other in itertools.combinations(("gossip", "gossip-ind", "fl-gan"), 2):
         differing = {key for key in runs[one] if runs[one][key] != runs[other].get(key)}
-        assert {f"`{key}`" for key in differing - {"algorithm"}} <= differences.keys()
+        unread = {"exchange.draw"} if other == "fl-gan" else set()
+        assert {f"`{key}`" for key in differing - unread - {"algorithm"}} <= differences.keys()
     assert "`train.ema`" in differences
 
 

@@ -70,7 +70,10 @@ def test_one_json_document_and_nothing_else_on_stdout(tmp_path: Path) -> None:
     assert unaccounted(RunDirectory(tmp_path / "run")) == []
     assert (tmp_path / "run" / "pictures" / "samples.png").is_file()
     sent = [r for r in records_of(RunDirectory(tmp_path / "run")) if r.kind == "vector_sent"]
-    assert {tuple(r.body.nets) for r in sent} == {("G",), ("D",)}  # type: ignore[union-attr]
+    assert {tuple(r.body.nets) for r in sent if r.body.round <= summary["rounds"]} == {
+        ("G",),
+        ("D",),
+    }
 
 
 def endless(out: Path, nodes: int) -> Forked:

@@ -250,10 +250,11 @@ def test_the_default_limit_holds_for_other_models_from_revision_7(site, tmp_path
 def test_a_fallback_names_its_losses_and_no_diagnostic_causes_one(site, tmp_path):
     paths = [site("a", {0: 30, 1: 30}), site("b", {0: 30, 1: 31})]
     for words, losses in (
-        ("train.discriminator_steps=2", ["your classes", "last step"]),
+        ("train.discriminator_steps=2", ["your classes"]),
+        ("train.discriminator_steps=2 exchange.draw=push", ["your classes", "last step"]),
         ("algorithm=gossip-swap", ["parts-"]),
     ):
-        said = started(sources(words).with_sites(paths), tmp_path)[1]
+        said = started(sources(*words.split()).with_sites(paths), tmp_path)[1]
         (line,) = (line for line in said if "falls back" in line)
         assert all(loss in line for loss in losses)
     with pytest.raises(ConfigError, match=r"diagnostic.*score\.discriminators"):

@@ -75,9 +75,14 @@ class Replay:
         self.steps = {node: [step[net] for step in own] for node, own in steps.items()}
         self.held = {node: own[0][0] for node, own in self.steps.items()}
         self.trained = dict.fromkeys(steps, 0)
+        self.rounds = {node: [0] for node in steps}
+        """The numbers of each node's rounds, of which a paired node may skip some."""
         self.sent, self.waiting, self.round = {}, defaultdict(list), 0
 
     def play(self, records):
+        for record in records:
+            if isinstance(record.body, RoundFinished):
+                self.rounds[record.node].append(record.body.round)
         for record in records:
             node, body = record.node, record.body
             if isinstance(body, RoundFinished):
@@ -101,9 +106,10 @@ class Replay:
         return self.held
 
     def train(self, node, round_):
-        for before, after in self.steps[node][self.trained[node] : round_]:
+        begun = sum(finished < round_ for finished in self.rounds[node])
+        for before, after in self.steps[node][self.trained[node] : begun]:
             self.held[node] = self.held[node] + (after - before)
-        self.trained[node] = max(round_, self.trained[node])
+        self.trained[node] = max(begun, self.trained[node])
 
     def settle(self, *nodes):
         for node in nodes:

@@ -125,14 +125,14 @@ class LastMean:
         is_greater = (arrival.number, arrival.origin) > _mean_of(own)
         return "" if is_greater and arrival.peer == own.parent else "late"
 
-    def keep(self, arrival: Arrival) -> None:
+    def keep(self, arrival: Arrival, round: int) -> None:
         if arrival.purpose == "average":
             self._exchanges.keep(arrival)
-        else:
+        else:  # from now on it stands for the node's networks, which it replaces at the end
+            self._exchanges.mixed(arrival, weight=1.0, round=round)
             self._hold(arrival)
 
     def _hold(self, mean: Arrival) -> None:
-        self.discard("superseded")
         self.held = mean
         self._own = Branch(clock=0, state="done", root=mean.origin, nodes=mean.number)
         self._sent.clear()
@@ -273,13 +273,6 @@ class LastMean:
     def end(self) -> None:
         self.is_over, self.round = True, 1
 
-    def adopted(self, round: int) -> None:
-        """Logs that the mean has replaced this node's networks."""
-        assert self.held is not None
-        if self.held.data:
-            self._exchanges.mixed(self.held, weight=1.0, round=round)
-        self.held = None
-
     @property
     def failure(self) -> str:
         """Why the node has ended without the mean that its neighbors have; empty if it has not."""
@@ -299,11 +292,6 @@ class LastMean:
         if self._own.state == "done":
             body = schema.Averaged(nodes=own[0], origin=own[1], unconfirmed=unconfirmed or None)
             self._core.log(body)
-
-    def discard(self, reason: str) -> None:
-        if self.held is not None and self.held.data:
-            self._exchanges.discard((self.held,), reason)
-        self.held = None
 
     def held_bytes(self) -> int:
         return len(self.held.data) if self.held is not None else 0

@@ -422,7 +422,8 @@ class PeerMachine(Machine):
     def _score(self) -> None:
         self._wants_scores = False
         self._enter(Cause.SCORE_DUE)
-        job = do.FinalScore if self._pace.is_out_of_time else do.Score
+        is_early = self._pace.is_out_of_time or (self._mean and self._patience.is_over)
+        job = do.FinalScore if is_early else do.Score
         self._core.emit(job(totals=self.totals()))
 
     def _keep_or_train(self, cause: Cause) -> None:
@@ -449,10 +450,14 @@ class PeerMachine(Machine):
         round_ = self._round + (last.round if last is not None else 0)
         self._last_scores = ScoreStatistics.of(event, round=round_, iterations=self._iterations)
         self._core.log(self._last_scores.as_record(after))
-        if self._pace.is_scored and not (self._trained.iterations or self._wants_pause):
+        is_final = self._is_finished()
+        if self._pace.is_scored and not (is_final or self._trained.iterations or self._wants_pause):
             self._patience.note(event.fid)
         if self._reason:
             self._save(Cause.HALTED)
+        elif self._mean is not None and self._patience.is_over and not is_final:
+            self._trade.finish()
+            self._keep()
         elif self._is_finished() and last is not None and not last.is_over:
             self._settle(last)
         elif self._is_finished():
@@ -467,7 +472,7 @@ class PeerMachine(Machine):
 
     def _is_finished(self) -> bool:
         settings = self._settings
-        is_over = settings.last_step is None and (self._trade.is_over or self._patience.is_over)
+        is_over = self._last_step is None and (self._trade.is_over or self._patience.is_over)
         is_trained = self._iterations >= settings.iterations and self._round_end is None
         has_all_rounds = self._round >= settings.rounds or not self._pace.is_regular
         return (is_trained and has_all_rounds) or is_over or self._pace.is_out_of_time
@@ -573,7 +578,8 @@ class PeerMachine(Machine):
     def _adopting_done(self) -> None:
         last = self._last_step or self._mean
         assert last is not None
-        last.adopted(self._round + last.round)
+        if self._last_step is not None:
+            self._last_step.adopted(self._round + last.round)
         self._concluded(last)
 
     def _concluded(self, last: "optional.last_step_machine.LastStep | LastMean") -> None:
@@ -641,8 +647,10 @@ class PeerMachine(Machine):
             self._exchanges.discard((self._gifts.arrival,), self._reason)
         self._gifts.end()
         self._trade.let_go(now=self.phase is Phase.CLOSED)
-        if last := self._last_step or self._mean:
-            last.discard("finished")
+        if self._last_step is not None:
+            self._last_step.discard("finished")
+        if self._mean is not None:
+            self._mean.held = None
 
     def _hear(self, link: Link, message: Message) -> bool:
         if isinstance(message, Fetch):
@@ -730,7 +738,7 @@ class PeerMachine(Machine):
             self._gifts.take(arrival)
             return
         if self._mean is not None and arrival.purpose in _OF_THE_MEAN:
-            self._mean.keep(arrival)
+            self._mean.keep(arrival, self._next_round())
             return
         if arrival.purpose not in ("judge", "adopt"):
             self._trade.keep(arrival)

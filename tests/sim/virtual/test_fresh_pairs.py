@@ -1,6 +1,7 @@
 """Paired nodes on unequal machines and links: they train together, and end with one mean."""
 
 import json
+from dataclasses import replace
 
 import networkx as nx
 import numpy as np
@@ -11,6 +12,7 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.record.schema import Averaged, NodeStopped, RoundFinished, VectorMixed, VectorSent
+from p2pgan.sim.virtual import roles
 from p2pgan.sim.virtual.faults import Outage
 from tools.reliability.agreement import PERIOD, ROUND_S, check, play
 
@@ -142,6 +144,13 @@ def test_a_node_that_returns_over_a_slow_link_catches_up_only_once(back_s):
     crash, daemon = outage("crash", 10, back_s), {"checkpoint_every": 2}
     played = play(graph, {}, crash, daemon=daemon, minutes=1.2)
     assert sum(one.weight > 0.98 for one in merges(played, "3")) == 1
+
+
+def test_nodes_that_lose_their_patience_still_take_the_last_mean(monkeypatch):
+    monkeypatch.setattr(roles, "_simulated", lambda settings: replace(settings, patience=2))
+    played = play(four(), iterations=800, score={"every": 1}, virtual={"train": "none"})
+    assert all(iterations(played, node) < 100 for node in played.generators)
+    assert all(played.of(node, Averaged)[0].nodes == 4 for node in played.generators)
 
 
 def test_a_late_node_ends_with_the_others_and_counts_only_its_own_iterations():

@@ -197,11 +197,11 @@ def test_a_site_takes_outer_steps_only_in_the_two_rounds_after_a_merge(plan, mon
 
 @pytest.mark.slow
 @pytest.mark.parametrize("clock", ["lockstep", "virtual"])
-def test_a_long_ring_elects_one_generator(tmp_path, clock):
+def test_a_long_ring_of_revision_6_elects_one_generator(tmp_path, clock):
     for site in range(10):
         write_shaded(tmp_path / f"site{site}", "dark", 20, side=8)
     given = {"overlay": "ring", "model": "joint-8-gray", "iterations": 2, "exchange_every": 2}
-    run = simulate(f"sites:{tmp_path}", clock=clock, **given)
+    run = simulate(f"sites:{tmp_path}", clock=clock, revision=6, **given)
     assert (run.summary["final"]["step"], run.summary["final"]["agreed"]) == ("agree", 10)
     saved = Run.open(run.path)
     first, *others = (saved.checkpoint(node).generator for node in run.nodes)
@@ -249,7 +249,8 @@ def test_the_blurred_image_fades_out_whatever_the_images_are(plan):
 def test_a_node_sits_a_round_out_only_where_the_overlay_demands_it(tmp_path, overlay, sits_out):
     for site in "abcd":
         write_shaded(tmp_path / site, "dark", 14, side=17)
-    assert defaults_of(f"sites:{tmp_path}", overlay=overlay).exchange.fixed_points == sits_out
+    config = defaults_of(f"sites:{tmp_path}", overlay=overlay, revision=6)
+    assert config.exchange.fixed_points == sits_out
 
 
 @pytest.mark.always
