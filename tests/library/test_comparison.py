@@ -24,6 +24,7 @@ def test_the_same_call_goes_on_after_an_interrupt(tmp_path, monkeypatch, capsys)
             vary={"overlay": [nx.path_graph(3), "ring"]},
             data=[pixels(seed=seed) for seed in range(3)],
             model=pair,
+            final="none",
             out=tmp_path,
             **QUICK | {"score": {"samples": 20, "final_samples": 0}},
         )

@@ -42,7 +42,7 @@ def test_fresh_base_has_the_defaults_that_all_runs_share(tmp_path):
         return fresh_base(RunConfig(), Grid(**axes), NOTHING, ComparisonDirectory(tmp_path))
 
     assert (base().train.loss, base().train.ema) == ("hinge", 0)
-    assert base(algorithms=("gossip", "centralised")) == fresh(RunConfig(), NOTHING, "all nodes")
+    assert base(algorithms=("gossip", "gossip-ind")) == fresh(RunConfig(), NOTHING, "all nodes")
     mixed = base(algorithms=("gossip", "gossip-feedback")).train
     assert (mixed.loss, mixed.conditional, mixed.learning_rate_g) == ("hinge", False, 3e-3)
     assert not base(vary={"partition": ("iid", "by-class")}).train.conditional

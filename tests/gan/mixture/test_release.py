@@ -8,6 +8,8 @@ import pytest
 import torch
 from scipy import fft, stats
 
+from p2pgan.config.run import RunConfig
+from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.gan.mixture import release
 from p2pgan.gan.mixture._family import MixtureFamily
@@ -221,7 +223,7 @@ def test_a_node_releases_its_own_images_with_its_noise_and_each_patient_counts_o
         lessons=data,
         shards={"a": np.arange(2, 6)},
         model=SimpleNamespace(image_shape=(1, 4, 4), classes=2, sites=(1, 10, 1)),
-        config=SimpleNamespace(seed=0, privacy=SimpleNamespace(noise=2.5)),
+        config=RunConfig(model="mixture-8-gray", privacy=PrivacyConfig(noise=2.5)),
         secret=secret,
         size_table=SizeTable.of((1, 10, 1), "a", is_trusting=True),
         algorithm=algorithm("gossip-sites"),
