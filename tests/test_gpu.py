@@ -115,7 +115,9 @@ def test_an_iteration_never_waits_for_the_gpu(gpu, name):
     waits = []
     for every in (1, 1, 4):
         before = gpu.waits
-        p2pgan.simulate(**SMALL | FEATURES[name] | {"iterations": every, "exchange_every": every})
+        # After a last step, the best networks are saved again only if their score has improved.
+        length = {"iterations": every, "exchange_every": every, "final": "none"}
+        p2pgan.simulate(**SMALL | length | FEATURES[name])
         waits.append(gpu.waits - before)
     assert waits[1] >= waits[2] > 0
 

@@ -77,7 +77,7 @@ class Run:
 
     >>> import p2pgan
     >>> run = p2pgan.simulate(nodes=2, iterations=20)
-    >>> [(row["node"], row["iterations"]) for row in run.scores]
+    >>> [(row["node"], row["iterations"]) for row in run.scores[-2:]]
     [('0', 20), ('1', 20)]
     >>> run.generator("1")(torch.randn(5, run.latent)).shape
     torch.Size([5, 1, 8, 8])
