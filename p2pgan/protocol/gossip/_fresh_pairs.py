@@ -107,8 +107,9 @@ class FreshPairs(Strategy):
     open transfer with each neighbor and group.
     """
 
-    __slots__ = ("_awaited", "_has_missed", "_pace", "_pairing", "_partners", "_since_s", "_skips",
-                 "_transfers", "_unmerged", "_view", "progress", "round")  # fmt: skip
+    __slots__ = ("_awaited", "_has_missed", "_pace", "_pairing", "_partners", "_repeat_s",
+                 "_since_s", "_skips", "_transfers", "_unmerged", "_view", "progress",
+                 "round")  # fmt: skip
 
     def __init__(
         self,
@@ -131,7 +132,7 @@ class FreshPairs(Strategy):
         self._transfers: dict[_Key, _Transfer] = {}
         self._awaited: dict[_Key, float] = {}
         """The partners whose offer or networks the node waits for, with the end of each wait."""
-        self._since_s = 0.0
+        self._since_s = self._repeat_s = 0.0
         self._skips = 0
         self._has_missed = True
         """Whether the node's last partner did not come, so that the node may be out of step."""
@@ -150,7 +151,7 @@ class FreshPairs(Strategy):
 
     def send(self, ready: Sequence[str], round: int) -> None:
         del ready
-        self.round, self._skips = round, 0
+        self.round, self._skips, self._repeat_s = round, 0, self.core.now + REPEAT_S
         if self._has_missed and self._pace.limit.is_set:  # it joins a neighbor that waits for it
             offers = (partner.offer for partner in self._partners.values())
             rounds = [one.round for one in offers if one and _waits(one) and one.round >= round]
@@ -290,13 +291,14 @@ class FreshPairs(Strategy):
 
     def _set_timer(self) -> None:
         if self._awaited:
-            at_s = min(self.core.now + REPEAT_S, *self._awaited.values())
-            self.core.emit(SetTimer(name=_TIMER, at_s=at_s))
+            at_s = min(self._repeat_s, *self._awaited.values())
+            self.core.emit(SetTimer(name=_TIMER, at_s=max(at_s, self.core.now)))
 
     def fired(self, name: str) -> None:
         if name != _TIMER:
             return
         now = self.core.now
+        self._repeat_s = now + REPEAT_S
         for key, until_s in [*self._awaited.items()]:
             partner = self._partners[key]
             if key in self._transfers:

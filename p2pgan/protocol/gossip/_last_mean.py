@@ -287,8 +287,9 @@ class LastMean:
     def record(self) -> None:
         """Logs which mean the node holds, and the neighbors that have not confirmed it."""
         own, links = _mean_of(self._own), self._neighborhood.links
-        others = [peer for peer in sorted(links) if _mean_of(self._branches.get(peer)) != own]
-        unconfirmed = [peer for peer in others if links[peer].is_attached or peer in self._lost_s]
+        attached = (peer for peer, link in links.items() if link.is_attached)
+        peers = sorted({*self._core.settings.neighbors, *attached, *self._lost_s})
+        unconfirmed = [peer for peer in peers if _mean_of(self._branches.get(peer)) != own]
         if self._own.state == "done":
             body = schema.Averaged(nodes=own[0], origin=own[1], unconfirmed=unconfirmed or None)
             self._core.log(body)
