@@ -165,15 +165,19 @@ def bandwidth(given_as: float | str, key: str) -> Distribution | PerEdge | Home:
     return given.distribution(may_be_zero=False)
 
 
-def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table:
+def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table | None:
     """Parses a setting for the relative speeds of machines, such as `equal` or `lognormal:0.5`.
 
-    `key` names the setting in errors.
+    It returns `None` if they come from the overlay. `key` names the setting in errors.
 
     Raises:
         ConfigError: for an unknown form, or a speed or share that is not positive.
     """
-    given = _Given(text, key, "`equal`, `lognormal:SIGMA`, `classes:SHARExSPEED,…` or `file:PATH`")
+    given = _Given(
+        text, key, "`equal`, `lognormal:SIGMA`, `classes:SHARExSPEED,…`, `file:PATH` or `overlay`"
+    )
+    if given.is_word("overlay"):
+        return None
     match given.form:
         case "lognormal":
             (sigma,) = given.numbers("SIGMA")

@@ -8,13 +8,20 @@ from collections.abc import Iterator
 from functools import cache
 from itertools import pairwise
 from types import NoneType, UnionType
-from typing import Any, Literal, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 import msgspec
 
 from p2pgan.config.run import RunConfig
 
-_TYPE_NAMES = {str: "text", int: "integer", float: "number", bool: "boolean", tuple: "list"}
+_TYPE_NAMES = {
+    str: "text",
+    Literal: "text",
+    int: "integer",
+    float: "number",
+    bool: "boolean",
+    tuple: "list",
+}
 
 
 class Setting(msgspec.Struct, frozen=True):
@@ -71,7 +78,8 @@ def _settings_of(table: type[msgspec.Struct], name: str) -> Iterator[Setting]:
         if get_origin(kind) is Literal:
             choices, words = get_args(kind), ", ".join(get_args(kind))
         else:
-            kinds = get_args(kind) if isinstance(kind, UnionType) else (get_origin(kind) or kind,)
+            is_union = get_origin(kind) in (Union, UnionType)
+            kinds = [get_origin(one) or one for one in (get_args(kind) if is_union else [kind])]
             words = " or ".join(_TYPE_NAMES[one] for one in kinds if one is not NoneType)
             choices = ("true", "false") if kind is bool else ()
         meaning = _field_docstrings(table.__module__)[table.__name__, field.name]

@@ -5,7 +5,7 @@ import tomllib
 from collections.abc import Mapping
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, get_args, get_origin
+from typing import Any, Union, get_args, get_origin
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import declared
@@ -115,7 +115,7 @@ def _as_text(value: Any) -> Any:
 def _types() -> dict[str, set[Any]]:
     """Returns the types that each key accepts, apart from `None`."""
     kinds = {
-        key: get_args(one) if type(one) is UnionType else [one]
+        key: get_args(one) if get_origin(one) in (Union, UnionType) else [one]
         for key, one, _ in declared(RunConfig)
     }
     return {key: {get_origin(one) or one for one in kinds[key]} - {NoneType} for key in kinds}

@@ -7,16 +7,18 @@ links take no time and nothing fails, as in the lockstep simulator.
 from typing import Annotated, Literal
 
 from p2pgan.config.distributions import bandwidth, latency, sessions, speeds
-from p2pgan.config.values import AMOUNT, CHANCE, DAY, LATER, POSITIVE, SOME, Table
+from p2pgan.config.values import AMOUNT, CHANCE, DAY, LATER, POSITIVE, SOME, Range, Table
 
 ITERATION_MAX_S = 86_400.0
 """One day. A longer iteration is taken for a typo."""
+
+_LOSS = Range(CHANCE.expected, lambda value: value == "overlay" or CHANCE.holds(value))
 
 
 class VirtualConfig(Table, frozen=True, kw_only=True):
     """The simulated machines, links and faults of `simulate --clock virtual`. All randomness comes
     from the run's seed. Times are in simulated seconds. A time given in rounds or iterations refers
-    to a machine of speed 1."""
+    to a machine of speed 1. A new run takes `overlay` for each property that its overlay states."""
 
     train: Literal["networks", "gradient-free", "none"] = "networks"
     """What the nodes train: real `networks`; `gradient-free`, a cheap stand-in on small vectors; or
@@ -47,7 +49,8 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
     """Duration of one iteration in seconds, at speed 1."""
     speeds: str = "equal"
     """Machine speeds: `equal` (1); `lognormal:SIGMA` (median 1); `classes:SHARExSPEED,…` (thesis:
-    `classes:0.3x100,0.4x10,0.3x1`); or `file:PATH`, a CSV of `node` and `speed` for every node."""
+    `classes:0.3x100,0.4x10,0.3x1`); `file:PATH`, a CSV of `node` and `speed` for every node; or
+    `overlay`, which reads the node attribute `iteration_s`."""
     pauses: Annotated[float, AMOUNT] = 0.0
     """Pauses in training per machine and hour."""
     pause_s: Annotated[float, POSITIVE] = 10.0
@@ -55,15 +58,16 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
 
     latency_s: float | str = "0"
     """Latency of each message in seconds: a number, `uniform:FROM,TO`, `lognormal:MEDIAN,SIGMA`, or
-    `overlay`, which reads the edge attribute `latency_s`."""
+    `overlay`, which reads the edge attribute `latency_s` or `latency_ms`."""
     bandwidth_mbps: float | str = "unlimited"
     """Mbit/s per connection and direction: `unlimited`, any form of `virtual.latency_s`, or
     `home:DOWN,UP`, shared by a machine's connections."""
     delay_rounds: Annotated[float, AMOUNT] = 0.0
     """Delay each transfer of weights by a uniformly random time of up to this many rounds; later
     messages can overtake it. Like all message faults, it applies to gossip only."""
-    loss: Annotated[float, CHANCE] = 0.0
-    """Probability that a message, or a whole transfer of weights, is lost."""
+    loss: Annotated[float | Literal["overlay"], _LOSS] = 0.0
+    """Probability that a message, or a whole transfer of weights, is lost; or `overlay`, which
+    reads the edge attribute `loss`."""
     duplication: Annotated[float, CHANCE] = 0.0
     """Probability that a message, or a whole transfer of weights, arrives twice."""
     reordering: Annotated[float, CHANCE] = 0.0

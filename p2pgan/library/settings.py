@@ -473,7 +473,7 @@ class PrivacySettings(TypedDict, total=False):
 class VirtualSettings(TypedDict, total=False):
     """The simulated machines, links and faults of `simulate --clock virtual`. All randomness comes
     from the run's seed. Times are in simulated seconds. A time given in rounds or iterations refers
-    to a machine of speed 1."""
+    to a machine of speed 1. A new run takes `overlay` for each property that its overlay states."""
 
     train: Literal["networks", "gradient-free", "none"]
     """What the nodes train: real `networks`; `gradient-free`, a cheap stand-in on small vectors; or
@@ -503,22 +503,24 @@ class VirtualSettings(TypedDict, total=False):
     """Duration of one iteration in seconds, at speed 1."""
     speeds: str
     """Machine speeds: `equal` (1); `lognormal:SIGMA` (median 1); `classes:SHARExSPEED,…` (thesis:
-    `classes:0.3x100,0.4x10,0.3x1`); or `file:PATH`, a CSV of `node` and `speed` for every node."""
+    `classes:0.3x100,0.4x10,0.3x1`); `file:PATH`, a CSV of `node` and `speed` for every node; or
+    `overlay`, which reads the node attribute `iteration_s`."""
     pauses: float
     """Pauses in training per machine and hour."""
     pause_s: float
     """Mean duration of a pause in seconds (exponentially distributed)."""
     latency_s: float | str
     """Latency of each message in seconds: a number, `uniform:FROM,TO`, `lognormal:MEDIAN,SIGMA`, or
-    `overlay`, which reads the edge attribute `latency_s`."""
+    `overlay`, which reads the edge attribute `latency_s` or `latency_ms`."""
     bandwidth_mbps: float | str
     """Mbit/s per connection and direction: `unlimited`, any form of `virtual.latency_s`, or
     `home:DOWN,UP`, shared by a machine's connections."""
     delay_rounds: float
     """Delay each transfer of weights by a uniformly random time of up to this many rounds; later
     messages can overtake it. Like all message faults, it applies to gossip only."""
-    loss: float
-    """Probability that a message, or a whole transfer of weights, is lost."""
+    loss: float | Literal["overlay"]
+    """Probability that a message, or a whole transfer of weights, is lost; or `overlay`, which
+    reads the edge attribute `loss`."""
     duplication: float
     """Probability that a message, or a whole transfer of weights, arrives twice."""
     reordering: float

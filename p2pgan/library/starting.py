@@ -1,16 +1,19 @@
 """Starts a run of all nodes, for commands and functions alike: its settings and simulator."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from p2pgan.config.run import RunConfig
-from p2pgan.library._resolving import resolved
+from p2pgan.config.toml import flat
+from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library.paths import data_dir
 from p2pgan.library.progress import round_progress, virtual_progress
 from p2pgan.library.sources import Sources, check_clock
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._overlay_defaults import with_overlay_properties
 from p2pgan.run.compatibility import check
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
@@ -34,10 +37,21 @@ def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> R
     if clock != "daemons":
         check_clock(config, "lockstep" if clock == "torchrun" else clock)
     tuned = resolved(config, sources, "all nodes", say).config
+    if clock == "virtual":
+        tuned = with_overlay_properties(tuned, _chosen_keys(sources), say)
     check(with_model(tuned), clock)
     if line := sources.unread(tuned, clock):
         say(line)
     return tuned
+
+
+def _chosen_keys(sources: Sources) -> set[str]:
+    """Returns the keys that the user has set.
+
+    A stored run lists every key. Its plain values are no choice once it gets another overlay.
+    """
+    typed = flat(replace(sources, file=None).given())
+    return {*typed} if "overlay" in typed and is_stored(sources) else {*flat(sources.given())}
 
 
 def run_lockstep(

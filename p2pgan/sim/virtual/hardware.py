@@ -15,7 +15,9 @@ import numpy as np
 from p2pgan.config.distributions import Classes, Table
 from p2pgan.config.distributions import speeds as parsed
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.errors import CheckpointError, ConfigError, unknown_name
+from p2pgan.errors import CheckpointError, ConfigError, OverlayError, unknown_name
+from p2pgan.overlay._properties import iteration_times
+from p2pgan.overlay.graph import Overlay
 from p2pgan.text import table as tables
 from p2pgan.text.decoding import decode
 from p2pgan.text.numbers import Notation
@@ -143,15 +145,25 @@ KEY = "virtual.speeds"
 
 
 def speeds(
-    config: VirtualConfig, nodes: Sequence[str], rng: np.random.Generator
+    config: VirtualConfig,
+    nodes: Sequence[str],
+    rng: np.random.Generator,
+    overlay: Overlay | None = None,
 ) -> dict[str, float]:
     """Returns the relative speed of every node's machine, from `virtual.speeds`.
 
     Raises:
         ConfigError: if the speed file cannot be read, lists a node twice, has a speed that is not
             above 0, or does not match the run's nodes.
+        OverlayError: if the speeds should come from `overlay`, and it has none or an invalid one.
     """
     match parsed(config.speeds, KEY):
+        case None:
+            if overlay is None or not (times := iteration_times(overlay)):
+                raise OverlayError(message="no node of the overlay has an `iteration_s`", at=KEY)
+            return {
+                node: config.iteration_s / times.get(node, config.iteration_s) for node in nodes
+            }
         case Classes() as classes:
             dealt = _dealt(classes, len(nodes))
             return dict(zip(nodes, rng.permutation(dealt).tolist(), strict=True))

@@ -22,9 +22,9 @@ from p2pgan.config.distributions import bandwidth as parse_bandwidth
 from p2pgan.config.distributions import latency as parse_latency
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import OverlayError
+from p2pgan.overlay._properties import IDEAL_LINK, Routed, link_values
 from p2pgan.overlay.graph import Overlay
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.types import COORDINATOR
 
 BITS_PER_MBIT = 1e6
 
@@ -147,18 +147,14 @@ class Bandwidths:
         With `PerEdge`, bandwidths come from the attributes of the overlay's edges.
 
         Raises:
-            OverlayError: if an edge has no bandwidth, or none above 0.
+            OverlayError: if no edge has a bandwidth, or one is not above 0.
         """
         self._seed = seed
         self._source = None if isinstance(source, PerEdge) else source
-        self._known = {} if self._source else edge_numbers(overlay, "bandwidth_mbps", above_0=True)
+        self._known = {} if self._source else edge_numbers(overlay, "bandwidth_mbps")
 
     def mbps(self, ends: Ends) -> float:
-        """Returns the bandwidth between two nodes in Mbit/s.
-
-        Raises:
-            OverlayError: if bandwidths are given per edge, and the nodes have no edge.
-        """
+        """Returns the bandwidth between two nodes in Mbit/s."""
         if self._source is None:
             return of_edge(self._known, ends, "bandwidth_mbps")
         key = (min(ends), max(ends))
@@ -177,7 +173,7 @@ def capacity(config: VirtualConfig, overlay: Overlay, seed: int) -> Capacity:
     """Returns the bandwidth model that `virtual.bandwidth_mbps` names.
 
     Raises:
-        OverlayError: if bandwidths are given per edge, and one is missing or not above 0.
+        OverlayError: if bandwidths are given per edge, and there is none or an invalid one.
     """
     bandwidth = parse_bandwidth(config.bandwidth_mbps, "virtual.bandwidth_mbps")
     if isinstance(bandwidth, Home):
@@ -187,44 +183,28 @@ def capacity(config: VirtualConfig, overlay: Overlay, seed: int) -> Capacity:
     return PerConnection(Bandwidths(bandwidth, overlay, seed))
 
 
-def edge_numbers(overlay: Overlay, name: str, *, above_0: bool) -> dict[Ends, float]:
-    """Returns the numeric attribute `name` of every edge.
+def edge_numbers(overlay: Overlay, name: str, *, above_0: bool = False) -> dict[Ends, float]:
+    """Returns the link property `name` of every edge. An edge that does not state it is ideal.
 
     Raises:
-        OverlayError: for a negative value, and for 0 if `above_0`.
+        OverlayError: if no edge states it, or a value is out of range.
     """
-    numbers = overlay.edge_numbers(name)
-    for (source, target), value in numbers.items():
-        if value < 0 or (above_0 and value == 0):
-            raise OverlayError(
-                expected=f"a `{name}` " + ("above 0" if above_0 else "of 0 or more"),
-                got=f"`{value:g}`",
-                at=f"overlay `{overlay.name}`: edge `{source}` - `{target}`",
-            )
-    return numbers
+    del above_0  # each property has its own range
+    stated = link_values(overlay, name)
+    edges = [(node, peer) for node in overlay.nodes for peer in overlay.graph[node]]
+    if edges and not stated:
+        raise OverlayError(
+            message=f"no edge of the overlay `{overlay.name}` has a `{name}`",
+            at=f"virtual.{name}",
+            hint="add this attribute to an overlay file, or set one value for all connections",
+        )
+    return Routed(dict.fromkeys(edges, IDEAL_LINK[name]) | stated, name)
 
 
 def of_edge(numbers: Mapping[Ends, float], ends: Ends, name: str) -> float:
-    """Returns `numbers[ends]`, the latency or bandwidth of the edge between two nodes.
-
-    `name` is the name of that edge attribute. Two workers are joined by the worse of their edges to
-    the coordinator.
-
-    Raises:
-        OverlayError: if no edge joins them.
-    """
-    spokes = [(COORDINATOR, node) for node in ends]
-    if ends not in numbers and all(spoke in numbers for spoke in spokes):
-        worse = min if name == "bandwidth_mbps" else max
-        return worse(numbers[spoke] for spoke in spokes)
-    if ends not in numbers:
-        raise OverlayError(
-            message=f"`{name}` is set per overlay edge, but node `{ends[0]}` sends to node "
-            f"`{ends[1]}`, and no edge joins them",
-            at=f"virtual.{name}",
-            hint="set one value for all connections instead",
-        )
-    return numbers[ends]
+    """Returns the latency or bandwidth `name` between two nodes, given that of every edge."""
+    routed = numbers if isinstance(numbers, Routed) else Routed(numbers, name)
+    return routed[ends]
 
 
 def _seconds(size_bytes: int, mbps: float) -> float:
@@ -282,20 +262,21 @@ class Links:
         """Builds the links. `round_s` is the length of a round at speed 1.
 
         Raises:
-            OverlayError: if an edge lacks a latency or bandwidth that the configuration asks for.
+            OverlayError: if no edge has a property that the configuration asks for.
         """
         self._rng = stream(seed, EVERYONE, "links")
         self._capacity = capacity(config, overlay, seed)
         self._latency = _latency(config, overlay, self._rng)
         self._held_s = HELD_ROUNDS * round_s
+        self._losses = edge_numbers(overlay, "loss") if config.loss == "overlay" else {}
         self._rates = Rates(
-            loss=config.loss,
+            loss=0.0 if config.loss == "overlay" else config.loss,
             duplication=config.duplication,
             reordering=config.reordering,
             corruption=config.corruption,
             delay_s=config.delay_rounds * round_s,
         )
-        self._is_calm = self._rates == Rates()
+        self._is_calm = self._rates == Rates() and not self._losses
         """Whether all rates are 0, which spares the draws."""
         self._is_faultless = self._is_calm
         """Whether all rates were 0 from the start, so that no vector's faults need tracking."""
@@ -314,8 +295,6 @@ class Links:
             now: the current time, never less than in the previous call.
             vector: if the message is a chunk of network weights, the id of that transfer; otherwise
                 `None`. Only such chunks are delayed by `virtual.delay_rounds`.
-        Raises:
-            OverlayError: if latency or bandwidth is given per edge, and the nodes have no edge.
         """
         ends = (sender, receiver)
         if self._is_faultless and type(self._capacity) is Unlimited:
@@ -335,16 +314,16 @@ class Links:
 
     def _fate(self, ends: Ends, vector: str | None) -> Fate:
         if vector is None:
-            return self._drawn(0.0)
+            return self._drawn(ends, 0.0)
         latest = self._vectors.get(ends)
         if latest is None or latest[0] != vector:
-            latest = self._vectors[ends] = vector, self._drawn(self._rates.delay_s)
+            latest = self._vectors[ends] = vector, self._drawn(ends, self._rates.delay_s)
         return latest[1]
 
-    def _drawn(self, delay_s: float) -> Fate:
+    def _drawn(self, ends: Ends, delay_s: float) -> Fate:
         if self._is_calm:
             return UNHARMED
-        if self._happens(self._rates.loss):
+        if self._happens(self._losses.get(ends, self._rates.loss)):
             return LOST
         copies = 2 if self._happens(self._rates.duplication) else 1
         late_s = self._rng.uniform(0, delay_s) if delay_s else 0.0
@@ -373,7 +352,7 @@ def _latency(
     """Returns a function that draws the latency in seconds of a message between two nodes."""
     latency = parse_latency(config.latency_s, "virtual.latency_s")
     if isinstance(latency, PerEdge):
-        numbers = edge_numbers(overlay, "latency_s", above_0=False)
+        numbers = edge_numbers(overlay, "latency_s")
         return lambda ends: of_edge(numbers, ends, "latency_s")
     if isinstance(latency, Constant):
         return lambda ends: latency.value

@@ -186,7 +186,8 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
     """
     config, seed, names = design.config.virtual, design.config.seed, overlay.nodes
     round_s = design.exchange_every * config.iteration_s
-    each_s = iterations_s(config, speeds(config, names, stream(seed, EVERYONE, "machines")))
+    machines = speeds(config, names, stream(seed, EVERYONE, "machines"), overlay)
+    each_s = iterations_s(config, machines)
     return Physics(
         links=Links(config, overlay, seed=seed, round_s=round_s),
         outages=outages(config, names, horizon_s(design, each_s), each_s, seed),

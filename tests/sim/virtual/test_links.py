@@ -208,14 +208,11 @@ def test_edges_say_their_latency() -> None:
     one = links(Overlay("net", graph), latency_s="overlay")
     assert one.passage("b", "a", 9, 1.0, vector=None) == [Delivery(1.25, False, False)]
     assert one.passage("b", "c", 9, 1.0, vector=None) == [Delivery(1.0, False, False)]
-    with pytest.raises(OverlayError, match=r"`c` .* `a`.* at virtual\.latency_s"):
-        one.passage("c", "a", 9, 1.0, vector=None)
+    assert one.passage("c", "a", 9, 1.0, vector=None) == [Delivery(1.25, False, False)]
     graph.edges["b", "c"]["latency_s"] = -1
-    with pytest.raises(OverlayError, match="of 0 or more, got `-1` - at overlay `net`: edge `b`"):
+    with pytest.raises(OverlayError, match="`latency_s`, got `-1` - at overlay `net`: edge `b`"):
         links(Overlay("net", graph), latency_s="overlay")
-    with pytest.raises(
-        OverlayError, match="`latency_s` of every edge, got none - at overlay `pair`"
-    ):
+    with pytest.raises(OverlayError, match="no edge of the overlay `pair` has a `latency_s`"):
         links(latency_s="overlay")
 
 
@@ -370,20 +367,19 @@ def test_edges_say_their_bandwidth() -> None:
     lines = of("overlay", joined({"bandwidth_mbps": 8.0}))
     assert through(lines, ("b", "a", MEGABYTE, 0.0)) == pytest.approx(4)
     assert through(lines, ("b", "c", MEGABYTE, 0.0)) == pytest.approx(1)
-    with pytest.raises(OverlayError, match=r"`a` .* `c`.* at virtual\.bandwidth_mbps"):
-        through(lines, ("a", "c", 1, 0.0))
+    assert through(lines, ("a", "c", MEGABYTE, 0.0)) == pytest.approx(4)
+    assert through(of("overlay", joined({})), ("b", "c", MEGABYTE, 0.0)) == 0
 
 
 @pytest.mark.parametrize(
     ("attributes", "message"),
     [
-        ({}, "`bandwidth_mbps` of every edge, got none"),
         ({"bandwidth_mbps": "fast"}, 'got `"fast"`'),
         ({"bandwidth_mbps": True}, "got `true`"),
-        ({"bandwidth_mbps": 0}, "expected a `bandwidth_mbps` above 0, got `0`"),
+        ({"bandwidth_mbps": 0}, "expected a number above 0 as `bandwidth_mbps`, got `0`"),
     ],
 )
-def test_edges_that_do_not_say_it_are_named(attributes: dict[str, object], message: str) -> None:
+def test_edges_with_a_bad_value_are_named(attributes: dict[str, object], message: str) -> None:
     with pytest.raises(OverlayError, match=message) as caught:
         of("overlay", joined(attributes))
     assert caught.value.at == "overlay `net`: edge `b` - `c`"

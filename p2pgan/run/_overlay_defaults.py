@@ -1,0 +1,68 @@
+"""The defaults that make a new run in virtual time use the links and machines of its overlay.
+
+They describe the simulated world and tune nothing, so `defaults=plain` and recipes get them too.
+"""
+
+from collections.abc import Collection
+from statistics import median
+from typing import Any, Final
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import value_of
+from p2pgan.overlay._properties import IDEAL_LINK, iteration_times, link_values
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.resolve import is_family
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.images import Say
+from p2pgan.run.systems import system_of
+
+_LINK_KEYS: Final = {f"virtual.{name}": name for name in IDEAL_LINK}
+_KEYS: Final = (*_LINK_KEYS, "virtual.speeds", "virtual.iteration_s")
+
+_SET_BY_PRESET: Final = {
+    "none": (),
+    "extreme": ("virtual.loss",),
+    "random": (*_LINK_KEYS, "virtual.speeds"),
+}
+
+
+def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say) -> RunConfig:
+    """Returns `config` with the overlay's properties for the keys that are not in `given`.
+
+    `say` is told of the properties that the run leaves out although no setting replaces them.
+
+    Raises:
+        OverlayError: if the overlay cannot be read, or a property is invalid.
+    """
+    if is_family(config.overlay):
+        return config
+    unset = {key for key in _KEYS if value_of(config, key) == value_of(RunConfig(), key)}
+    unset -= {*given, *_SET_BY_PRESET[config.virtual.preset]}
+    system = system_of(config)
+    listed = system.overlay()
+    stated = _settings_of(system.with_hubs(listed), unset)
+    if config.revision < 7:
+        taken, why = {}, f"`revision={config.revision}` does not read them unasked"
+    elif system.hubs:
+        taken = {key: value for key, value in stated.items() if key != "virtual.loss"}
+        why = "a coordinator uses only the edges of a node `coordinator`, and without loss"
+    else:
+        return with_settings(config, stated)
+    if omitted := sorted({*stated, *_settings_of(listed, unset)} - {*taken}):
+        keys = ", ".join(f"`{key}`" for key in omitted)
+        say(f"the overlay's values for {keys} are left out, as {why}")
+    return with_settings(config, taken)
+
+
+def _settings_of(overlay: Overlay, unset: Collection[str]) -> dict[str, Any]:
+    """Returns values for those keys in `unset` about which the overlay says something."""
+    values: dict[str, Any] = {
+        key: "overlay"
+        for key, name in _LINK_KEYS.items()
+        if key in unset and {*link_values(overlay, name).values()} - {IDEAL_LINK[name]}
+    }
+    if "virtual.iteration_s" in unset and (times := iteration_times(overlay)):
+        values["virtual.iteration_s"] = median(times.values())
+        if "virtual.speeds" in unset:
+            values["virtual.speeds"] = "overlay"
+    return values

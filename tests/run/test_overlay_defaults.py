@@ -1,0 +1,91 @@
+"""New runs in virtual time use the links and machines that their overlay file describes."""
+
+import math
+import random
+from pathlib import Path
+
+import networkx as nx
+import pytest
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import to_toml
+from p2pgan.config.virtual import VirtualConfig
+from p2pgan.errors import OverlayError
+from p2pgan.library.sources import Sources
+from p2pgan.library.starting import new_config
+from p2pgan.overlay import files
+from p2pgan.overlay.graph import Overlay
+from p2pgan.sim.virtual.run import physics_of, prepared, simulate
+
+
+def written(graph: nx.Graph, path: Path) -> str:
+    files.write(Overlay("net", graph), path)
+    return str(path)
+
+
+def settings(overlay: str | None, *typed: str, file: Path | None = None) -> tuple[RunConfig, str]:
+    said: list[str] = []
+    sources = Sources({"overlay": overlay}, file, typed)
+    return new_config(sources.config(), sources, "virtual", said.append), "\n".join(said)
+
+
+@pytest.fixture
+def measured(tmp_path: Path) -> str:
+    graph = nx.complete_graph("abcd")
+    graph.edges["a", "b"].update(loss="1")
+    graph.edges["c", "d"].update(latency_ms=50, bandwidth_mbps=1)
+    nx.set_node_attributes(graph, {"a": 0.1, "b": 0.1, "c": "0.5"}, "iteration_s")
+    return written(graph, tmp_path / "net.json")
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_any_stated_properties_are_simulated(seed: int, tmp_path: Path) -> None:
+    rng, graph = random.Random(seed), nx.cycle_graph("abcde")
+    for edge in graph.edges.values():
+        stated = {"latency_ms": rng.uniform(1, 90), "bandwidth_mbps": rng.uniform(1, 9), "loss": 1}
+        edge.update(rng.sample([*stated.items()], rng.randrange(3)))
+    times = {node: rng.uniform(0.1, 2) for node in rng.sample("abcde", rng.randrange(5))}
+    nx.set_node_attributes(graph, times, "iteration_s")
+    path = written(graph, tmp_path / f"net.{rng.choice(['json', 'graphml', 'gexf'])}")
+    plan = prepared(settings(path, "virtual.train=none")[0], tmp_path)
+    physics = physics_of(plan, plan.overlay)
+    assert {node: physics.iteration_s[node] for node in times} == pytest.approx(times)
+    for sender, receiver, edge in graph.to_directed().edges(data=True):
+        took_s = edge.get("latency_ms", 0) / 1000 + 8 / edge.get("bandwidth_mbps", math.inf)
+        arrivals = physics.links.passage(sender, receiver, 1_000_000, 0.0, vector=None)
+        assert [one.at_s for one in arrivals] == pytest.approx([] if "loss" in edge else [took_s])
+
+
+def test_a_run_with_a_dead_link_ends(measured: str, tmp_path: Path) -> None:
+    config, _ = settings(measured, "virtual.train=none", "exchange.draw=pairs", "iterations=100")
+    assert simulate(config, tmp_path, tmp_path / "run").summary["virtual"]["duration_s"] >= 50
+
+
+def test_settings_win_even_at_their_plain_values(measured: str) -> None:
+    plain = ("latency_s='0'", "bandwidth_mbps=unlimited", "loss=0", "iteration_s=0.01")
+    assert settings(measured, *(f"virtual.{one}" for one in plain))[0].virtual == VirtualConfig()
+    assert settings(measured, "virtual.preset=extreme")[0].virtual.loss != "overlay"
+
+
+def test_a_loss_may_be_a_number_in_text() -> None:
+    assert Sources({}, environment={"P2PGAN_VIRTUAL__LOSS": "0.5"}).config().virtual.loss == 0.5
+
+
+def test_stored_settings_change_only_with_a_new_overlay(measured: str, tmp_path: Path) -> None:
+    stored = tmp_path / "run.toml"
+    stored.write_text(to_toml(RunConfig(overlay=measured), run={"name": "old"}))
+    assert settings(None, file=stored)[0].virtual == VirtualConfig()
+    assert settings(measured, file=stored)[0].virtual.speeds == "overlay"
+
+
+@pytest.mark.parametrize("setting", ["revision=6", "algorithm=fl-gan"])
+def test_a_run_says_what_it_leaves_out(measured: str, setting: str) -> None:
+    config, said = settings(measured, setting)
+    assert config.virtual.loss == 0
+    assert "`virtual.latency_s`, `virtual.loss`" in said
+
+
+@pytest.mark.parametrize("loss", [5, -0.1, "high", True])
+def test_a_bad_value_names_its_edge(loss: object, tmp_path: Path) -> None:
+    with pytest.raises(OverlayError, match=r"from 0 to 1 as `loss`.* edge `a` - `b`"):
+        settings(written(nx.Graph([("a", "b", {"loss": loss})]), tmp_path / "net.json"))
