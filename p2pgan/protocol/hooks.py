@@ -1,5 +1,7 @@
 """The optional hooks of a machine."""
 
+from collections.abc import Iterable
+
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Total
@@ -86,6 +88,10 @@ class Hooks:
         """Returns how much of the run's time limit has passed."""
         del now
         return 0.0
+
+    def _waits_for(self) -> Iterable[str]:
+        """Returns the nodes without which the current phase cannot end."""
+        return ()
 
     def _is_paused(self) -> bool:
         return False

@@ -543,6 +543,14 @@ class Machine(Hooks, ABC):
             return False
         return link.is_attached or (link.boot is None and not self._neighborhood.is_open)
 
+    @property
+    def waiting_for(self) -> tuple[str, ...]:
+        """The nodes that keep this one from going on right now, sorted by id."""
+        if self.phase is Phase.GATHERING:
+            links = self._neighborhood.links.values()
+            return tuple(sorted(link.peer for link in links if not link.is_settled))
+        return tuple(sorted({*self._waits_for()}))
+
     def members(self) -> Sequence[Member]:
         """Returns the run's known past and present nodes; empty if the run does not track
         membership."""

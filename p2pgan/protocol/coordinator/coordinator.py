@@ -295,6 +295,11 @@ class CoordinatorMachine(Machine):
             self._core.emit(do.CancelTimer(name=ALONE_TIMER))
         self._alone = is_alone
 
+    def _waits_for(self) -> list[str]:
+        if self.phase is Phase.ASSEMBLING:
+            return [*self._debtors.keys() - self._ready()]
+        return self._owing() if self.phase is Phase.COLLECTING else []
+
     def _is_hopeful(self) -> bool:
         """Returns whether the coordinator is still waiting for an answer from any worker."""
         return any(debtor.owed is not None for debtor in self._debtors.values())

@@ -112,6 +112,9 @@ class WorkerMachine(Machine):
             self._hint = f"restart `{coordinator}`, then restart this node"
             self._stop("coordinator gone")
 
+    def _waits_for(self) -> list[str]:
+        return [self._coordinator.peer] if self.phase is Phase.WAITING else []
+
     def _halt(self) -> None:
         if self.phase in (Phase.GATHERING, Phase.WAITING):
             self._save(Cause.HALTED)

@@ -463,6 +463,9 @@ class FreshPairs(Strategy):
             if transfer.arrival is not None:
                 self.exchanges.discard((transfer.arrival,), reason)
 
+    def waits_for(self) -> list[str]:
+        return [peer for peer, _ in self._awaited]
+
     def held_bytes(self) -> int:
         return sum(len(one.arrival.data) for one in self._transfers.values() if one.arrival)
 

@@ -294,5 +294,17 @@ class LastMean:
             body = schema.Averaged(nodes=own[0], origin=own[1], unconfirmed=unconfirmed or None)
             self._core.log(body)
 
+    def waits_for(self) -> list[str]:
+        """Returns the neighbors that lag behind this node in the step, or else its parent."""
+        own, us = self._own, self._core.us.node
+        peers = {peer: self._branches.get(peer) for peer in self._present()}
+        if own.state == "done":
+            behind = [peer for peer, one in peers.items() if _mean_of(one) != _mean_of(own)]
+        else:
+            outside = [peer for peer, one in peers.items() if not self._is_in_tree(one)]
+            children = {peer: one for peer, one in peers.items() if one and one.parent == us}
+            behind = outside or [peer for peer, one in children.items() if one.state != "summed"]
+        return behind or ([own.parent] if own.parent else [*self._lost_s])
+
     def held_bytes(self) -> int:
         return len(self.held.data) if self.held is not None else 0

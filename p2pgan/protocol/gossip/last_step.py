@@ -86,6 +86,10 @@ class LastStep:
             self._admit(row.node for row in self.rows() if row.state == "alive")
         return self.begun or len(self._trained) == len(self.members)
 
+    def waits_for(self) -> list[str]:
+        """Returns the members that have yet to finish training before the step begins."""
+        return [] if self.begun else [*self.members - self._trained]
+
     def _admit(self, nodes: Iterable[str]) -> bool:
         """Counts those of `nodes` that have joined the run as members; returns if all now are."""
         if unknown := {*nodes} - self.members:

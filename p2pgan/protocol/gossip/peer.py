@@ -239,6 +239,12 @@ class PeerMachine(Machine):
     def _is_paused(self) -> bool:
         return self._wants_pause
 
+    def _waits_for(self) -> list[str]:
+        last = self._last_step or self._mean
+        if last is not None and self.phase in (Phase.SETTLING, Phase.CONCLUDING):
+            return last.waits_for()
+        return self._trade.waits_for() if self.phase is Phase.SWAPPING else []
+
     def _scores(self) -> ScoreStatistics | None:
         return self._last_scores
 

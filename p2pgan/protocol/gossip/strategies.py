@@ -71,6 +71,10 @@ class Strategy(ABC):
         """Whether the round must wait for an exchange that `send` began."""
         return False
 
+    def waits_for(self) -> list[str]:
+        """Returns the neighbors on which a waiting round depends."""
+        return []
+
     @property
     def is_alone(self) -> bool:
         """Whether this node looked for a peer to swap networks with in this round,

@@ -145,6 +145,9 @@ class Swaps(Strategy):
     def is_waiting(self) -> bool:
         return self._waits
 
+    def waits_for(self) -> list[str]:
+        return [self._bond.peer] if self._bond else [*self._told]
+
     @property
     def is_alone(self) -> bool:
         return self._is_alone
