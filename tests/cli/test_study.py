@@ -202,7 +202,12 @@ def counting(port):
     def serve():
         with suppress(OSError):
             while True:
-                near, far = server.accept()[0], socket.create_connection(("127.0.0.1", port))
+                near, _ = server.accept()
+                try:
+                    far = socket.create_connection(("127.0.0.1", port))
+                except OSError:  # the site does not listen yet, or has ended
+                    near.close()
+                    continue
                 for ends in ((near, far, "out", "in"), (far, near, "in", "out")):
                     threading.Thread(target=pump, args=ends, daemon=True).start()
 
