@@ -134,6 +134,9 @@ IMAGES_AT_ONCE = 500
 PIXELS_AT_ONCE = 2_500_000
 """Pixels generated at a time; activations take ten times as much memory."""
 
+_CPU_PIXELS_AT_ONCE = 200_000
+"""Larger activations are mapped afresh for every operation, which more than doubles the time."""
+
 
 def images(
     model: Model,
@@ -207,7 +210,8 @@ def latent_parts(
 def generated(model: Model, vector_P: Tensor, z_KZ: Tensor) -> Iterator[Tensor]:
     """Yields a generator's images for these latents in chunks, on the CPU."""
     views = model.generator.views(vector_P.unsqueeze(0))
-    at_once = max(1, PIXELS_AT_ONCE // math.prod(model.image_shape))
+    pixels = _CPU_PIXELS_AT_ONCE if vector_P.is_cpu and model.sites else PIXELS_AT_ONCE
+    at_once = max(1, pixels // math.prod(model.image_shape))
     for z_BZ in torch.split(z_KZ.to(vector_P.device), at_once):
         yield model.generator.apply(views, z_BZ[None], training=False)[0].cpu()
 

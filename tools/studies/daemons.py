@@ -37,6 +37,9 @@ ITERATION_S, MBPS = 0.15, 50.0
 ITERATIONS, MINUTES = 320, 0.9
 """The length of a run on images. Equal sites need these minutes for so many iterations."""
 
+UNUSED_SCORES = {"scorer": "random", "samples": 16, "times": 1, "all_sites": False}
+"""The nodes' own scores on images, which are kept cheap because the judge replaces them."""
+
 
 class Trial(NamedTuple):
     """One way to train. Its last site is the one that is slow, or is killed."""
@@ -180,7 +183,7 @@ def on_images(trial: Trial, source: Path, side: int, seed: int, out: Path) -> Re
     shards = gossip.shards_of(training.labels, trial.sites)
     has_labels = min(map(len, shards)) > 100  # smaller sites have too few images of a class
     gossip.write_sites(training, shards, out / "sites", has_labels=has_labels, spare=spare)
-    usual = {"dataset": f"sites:{out / 'sites'}", "score": {"scorer": "random", "times": 1}}
+    usual = {"dataset": f"sites:{out / 'sites'}", "score": UNUSED_SCORES}
     with ExitStack() as stack:
         if trial.is_killed:
             kills = kills_of(str(len(shards) - 1))
