@@ -32,7 +32,7 @@ class Sent:
 class Life:
     """What one node has sent and accepted, and which peers it has met, since its latest start."""
 
-    __slots__ = ("held", "incarnation", "latest", "met", "sent")
+    __slots__ = ("held", "incarnation", "known", "latest", "met", "sent")
 
     def __init__(self, incarnation: int) -> None:
         self.incarnation = incarnation
@@ -42,6 +42,8 @@ class Life:
         """Exchanges that are accepted, and not yet mixed, voted on or dropped."""
         self.met: dict[str, int] = {}
         """The latest incarnation of each peer that it has met."""
+        self.known: set[tuple[str, int]] = set()
+        """All incarnations that it has met. Boot ids are random, so it can order no others."""
         self.latest: dict[tuple[str, tuple[str, ...]], tuple[int, int]] = {}
         """Incarnation and number of the latest accepted vector, by sender and networks."""
 
@@ -99,14 +101,16 @@ class DeliveredOnce(Invariant):
                 self._meets(step, peer, message.boot)
 
     def _meets(self, step: MachineStep, peer: str, boot: str) -> None:
-        met, incarnation = self._lives[step.node].met, int(boot, 16)
-        if incarnation < met.get(peer, 0):
+        life, incarnation = self._lives[step.node], int(boot, 16)
+        met = life.met
+        if (peer, incarnation) in life.known and incarnation < met[peer]:
             self.ground.fail(
                 step.node,
                 expected="no handshake with a peer's process from before its restart",
                 got=f"incarnation {incarnation} of `{peer}` after {met[peer]}",
             )
         met[peer] = incarnation
+        life.known.add((peer, incarnation))
 
     # -- the sender's side -------------------------------------------------------------------------
 
