@@ -33,6 +33,10 @@ def has_clocks(plan: RunPlan) -> bool:
     return plan.model.kind.traits.relays_rows and plan.config.robust.is_trusting
 
 
+_FAINT = 0.05
+"""The weight below which a generator's training is lost in a merge."""
+
+
 class RowKeeper:
     """Makes a peer's generator keep the newest row of each site through a merge."""
 
@@ -45,19 +49,28 @@ class RowKeeper:
         self._is_resumed = len(known) > 1
 
     def __call__(
-        self, net: Net, own_E: Tensor, arrivals: Iterable[Tensor], *, is_adopted: bool = False
+        self,
+        net: Net,
+        own_E: Tensor,
+        arrivals: Iterable[Tensor],
+        weights: Iterable[float] = (),
+        *,
+        is_adopted: bool = False,
     ) -> AbstractContextManager[None]:
         """Returns the context in which to merge the `arrivals` into `own_E`.
 
         An arrival that `is_adopted` replaces the node's generator. It may be a coordinator's mean,
         whose rows have shrunk, so its site table is trusted as its weights are.
+        `weights` says how much each arrival counts, where a node that keeps up counts 1.
         """
         if net != "G" or not has_clocks(self._plan):
             return nullcontext()
         assert self._plan.size_table is not None
         model, slot = self._plan.model, self._plan.size_table.slot(self._node)
         own, *others = (one[: model.generator.size] for one in (own_E, *arrivals))
-        return model.family.keeping_rows([own], others, Merger(slot, self._is_resumed, is_adopted))
+        faint = [place for place, weight in enumerate(weights) if weight < _FAINT]
+        merger = Merger(slot, self._is_resumed, is_adopted, faint)
+        return model.family.keeping_rows([own], others, merger)
 
 
 def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:

@@ -263,6 +263,7 @@ class CohortWork(ScoredWork):
         """
         weights: dict[str, float] = {}
         whole, notes = parts_of(order), MergeNotes()
+        is_paired = self._experiment.is_paired
         for one in whole:
             if one.arrival.purpose == "swap":
                 weights[one.exchange] = self._swap(one.arrival, is_back=one.exchange in order.kept)
@@ -288,13 +289,14 @@ class CohortWork(ScoredWork):
                 else:
                     sent = {o.arrival.peer: parts[o.exchange] for o in whole if o.exchange in parts}
                     vectors = {peer: came.vector_P for peer, came in sent.items()}
+                    counted = [came.weight for came in sent.values()] if is_paired else ()
                     with (
                         counts_guarded(self._experiment.size_table, net, own_E, vectors),
-                        self._rows_kept(net, own_E, vectors.values()),
+                        self._rows_kept(net, own_E, vectors.values(), counted),
                     ):
                         merged = self._mixers[net](own_E, list(parts.values()), order.own)
                 notes.add(net, self._mixers[net], [*parts], merged)
-                if net == "G" and self._experiment.is_paired and max(merged) > _REPLACED:
+                if net == "G" and is_paired and max(merged) > _REPLACED:
                     self._scored.copy_(self._networks["G"])
             # Adding half a difference can make a second moment negative.
             self._clamp_moments(own_E, net)
@@ -330,6 +332,9 @@ class CohortWork(ScoredWork):
         """
         before = self._versions()
         self._replace(arrival)
+        if arrival.purpose == "adopt" and self._experiment.is_paired and "G" in arrival.nets:
+            # The node's own row may count training that has not reached the result.
+            self._own("G").copy_(self._vector(arrival, "G"))
         taken = self._versions().since(before)
         self._details = {arrival.exchange: details_of(taken)} if before.parts else {}
         if arrival.purpose == "gift":

@@ -132,6 +132,8 @@ class JointFamily(NamedFamily):
     ) -> AbstractContextManager[None]:
         own, theirs = [*map(self.site_table, generators)], [*map(self.site_table, others)]
         theirs = theirs if merger.is_trusting else [one.credible(own[0]) for one in theirs]
+        for place in merger.faint:
+            theirs[place] = theirs[place].untrained()
         return keeping_newest_rows(own, theirs, merger.slot, is_resumed=merger.is_resumed)
 
     def class_sizes(self, generator_V: Tensor) -> Tensor:

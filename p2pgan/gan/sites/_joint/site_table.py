@@ -112,6 +112,10 @@ class SiteTable(NamedTuple):
         copy.editions_S.copy_(copy.editions_S.minimum(most_S) * is_sound_S)
         return copy
 
+    def untrained(self) -> "SiteTable":
+        """Returns a table that tells of the same sites, but of no more than their first step."""
+        return self._replace(clocks_S=self.clocks_S.clamp(max=1 / AGE_UNIT))
+
     def behind(self, *, is_young: bool) -> list[int]:
         """Returns the slots of the sites that have trained too little for their images to be made.
 

@@ -23,6 +23,8 @@ class Merger(NamedTuple):
     """Whether the site goes on from a checkpoint in which it had met others."""
     is_trusting: bool = True
     """Whether it believes rows that no honest peer would send."""
+    faint: Sequence[int] = ()
+    """The places of the other generators that count too little to bring their training along."""
 
 
 def newer(own: Sequence[Tensor], other: Sequence[Tensor]) -> Tensor:

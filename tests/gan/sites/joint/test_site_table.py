@@ -80,7 +80,7 @@ class Peer:
         self.site_table.sign(self.slot, self.steps, self.tenure.began)
 
     def receive(self, other, share=0.5):
-        with self.rows_kept("G", self.vector, [other.vector]):
+        with self.rows_kept("G", self.vector, [other.vector], [2 * share]):
             self.vector.lerp_(other.vector, share)
 
 
@@ -172,6 +172,20 @@ def test_a_site_on_other_images_is_reported_until_it_has_trained_on_them(pair, i
     assert all(words in line for words in ("`b`", "80 iterations", "`y` and `z`", "restart"))
     play(pair, 12)
     assert gaps_at(pair[0]) == ([], False)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_site_whose_networks_hardly_count_is_reported_however_long_it_trains(seed):
+    rng = np.random.default_rng(seed)
+    near, far = (Peer(name, ["a", "b"], rng) for name in "ab")
+    near.labels, far.labels = np.array([0, 1]), np.array([2, 3])
+    for _ in range(rng.integers(10, 30)):
+        near.train()
+        far.train()
+        near.receive(far, share=rng.uniform(0.001, 0.02))
+    (line,), lacks_site = gaps_at(near)
+    assert not lacks_site
+    assert all(words in line for words in ("`b`", "1 iteration", "`y` and `z`"))
 
 
 def test_a_site_that_starts_afresh_and_never_trains_is_missing(pair):
