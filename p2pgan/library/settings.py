@@ -50,7 +50,7 @@ class TrainSettings(TypedDict, total=False):
     ema: float
     """Decay per iteration of a local moving average of the generator, which is scored and sampled
     in its place and follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off. New
-    runs of a built-in GAN default to 0.997, except with an averaging coordinator.
+    runs of a built-in GAN default to 0.997, except in `asgd` and `adacomp`.
     """
     tracking: bool
     """Gradient tracking: each node corrects its steps by the other nodes' updates. It doubles the

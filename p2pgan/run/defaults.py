@@ -211,6 +211,7 @@ TABLE: Final = (
     _Row(("relativistic", "built-in GAN"), {"train.gradient_penalty": _PENALTY},
         "this loss needs a penalty"),
     _Row(("built-in GAN",), System.best_settings, _BETTER, unless=("averaging coordinator",)),
+    _Row(("built-in GAN", "fl-gan", "revision 7"), System.best_settings, _BETTER),
     _Row(("joint",), System.best_settings, _BETTER),
     _Row(("built-in GAN", "built-in data", "all classes seen"), {"train.conditional": True},
         "every discriminator sees all classes"),

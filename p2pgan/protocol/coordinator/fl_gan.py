@@ -334,7 +334,8 @@ class FlGanWorker(WorkerMachine):
             whole = self._iterations_of(self._playing)
             self._asked = min(model.number or whole, whole) if self._limit.is_set else whole
             self._is_cut = False
-            self._core.emit(do.Train(iterations=self._asked))
+            job = do.TrainRound if self._limit.is_set else do.Train
+            self._core.emit(job(iterations=self._asked))
 
     def _training_done(self, event: ev.TrainingDone) -> None:
         if not 0 <= event.iterations <= self._asked:

@@ -521,7 +521,8 @@ class Lockstep(Simulation):
     def _has_common_average(self) -> bool:
         """Whether the generator's moving average is the coordinator's, and not each node's own."""
         plan = self.experiment
-        return bool(self._federation and plan.config.train.ema and plan.model.kind.is_joint)
+        is_common = plan.config.revision >= 7 or plan.model.kind.is_joint
+        return bool(self._federation and plan.config.train.ema and is_common)
 
     def _follow(self, mean_P: Tensor, added: int) -> None:
         """Updates the coordinator's moving average after a round, and gives it to every node."""
