@@ -3,15 +3,17 @@
 from typing import Any
 
 from p2pgan import optional
-from p2pgan.protocol.gossip.peer import PeerMachine
+from p2pgan.protocol.gossip._paired_peer import peer_kind
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import NodeSettings, PeerSettings
 
 
 def machine_of(settings: NodeSettings) -> Machine:
     """Creates the protocol state machine (peer, coordinator or worker) that `settings` describe."""
-    is_peer = isinstance(settings, PeerSettings)
-    kind: Any = PeerMachine if is_peer else optional.coordinator_machines.kind_of(settings)
+    if isinstance(settings, PeerSettings):
+        kind: Any = peer_kind(settings)
+    else:
+        kind = optional.coordinator_machines.kind_of(settings)
     if settings.common is not None:
         return optional.sharing.sharing(kind, settings)
     machine: Machine = kind(settings)

@@ -6,10 +6,9 @@ checkpoint may interrupt a round, which then continues. A newcomer first fetches
 networks.
 
 When its iterations or its time are over, it scores, takes any last step, saves and leaves.
-`phases.TRANSITIONS` is its transition table.
+`phases.TRANSITIONS` is its transition table, and `_paired_peer.py` adapts it to pairs.
 """
 
-import math
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -22,7 +21,6 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import LastMean
 from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
@@ -31,7 +29,7 @@ from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, OwnPush, Push, Strategy
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
-from p2pgan.protocol.messages import Branch, Fetch, Message, News, Offer, Readiness
+from p2pgan.protocol.messages import Fetch, Message, News, Readiness
 from p2pgan.protocol.phases import TRANSITIONS, Cause, Phase
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.statistics import ScoreStatistics
@@ -39,9 +37,6 @@ from p2pgan.protocol.vectors.exchanges import KEPT, Outgoing
 from p2pgan.record import schema
 
 ROUND_TIMER: Final = "round"
-
-_OF_THE_MEAN: Final = ("average", "adopt")
-"""The purposes of the networks that travel toward the root of the last mean, and back."""
 
 STRATEGIES: Final[Mapping[str, Callable[..., Strategy]]] = {
     "push": Push,
@@ -63,35 +58,20 @@ class PeerMachine(Machine):
 
     TRANSITIONS = TRANSITIONS
 
-    __slots__ = ("_asked", "_gifts", "_has_diverged", "_has_exchanged", "_has_trained", "_is_cut",
-                 "_is_due", "_last_scores", "_last_step", "_mean", "_mixing", "_pace", "_pairs",
-                 "_patience", "_round_end", "_settings", "_trade", "_trained",
-                 "_trained_at_s", "_wants_pause", "_wants_scores")  # fmt: skip
+    __slots__ = ("_asked", "_gifts", "_has_trained", "_is_cut", "_is_due", "_last", "_last_scores",
+                 "_last_step", "_mixing", "_pace", "_patience", "_round_end", "_settings", "_trade",
+                 "_trained", "_trained_at_s", "_wants_pause", "_wants_scores")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
         super().__init__(settings, settings)
-        self._settings = settings
+        self._settings, self._pace = settings, Pace(settings)
         self._last_step: optional.last_step_machine.LastStep | None = None
-        self._mean: LastMean | None = None
-        """The last step of paired nodes, which have it instead of `_last_step`."""
-        links = self._neighborhood, self._exchanges
-        if settings.last_step is not None and settings.has_last_mean:
-            self._mean = LastMean(self._core, settings.last_step, *links)
-        elif settings.last_step is not None:
-            self._last_step = optional.last_step_machine.LastStep(self._core, settings, *links)
-            if self._attachment is not None:
-                self._last_step.rows = self._attachment.membership.rows
-        trade = STRATEGIES[settings.exchange] if settings.own is None else OwnPush
-        self._pace = Pace(settings)
-        self._pairs: FreshPairs | None = None
-        if settings.pairing is not None:
-            self._pairs = FreshPairs(self._core, settings, *links, self._pace)
-        self._trade = self._pairs or trade(self._core, settings, *links)
+        """The last step, if it is played in rounds."""
+        self._last = self._new_last_step() if settings.last_step else None
+        """The last step of either kind."""
+        self._trade = self._new_strategy()
         self._round_end: int | None = None
         """The iterations at the end of the current round; `None` until that has begun."""
-        self._has_exchanged = False
-        """Whether the current round's exchange has begun. Late networks are merged before it."""
-        self._has_diverged = False
         is_new = settings.around is not None and settings.around.is_new
         self._gifts = Gifts(self._core, self._neighborhood, self._exchanges, is_wanted=is_new)
         self._has_trained = False
@@ -111,6 +91,18 @@ class PeerMachine(Machine):
         self._mixing: do.Mix | None = None
         if settings.state:
             self._restore(decoded(settings.state, PeerState))
+
+    def _new_strategy(self) -> Strategy:
+        settings = self._settings
+        kind = STRATEGIES[settings.exchange] if settings.own is None else OwnPush
+        return kind(self._core, settings, self._neighborhood, self._exchanges)
+
+    def _new_last_step(self) -> "optional.last_step_machine.LastStep | LastMean":
+        links = self._neighborhood, self._exchanges
+        self._last_step = optional.last_step_machine.LastStep(self._core, self._settings, *links)
+        if self._attachment is not None:
+            self._last_step.rows = self._attachment.membership.rows
+        return self._last_step
 
     @property
     def weight(self) -> float:
@@ -154,8 +146,6 @@ class PeerMachine(Machine):
         self._gathered_if_settled()
         self._mix_if_swapped()
         self._begin_if_settled()
-        if self.phase is Phase.CONCLUDING and self._mean is not None:
-            self._go_on_concluding()
 
     def _gathered_if_settled(self) -> None:
         waits = self.phase is Phase.GATHERING and not self._gifts.is_wanted
@@ -240,7 +230,7 @@ class PeerMachine(Machine):
         return self._wants_pause
 
     def _waits_for(self) -> list[str]:
-        last = self._last_step or self._mean
+        last = self._last
         if last is not None and self.phase in (Phase.SETTLING, Phase.CONCLUDING):
             return last.waits_for()
         return self._trade.waits_for() if self.phase is Phase.SWAPPING else []
@@ -304,20 +294,10 @@ class PeerMachine(Machine):
             return
         self._trained_at_s = self._core.now
         self._pace.trained(self._trained.iterations, self._trained.train_s)
-        self._has_diverged = self._trained.loss_g == math.inf
-        self._has_exchanged = False
-        if self._pairs is not None:
-            self._pairs.trained(self._trained.iterations)
-        if late := self._pairs and self._pairs.take_late():
-            self._enter(Cause.TRAINED)
-            self._mix(late)
-        else:
-            self._exchange_and_mix()
+        self._round_trained()
 
-    def _exchange_and_mix(self) -> None:
-        self._has_exchanged = True
-        if not self._reason:
-            self._exchange()
+    def _round_trained(self) -> None:
+        self._exchange()
         if self._trade.is_waiting:
             self._enter(Cause.SWAP_DUE)
         else:
@@ -334,8 +314,6 @@ class PeerMachine(Machine):
     def _mix_arrivals(self, cause: Cause) -> None:
         self._enter(cause)
         self._lonely_rounds += self._trade.is_alone
-        if self._pairs is not None:  # it may have skipped to its partners' round
-            self._round = max(self._round, self._pairs.round - 1)
         self._mix(self._trade.take(self._next_round()))
         if self._mixing is None:
             self._finish_round()
@@ -358,8 +336,6 @@ class PeerMachine(Machine):
             self._round = settings.rounds
         if self._pace.limit.is_set:  # no number of iterations is due, so it counts only its own
             self._round, self._iterations = min(arrival.round, settings.rounds - 1), 0
-        if self._pairs is not None:
-            self._pairs.round = self._round
         if self._reason:
             self._save(Cause.HALTED)
         else:
@@ -370,7 +346,7 @@ class PeerMachine(Machine):
         ready = self._neighborhood.ready()
         if self._settings.groups and not ready:
             self._lonely_rounds += 1
-        if self._pairs or (self._settings.groups and ready and self._trained.is_news):
+        if self._settings.groups and ready and self._trained.is_news:
             self._trade.send(ready, self._next_round())
 
     def _mix(self, mix: do.Mix | None) -> None:
@@ -390,11 +366,12 @@ class PeerMachine(Machine):
             self._exchanges.mixed(arrival, weight=weight, round=self._next_round(), base=base)
         if self.phase is Phase.CONCLUDING:
             self._go_on_concluding()
-        elif not self._has_exchanged:
-            self._exchange_and_mix()
         else:
-            self._trade.mixed(mix)
-            self._finish_round()
+            self._round_mixed(mix)
+
+    def _round_mixed(self, mix: do.Mix) -> None:
+        self._trade.mixed(mix)
+        self._finish_round()
 
     def _finish_round(self) -> None:
         self._round, self._round_end = self._round + 1, None
@@ -415,21 +392,26 @@ class PeerMachine(Machine):
             self._save(Cause.HALTED)
             return
         if self._is_finished():
-            self._trade.finish()
-        else:
-            self._trade.go_on(self._neighborhood.ready(), self._round)
-        if self._is_finished() and self._mean is not None:
-            self._keep()  # a failure in the last step must not lose the training
-        elif self._is_finished() or self._pace.is_scored:
+            self._end_training()
+            return
+        self._trade.go_on(self._neighborhood.ready(), self._round)
+        if self._is_finished() or self._pace.is_scored:
             self._score()
         else:
             self._keep_or_train(Cause.MIXED)
 
+    def _end_training(self) -> None:
+        self._trade.finish()
+        self._score()
+
+    def _ends_early(self) -> bool:
+        """Returns whether a last step follows although the iterations are not complete."""
+        return self._pace.is_out_of_time
+
     def _score(self) -> None:
         self._wants_scores = False
         self._enter(Cause.SCORE_DUE)
-        is_early = self._pace.is_out_of_time or (self._mean and self._patience.is_over)
-        job = do.FinalScore if is_early else do.Score
+        job = do.FinalScore if self._ends_early() else do.Score
         self._core.emit(job(totals=self.totals()))
 
     def _keep_or_train(self, cause: Cause) -> None:
@@ -439,10 +421,7 @@ class PeerMachine(Machine):
             self._train(cause)
 
     def _kept(self) -> None:
-        if self._is_finished() and self._mean is not None:
-            self._score()
-        else:
-            self._train(Cause.KEPT)
+        self._train(Cause.KEPT)
 
     def _save_soon(self) -> None:
         if self.phase is Phase.PAUSED:
@@ -451,7 +430,7 @@ class PeerMachine(Machine):
             self._cut()
 
     def _scoring_done(self, event: ev.ScoringDone) -> None:
-        last = self._last_step or self._mean
+        last = self._last
         after = last.settings.name if last is not None and last.is_over else None
         round_ = self._round + (last.round if last is not None else 0)
         self._last_scores = ScoreStatistics.of(event, round=round_, iterations=self._iterations)
@@ -461,17 +440,13 @@ class PeerMachine(Machine):
             self._patience.note(event.fid)
         if self._reason:
             self._save(Cause.HALTED)
-        elif self._mean is not None and self._patience.is_over and not is_final:
-            self._trade.finish()
-            self._keep()
+        elif self._ends_early() and not is_final:
+            self._end_training()
         elif self._is_finished() and last is not None and not last.is_over:
-            self._settle(last)
+            self._settle()
         elif self._is_finished():
             self._trade.finish()  # others may have ended while we scored
             self._reason = "finished"
-            if self._mean is not None and self._mean.failure:
-                self._failure = self._mean.failure
-                self._hint = "check the links, and start all nodes again with `--resume`"
             self._save(Cause.FINISHED)
         else:
             self._keep_or_train(Cause.SCORED)
@@ -485,17 +460,11 @@ class PeerMachine(Machine):
 
     # -- the last step -----------------------------------------------------------------------------
 
-    def _settle(self, last: "optional.last_step_machine.LastStep | LastMean") -> None:
+    def _settle(self) -> None:
+        assert self._last_step is not None
         self._enter(Cause.LAST_STEP)
-        if isinstance(last, LastMean):
-            assert self._pairs is not None
-            self._enter(Cause.BEGUN)
-            progress = None if self._has_diverged else self._pairs.progress[0]
-            last.begin(progress, self.used_s(self._core.now))
-            self._end_round_of_last_step()
-        else:
-            last.settle()
-            self._begin_if_settled()
+        self._last_step.settle()
+        self._begin_if_settled()
 
     def _begin_if_settled(self) -> None:
         last = self._last_step
@@ -518,10 +487,7 @@ class PeerMachine(Machine):
         last = self._settings.last_step
         assert last is not None
         is_paced = last.is_paced or self._settings.is_paced
-        if self._mean is not None:
-            self._set_timer(ROUND_TIMER, last.round_s)
-            self._go_on_concluding()
-        elif is_paced and any(map(self._exchanges.is_sending, last.groups)):
+        if is_paced and any(map(self._exchanges.is_sending, last.groups)):
             self._set_timer(ROUND_TIMER, last.round_s)
         else:
             self._is_due = True
@@ -533,9 +499,6 @@ class PeerMachine(Machine):
         It scores the next candidate model, and starts the next round or ends the step if that is
         due.
         """
-        if self._mean is not None:
-            self._go_on_averaging(self._mean)
-            return
         last = self._last_step
         assert last is not None
         if not self._reason:
@@ -543,7 +506,7 @@ class PeerMachine(Machine):
         is_busy = self._mixing is not None or last.judging is not None
         if self._reason or (self._is_due and last.has_ended()):
             if not is_busy:
-                self._conclude(last)
+                self._conclude()
         elif self._is_due and self._mixing is None and last.is_next_due():
             self._is_due = False
             self._set_timer(ROUND_TIMER, last.settings.round_s)
@@ -551,18 +514,12 @@ class PeerMachine(Machine):
             arrivals = self._exchanges.take("average")
             self._mix(do.Mix(arrivals=arrivals) if arrivals else None)
 
-    def _go_on_averaging(self, mean: LastMean) -> None:
-        if self._mixing is None and not self._reason:
-            self._mix(mean.advance(self._next_round()))
-        if self._mixing is None and (self._reason or mean.is_over):
-            self._conclude(mean)
-
     def _next_round(self) -> int:
         """Returns the number of the round in progress, from 1.
 
         The rounds of the vote or averaging that follows training continue the same count.
         """
-        last = self._last_step or self._mean
+        last = self._last
         return self._round + 1 + (last.round if last is not None else 0)
 
     def _judging_done(self, event: ev.JudgingDone) -> None:
@@ -572,24 +529,24 @@ class PeerMachine(Machine):
         last.judged(event.score)
         self._go_on_concluding()
 
-    def _conclude(self, last: "optional.last_step_machine.LastStep | LastMean") -> None:
+    def _conclude(self) -> None:
+        assert self._last is not None
         self._core.emit(do.CancelTimer(name=ROUND_TIMER))
-        last.end()
-        if last.held is not None:
+        self._last.end()
+        if self._last.held is not None:
             self._enter(Cause.CHOSEN)
-            self._core.emit(do.Adopt(arrival=last.held))
+            self._core.emit(do.Adopt(arrival=self._last.held))
         else:
-            self._concluded(last)
+            self._concluded()
 
     def _adopting_done(self) -> None:
-        last = self._last_step or self._mean
-        assert last is not None
         if self._last_step is not None:
-            self._last_step.adopted(self._round + last.round)
-        self._concluded(last)
+            self._last_step.adopted(self._round + self._last_step.round)
+        self._concluded()
 
-    def _concluded(self, last: "optional.last_step_machine.LastStep | LastMean") -> None:
-        last.record()
+    def _concluded(self) -> None:
+        assert self._last is not None
+        self._last.record()
         if self._reason:
             self._save(Cause.HALTED)
         else:
@@ -598,20 +555,20 @@ class PeerMachine(Machine):
     # -- resuming from a checkpoint ----------------------------------------------------------------
 
     def _state(self) -> bytes:
+        return msgspec.msgpack.encode(self._peer_state())
+
+    def _peer_state(self) -> PeerState:
         exchanges, pace = self._exchanges, self._pace
-        return msgspec.msgpack.encode(
-            PeerState(
-                round=self._round,
-                iterations=self._iterations,
-                clock=self._core.clock,
-                lonely_rounds=self._lonely_rounds,
-                weight=self.weight,
-                sent=exchanges.sent,
-                met=exchanges.met,
-                decided=exchanges.decided,
-                used_s=pace.used_s if pace.limit.is_set else msgspec.UNSET,
-                progress=self._pairs.progress[0] if self._pairs else msgspec.UNSET,
-            )
+        return PeerState(
+            round=self._round,
+            iterations=self._iterations,
+            clock=self._core.clock,
+            lonely_rounds=self._lonely_rounds,
+            weight=self.weight,
+            sent=exchanges.sent,
+            met=exchanges.met,
+            decided=exchanges.decided,
+            used_s=pace.used_s if pace.limit.is_set else msgspec.UNSET,
         )
 
     def _restore(self, state: PeerState) -> None:
@@ -622,7 +579,7 @@ class PeerMachine(Machine):
             state = msgspec.structs.replace(state, round=state.round - 1)
         fits = 0 <= state.round <= settings.rounds and 0 <= done <= settings.iterations
         begun = min(state.round * every, settings.iterations)
-        may_have_skipped = self._pairs is not None or self._pace.limit.is_set
+        may_have_skipped = settings.pairing is not None or self._pace.limit.is_set
         is_behind = may_have_skipped and 0 <= done <= begun
         if not is_behind and not (fits and begun <= done <= begun + every):
             raise LocalProtocolError(
@@ -633,10 +590,6 @@ class PeerMachine(Machine):
             )
         self._round, self._iterations = state.round, done
         self._pace.restore(state.used_s or 0.0)
-        if self._pairs is not None:
-            self._pairs.round = self._round
-            self._pairs.progress = [state.progress or 0] * len(settings.groups)
-            self._pairs.trained(max(0, done - begun))
         self._core.clock = self._seen_clock = state.clock
         self._lonely_rounds = state.lonely_rounds
         if settings.weighting is not None:
@@ -655,23 +608,16 @@ class PeerMachine(Machine):
         self._trade.let_go(now=self.phase is Phase.CLOSED)
         if self._last_step is not None:
             self._last_step.discard("finished")
-        if self._mean is not None:
-            self._mean.held = None
+
+    def _is_away(self) -> bool:
+        return bool(self._reason) or self._wants_pause or self._is_finished()
 
     def _hear(self, link: Link, message: Message) -> bool:
         if isinstance(message, Fetch):
             self._give(link)
             return True
-        is_away = bool(self._reason) or self._wants_pause or self._is_finished()
         if isinstance(message, Readiness):
-            return self._trade.hear(link, message, is_away=is_away)
-        if isinstance(message, Offer) and self._pairs is not None:
-            is_away |= self.phase is Phase.SCORING and self._pace.limit.is_set
-            return self._pairs.offered(link.peer, message, is_away=is_away)
-        if isinstance(message, Branch) and self._mean is not None:
-            is_held_up = self.phase is Phase.PAUSED or self._is_degraded
-            self._mean.hear(link.peer, message, answers=not is_held_up)
-            return True
+            return self._trade.hear(link, message, is_away=self._is_away())
         last = self._last_step
         return last is not None and isinstance(message, News) and last.hear(link, message)
 
@@ -685,19 +631,13 @@ class PeerMachine(Machine):
             self._gifts.welcomed()
         if self._last_step is not None:
             self._last_step.greeted(link)
-        if self._mean is not None:
-            self._mean.welcomed(link.peer)
 
     def _left(self, link: Link) -> None:
         if self._last_step is not None:
             self._last_step.trained((link.peer,))
-        if self._pairs is not None:
-            self._pairs.lost(link.peer)
 
     def _lost(self, peer: str) -> None:
         self._trade.lost(peer)
-        if self._mean is not None:
-            self._mean.lost(peer)
 
     def _spoiled(self, link: Link, reason: str) -> None:
         del reason
@@ -713,10 +653,6 @@ class PeerMachine(Machine):
         if arrival.purpose == "gift":
             is_due = self.phase is Phase.GATHERING and not self._reason
             return self._gifts.unwanted(arrival) if is_due else "not_asked"
-        if self._mean is not None and arrival.purpose in _OF_THE_MEAN:
-            return self._mean.unwanted(arrival)
-        if self._pairs is not None and arrival.purpose == "mix":
-            return self._pairs.unwanted(arrival)
         if arrival.purpose not in KEPT:
             return ""
         if self.phase is Phase.SWAPPING:  # a swap in progress is completed first
@@ -727,24 +663,16 @@ class PeerMachine(Machine):
 
     def _accepted(self, out: Outgoing) -> None:
         self._trade.accepted(out)
-        if self._mean is not None and out.purpose in _OF_THE_MEAN:
-            self._mean.answered(out, "")
 
     def _returned(self, out: Outgoing, reason: str) -> None:
+        del reason
         self._trade.returned(out)
-        if self._mean is not None and out.purpose in _OF_THE_MEAN:
-            self._mean.answered(out, reason or "refused")
-        if self._pairs is not None and out.purpose == "mix":
-            self._pairs.refused(out, reason)
 
     def _take(self, arrival: Arrival, link: Link) -> None:
         del link
         if arrival.purpose == "gift":
             self._enter(Cause.GIVEN)
             self._gifts.take(arrival)
-            return
-        if self._mean is not None and arrival.purpose in _OF_THE_MEAN:
-            self._mean.keep(arrival, self._next_round())
             return
         if arrival.purpose not in ("judge", "adopt"):
             self._trade.keep(arrival)
@@ -755,7 +683,7 @@ class PeerMachine(Machine):
             self._go_on_concluding()
 
     def _held_bytes(self) -> int:
-        last = self._last_step or self._mean
+        last = self._last
         judged = last.held_bytes() if last is not None else 0
         return judged + self._gifts.held_bytes() + self._trade.held_bytes()
 
@@ -763,7 +691,7 @@ class PeerMachine(Machine):
         super().validate()
         settings = self._settings
         assert 0 <= self._iterations <= settings.iterations, "too many iterations"
-        assert self._round <= settings.rounds or self._pairs is not None, "too many rounds"
+        assert self._round <= settings.rounds or settings.pairing is not None, "too many rounds"
         mixes = self.phase in (Phase.MIXING, Phase.CONCLUDING)
         assert self._mixing is None or mixes, "arrivals are held without mixing"
         assert self.phase is not Phase.PAUSED or self._wants_pause, "paused without a request"

@@ -202,13 +202,14 @@ class SharingInStar(Sharing):
 
 
 @cache
-def _in_star(kind: type[Machine]) -> Any:
-    return type(f"Sharing{kind.__name__}", (SharingInStar, kind), {"__slots__": ()})
+def _sharing_kind(kind: type[Machine]) -> Any:
+    mixin = SharingPeer if issubclass(kind, PeerMachine) else SharingInStar
+    return type(f"Sharing{kind.__name__}", (mixin, kind), {"__slots__": ()})
 
 
 def sharing(kind: type[Machine], settings: NodeSettings) -> Machine:
     """Creates a state machine of class `kind` that also securely sums test-image statistics."""
-    cls: Any = SharingPeer if kind is PeerMachine else _in_star(kind)
+    cls: Any = SharingPeer if kind is PeerMachine else _sharing_kind(kind)
     machine: Sharing = cls(settings)
     machine.share()
     return machine
