@@ -41,7 +41,7 @@ NodesOption = Annotated[
         "--nodes", "-n", min=1, help="Number of nodes.  [default: the overlay file's, or 10]"
     ),
 ]
-SeedOption = Annotated[int, typer.Option(help="Seed of random families.")]
+SeedOption = Annotated[int, typer.Option(help="Seed of random families and pairs.")]
 FormatOption = Annotated[
     str | None,
     typer.Option(
@@ -194,39 +194,36 @@ def stats(
     nodes: NodesOption = None,
     seed: SeedOption = 0,
     as_json: JsonOption = False,
+    others: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[SPEC]...",
+            help="More overlays to set beside the first.",
+            autocompletion=values_of("overlay"),
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
-    """Measure how fast an overlay spreads information.
+    """Compare overlays by mixing time, traffic and weak spots.
 
-    Example: p2pgan overlay stats ring --nodes 50
+    With several overlays, --json prints a list.
+
+    Example: p2pgan overlay stats ring star complete --nodes 8
     """
-    from p2pgan.overlay.analysis import stats as measure
-    from p2pgan.overlay.schedules import consensus, schedule_of
-    from p2pgan.seeds import EVERYONE, stream
+    from p2pgan.cli._overlay_stats import LEGEND, SCHEDULE_LEGEND, cells, figures
 
-    overlay = _resolve(spec, nodes, seed)
-    schedule, rng = schedule_of(overlay, seed), stream(seed, EVERYONE, "draws")
-    measured = measure(overlay, rng).to_dict() | {"is_schedule": schedule is not None}
-    if schedule is not None:
-        convergence = consensus(schedule, len(overlay.nodes), rng)
-        measured |= {
-            "period": schedule.period,
-            "messages_per_round": convergence.messages,
-            "consensus_rounds": convergence.rounds,
-            "consensus_is_exact": convergence.is_exact,
-        }
-        measured["bounds"].pop("consensus_rounds", None)
+    specs = [spec, *(others or ())]
+    overlays = [_resolve(one, nodes, seed) for one in specs]
+    measured = [figures(overlay, seed) for overlay in overlays]
     if as_json:
-        print_json(measured)
+        print_json(measured if others else measured[0])
         return
-    bounds, _ = measured.pop("bounds"), measured.pop("is_schedule")
-    texts = {name: _readable(value) for name, value in measured.items()}
-    texts |= {name: f"{bound} {texts[name]}" for name, bound in bounds.items()}
-    if measured["connectivity"] is None:
-        texts["connectivity"] = "skipped"
-    _echo_table(("measure", "value"), texts.items())
-    if schedule is not None:
-        typer.echo("Messages, consensus and period describe the schedule. The other metrics")
-        typer.echo("describe the union of all its edges.")
+    columns = [cells(one) for one in measured]
+    rows = [(name, *(one.get(name, "-") for one in columns)) for name in max(columns, key=len)]
+    _echo_table(("measure", *(specs if others else ["value"])), rows)
+    typer.echo(LEGEND)
+    if any(one["is_schedule"] for one in measured):
+        typer.echo(SCHEDULE_LEGEND)
 
 
 @app.command()
@@ -326,12 +323,6 @@ def _size_text(overlay: "Overlay") -> str:
     return f"{count_text(nodes, 'node')}, {count_text(edges, 'edge')}"
 
 
-def _readable(value: object) -> str:
-    if isinstance(value, bool):
-        return "yes" if value else "no"
-    return "-" if value is None else f"{value:.4g}" if isinstance(value, float) else str(value)
-
-
 def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     from rich import box
     from rich.console import Console
@@ -344,7 +335,9 @@ def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
         widths = [min(PADDING_MAX, max(map(len, column))) for column in zip(*cells, strict=True)]
         typer.echo("\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in cells))
         return
-    table = Table(*columns, box=box.SIMPLE_HEAD, pad_edge=False)
+    table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
+    for column in columns:
+        table.add_column(Text(printable(column)), overflow="fold", no_wrap=column == "measure")
     for row in rows:
         # Users choose the ids, so they must not be read as markup.
         table.add_row(*(Text(printable(cell), overflow="fold") for cell in row))

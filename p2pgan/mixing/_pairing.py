@@ -30,6 +30,11 @@ class Pairing:
         self._matchings = [] if is_complete else _matchings(neighbors, rng)
         self._order: list[int] = rng.permutation(len(self._matchings) or others | 1).tolist()
 
+    @property
+    def period(self) -> int:
+        """The number of rounds after which the pairs repeat."""
+        return len(self._order)
+
     def partner(self, node: str, round: int, group: int = 0) -> str | None:
         """Returns the neighbor with which `node` averages after a round, if there is one.
 

@@ -237,3 +237,12 @@ def test_a_hub_does_not_widen_a_long_table() -> None:
     lines = done("show", "star", "--nodes", "1100").splitlines()
     assert lines[-1].split() == ["1099", "1", "0", "-"]
     assert len(lines[-1]) < 150
+
+
+def test_several_overlays_stand_side_by_side() -> None:
+    specs = ("complete", "star", "matchings:3")
+    alone = [json.loads(done("stats", spec, "-n", "8", "--json")) for spec in specs]
+    assert json.loads(done("stats", *specs, "-n", "8", "--json")) == alone
+    assert (alone[0]["messages_per_round"], alone[0]["busiest_transfers"]) == (7, 2)
+    assert alone[1]["split_by_nodes"] == [["0"]]
+    assert "exchange pairs pairs schedule" in " ".join(done("stats", *specs).split())
