@@ -182,7 +182,7 @@ def sealed_with(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
 
 def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
     """Returns the identity that a node presents in a handshake."""
-    # Earlier revisions leave it out, so that their recordings replay.
+    # Earlier revisions leave out the fallback and the settings, so that their recordings replay.
     is_fallback = plan.model.kind.traits.is_fallback and plan.config.revision > 5
     return Identity(
         node=place.node,
@@ -193,6 +193,8 @@ def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
         classes=plan.classes_told,
         outline=plan.model.outline,
         fallback=plan.model.name if is_fallback else "",
+        settings=plan.listed_settings,
+        lists_settings=plan.config.revision > 6 and isinstance(plan, Experiment),
         scorer=plan.scorer_name if plan.sums_bytes else "",
     )
 

@@ -256,6 +256,10 @@ class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
     """Whether the transport supports `daemon.network.circuits`. Machines leave this unset."""
     fallback: Name | UnsetType = UNSET
     """The node's model, if it is the one that a site without the pretrained weights trains."""
+    settings: (
+        Annotated[tuple[tuple[Name, Name], ...], msgspec.Meta(max_length=MAX_LISTED)] | UnsetType
+    ) = UNSET
+    """The keys and values of the shared settings that are not plain, to explain a refusal."""
 
 
 class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):

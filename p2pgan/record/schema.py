@@ -192,7 +192,7 @@ class PeerRefused(Body, frozen=True, kw_only=True):
     by: Literal["us", "them"]
     """Who refused: the node of this record (`us`) or the peer (`them`)."""
     detail: str | None = None
-    """The refusing node's description of how custom networks or views differ."""
+    """The refusing node's description of how settings, custom networks or views differ."""
 
 
 class OverlayChanged(Body, frozen=True, kw_only=True):

@@ -5,6 +5,7 @@ State machines are built from a plan alone, so they run with real networks and w
 
 import hashlib
 import math
+import zlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
@@ -33,9 +34,11 @@ from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
+from p2pgan.protocol.links._settings import Listed, listed
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.systems import System, system_of
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.text.wording import count_text
 from p2pgan.types import NETS, Net
 
 _AVERAGING_MIN = 10
@@ -329,6 +332,18 @@ class RunPlan(ABC):
     def is_paired(self) -> bool:
         """Whether neighbors meet in pairs after each round, and end with an exact mean."""
         return self.config.exchange.draw == "pairs" and self.algorithm.family == "average"
+
+    @cached_property
+    def listed_settings(self) -> Listed:
+        """The settings from which a refused handshake is explained. They hold no path."""
+        graph = () if self.system.hubs else self.overlay.neighbor_indices()
+        checksum = zlib.crc32(repr((self.nodes, graph)).encode())
+        edges = count_text(sum(map(len, graph)) // 2 if graph else len(self.nodes), "edge")
+        facts = {
+            "overlay": f"{count_text(len(self.nodes), 'node')}, {edges}, #{checksum:08x}",
+            "classes": self.config.classes if self.config.uses_labels else (),
+        }
+        return listed(self.config, facts)
 
     @cached_property
     def pairings(self) -> Pairings:

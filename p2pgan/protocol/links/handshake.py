@@ -31,6 +31,7 @@ from functools import lru_cache
 from itertools import zip_longest
 from typing import Final
 
+from p2pgan.protocol.links._settings import Differences, Listed, differences, in_words
 from p2pgan.protocol.messages import (
     MAX_OUTLINE_BYTES,
     MAX_TEXT_CHARS,
@@ -162,6 +163,9 @@ class Identity:
     outline: tuple[str, ...] = ()
     """Lines that describe the user's code: the steps and the tensors of the networks."""
     fallback: str = ""
+    settings: Listed = ()
+    lists_settings: bool = False
+    """Whether its `Hello` has the `settings`. Otherwise they only explain its own refusals."""
 
     @property
     def outline_hashes(self) -> bytes:
@@ -233,6 +237,38 @@ def leaving(node: str) -> Refusal:
 
 def disagreement(hello: Hello, us: Identity) -> Refusal | None:
     """Returns a refusal if the two nodes' settings are incompatible, or else `None`."""
+    refusal = _mismatch(hello, us)
+    if refusal is None or not (hello.settings and us.settings):
+        return refusal
+    if refusal.text.startswith((OTHER_MODELS, OTHER_NETWORKS)):
+        return refusal
+    unlike = _causes(refusal, hello, us)
+    text = in_words(unlike, us.node, hello.node) if unlike else refusal.text
+    return Refusal(code=refusal.code, text=text)
+
+
+def _causes(refusal: Refusal, hello: Hello, us: Identity) -> Differences:
+    """Returns the differences that may have led to a refusal, with this node's values first."""
+    unlike = differences(us.settings, hello.settings or ())
+    match refusal.code:
+        case "protocol":
+            return {}
+        case "run":
+            return unlike or {"--run": (us.run, hello.run)}
+        case "images":
+            return {"image shape": (us.images, hello.images or "")} | unlike
+        case "scorer":
+            return {"score.scorer": (us.scorer, hello.scorer or "")}
+    if refusal.text.startswith(OTHER_VIEWS):
+        return {"membership.views": (_views(us), _views(hello))}
+    return unlike
+
+
+def _views(node: Hello | Identity) -> str:
+    return "partial" if node.architecture.endswith(PARTIAL_VIEWS) else "table"
+
+
+def _mismatch(hello: Hello, us: Identity) -> Refusal | None:
     if hello.protocol != PROTOCOL_VERSION:
         return Refusal(
             code="protocol", text=f"protocol {PROTOCOL_VERSION} here, {hello.protocol} there"
@@ -253,9 +289,8 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
         )
     if (hello.outline or b"") != us.outline_hashes:
         return Refusal(code="architecture", text=_other_networks(hello, us))
-    if hello.architecture.endswith(PARTIAL_VIEWS) != us.architecture.endswith(PARTIAL_VIEWS):
-        ours = "partial" if us.architecture.endswith(PARTIAL_VIEWS) else "table"
-        return Refusal(code="architecture", text=f"{OTHER_VIEWS}: `{us.node}` has `{ours}`")
+    if _views(hello) != _views(us):
+        return Refusal(code="architecture", text=f"{OTHER_VIEWS}: `{us.node}` has `{_views(us)}`")
     if hello.architecture != us.architecture and bool(hello.fallback) != bool(us.fallback):
         return Refusal(code="architecture", text=_other_models(hello, us))
     if hello.architecture != us.architecture:

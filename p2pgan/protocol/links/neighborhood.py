@@ -9,6 +9,7 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.events import Flooded, Malformed, Received
 from p2pgan.protocol.instructions import Reply, Send
+from p2pgan.protocol.links._settings import OTHER_SETTINGS
 from p2pgan.protocol.links.charter import closed
 from p2pgan.protocol.links.handshake import (
     MAX_FAULTS,
@@ -68,6 +69,8 @@ NOT_YET_S: Final = 5.0
 
 MAX_REFUSALS_RECORDED: Final = 256
 """Distinct refusals logged, so that a persistent stranger cannot fill the disk."""
+
+_DETAILED: Final = (OTHER_MODELS, OTHER_NETWORKS, OTHER_SETTINGS, OTHER_VIEWS)
 
 UNKNOWN_CALLER: Final = "(unknown)"
 """The name of an unidentified caller in the log."""
@@ -247,6 +250,7 @@ class Neighborhood:
             scorer=us.scorer or UNSET,
             outline=us.outline_hashes or UNSET,
             fallback=us.fallback or UNSET,
+            settings=us.settings if us.lists_settings else UNSET,
         )
         self._core.emit(Send(peer=link.peer, message=hello))
 
@@ -474,10 +478,11 @@ class Neighborhood:
     ) -> None:
         known = code if code in REFUSAL_CODES else OTHER
         self.refusals[known] = self.refusals.get(known, 0) + 1
-        key = (node, code, by)
+        # A node may return with another wrong setting, which is news.
+        key = (node, text if text.startswith(OTHER_SETTINGS) else code, by)
         if key not in self._recorded and len(self._recorded) < MAX_REFUSALS_RECORDED:
             self._recorded.add(key)
-            detail = text if text.startswith((OTHER_MODELS, OTHER_NETWORKS, OTHER_VIEWS)) else None
+            detail = text if text.startswith(_DETAILED) else None
             self._core.log(schema.PeerRefused(peer=node, reason=code, by=by, detail=detail))
 
     def validate(self) -> None:

@@ -1,0 +1,68 @@
+"""A refusal names the setting that differs, with both values."""
+
+from contextlib import suppress
+from dataclasses import replace
+
+import msgspec
+import pytest
+
+from p2pgan.config.reference import settings
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import LOCAL_KEYS, config_from, nested
+from p2pgan.errors import ConfigError
+from p2pgan.protocol.links._settings import listed
+from p2pgan.protocol.links.handshake import Identity, disagreement
+from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, Text
+
+US = Identity(node="a", run="run", architecture="x", boot="1", settings=listed(RunConfig(), {}))
+SHARED = [one for one in settings() if one.key.split(".")[0] not in LOCAL_KEYS]
+
+
+def refusal(config, us=US, **changes):
+    fields = {"run": "run", "architecture": "x", "settings": listed(config, {})} | changes
+    hello = Hello(clock=0, protocol=PROTOCOL_VERSION, node="b", boot="2", **fields)
+    found = disagreement(msgspec.convert(msgspec.to_builtins(hello), Hello), us)
+    return found and msgspec.convert(found.text, Text)
+
+
+def changed(setting):
+    for value in (*setting.choices, "0.25", "7", "700", "top:0.5", "median"):
+        with suppress(ConfigError):
+            if (config := config_from(nested(setting.key, value), at="test")) != RunConfig():
+                return config, value
+    raise AssertionError(f"no other value for {setting.key}")
+
+
+@pytest.mark.parametrize("digest", ["run", "architecture"])
+def test_every_shared_setting_is_named(digest):
+    for setting in SHARED:
+        if setting.key not in ("md.logarithm", "train.precision"):  # these may differ
+            config, value = changed(setting)
+            text = refusal(config, **{digest: "other"})
+            assert f"`{setting.key}` is `" in text
+            assert f"at node `a` and `{value}" in text
+            assert text.count(" is `") == 1 + (setting.key == "minutes")
+
+
+@pytest.mark.parametrize(
+    ("theirs", "words"),
+    [
+        ({"run": "two"}, "`--run` is `run` at node `a` and `two`"),
+        ({"scorer": "random"}, "`score.scorer` is `dinov2` at node `a` and `random`"),
+        ({"architecture": "x+views"}, "`membership.views` is `table` at node `a` and `partial`"),
+    ],
+)
+def test_local_settings_that_must_agree_are_named(theirs, words):
+    assert words in refusal(RunConfig(), replace(US, scorer="dinov2"), **theirs)
+
+
+def test_the_list_decides_nothing_and_an_earlier_release_needs_none():
+    assert refusal(RunConfig(iterations=5)) is None
+    assert refusal(RunConfig(), run="two", settings=msgspec.UNSET) == "run `run` here, `two` there"
+
+
+def test_any_list_gives_a_valid_refusal_without_paths():
+    many = tuple((f"key{number}", "x" * 128) for number in range(200))
+    assert refusal(RunConfig(), run="two", settings=many).endswith(" more")
+    odd = RunConfig(dataset="folder:/secret", partition="\x1b\u202e" * 300)
+    assert "secret" not in refusal(odd, run="two")
