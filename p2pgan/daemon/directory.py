@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import secrets
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -22,6 +23,7 @@ from p2pgan.config.toml import (
     read_tables,
     to_toml,
 )
+from p2pgan.daemon._local import node_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.checkpoint import save
 from p2pgan.gan.models import as_stored
@@ -212,8 +214,18 @@ def _make_shared(experiment: Experiment, directory: RunDirectory, run: str) -> N
 
 
 def _write_run_toml(experiment: Experiment, directory: RunDirectory, run: str) -> None:
+    """Creates `run.toml`. Of nodes that do so at once the first wins, since each relies on it."""
     about = {"name": run, "versions": versions(), "commit": commit() or ""}
-    write_text_atomic(directory.run_toml, to_toml(experiment.config, **{RUN_TABLE: about}))
+    text = to_toml(experiment.config, **{RUN_TABLE: about})
+    draft = directory.path / f"run.toml.{secrets.token_hex(4)}.part"
+    write_text_atomic(draft, text)
+    try:
+        os.link(draft, directory.run_toml)
+    except OSError:
+        if not directory.run_toml.is_file():  # a file system without hard links
+            write_text_atomic(directory.run_toml, text)
+    finally:
+        draft.unlink(missing_ok=True)
 
 
 def _is_in_the_making(directory: RunDirectory) -> bool:
@@ -233,7 +245,7 @@ def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> Non
     there = config_from(read_settings(directory.run_toml), at=at)
     name = read_tables(directory.run_toml).get(RUN_TABLE, {}).get("name")
     ours, theirs = flat(common_settings(config)), flat(common_settings(there))
-    unlike = sorted(key for key in ours if ours[key] != theirs.get(key))
+    unlike = sorted(key for key in ours | theirs if ours.get(key) != theirs.get(key))
     if name == run and not unlike:
         if config.model != there.model:
             # Raises if the user-defined networks differ from the run's.
@@ -243,7 +255,7 @@ def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> Non
         message=f"the directory holds run `{name}`{_listed(unlike, theirs)}, but this is run "
         f"`{run}`{_listed(unlike, ours)}",
         at=at,
-        hint="choose another directory with `--out`, or use the same settings and `--run` name",
+        hint="choose another directory with `--out`, or use the same settings, overlay and `--run`",
     )
 
 
@@ -302,7 +314,11 @@ def _has(directory: RunDirectory, given: Mapping[str, Any]) -> bool:
 
 
 def resumed_config(
-    directory: RunDirectory, given: Mapping[str, Any], *, has_its_overlay: bool = False
+    directory: RunDirectory,
+    given: Mapping[str, Any],
+    *,
+    has_its_overlay: bool = False,
+    node: str | None = None,
 ) -> RunConfig:
     """Returns the configuration for resuming a run: the stored one, with the user's changes.
 
@@ -311,6 +327,7 @@ def resumed_config(
             differ from the stored ones, and `iterations` or `minutes` may grow.
         has_its_overlay: whether the whole run is resumed, as by `p2pgan up`, rather than one node.
             Then `overlay`, `start_from` and `site` must not change either.
+        node: the node that resumes, if it should keep its own local settings.
 
     Raises:
         ConfigError: if `run.toml` is invalid, or `given` changes a setting that must stay the same.
@@ -321,7 +338,7 @@ def resumed_config(
         hint = "train a new run on the remaining sites, with `--from` and a checkpoint of this one"
         message = "cannot resume: a site has withdrawn from this run"
         raise ConfigError(message=message, at=str(directory), hint=hint)
-    tables = read_settings(directory.run_toml)
+    tables = node_settings(directory, node)
     if not has_its_overlay and "overlay" not in given and directory.overlay_json.is_file():
         tables["overlay"] = str(directory.overlay_json)
     was, asked = config_from(tables, at=at), dict(given.get("privacy", {}))

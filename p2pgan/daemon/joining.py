@@ -19,7 +19,8 @@ from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import LOCAL_KEYS, as_continued, read_settings, tables_of
+from p2pgan.config.toml import LOCAL_KEYS, as_continued, tables_of
+from p2pgan.daemon._local import local_of, node_settings
 from p2pgan.daemon.network.client import conversation, numeric
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import LOOKUP_S
@@ -162,16 +163,16 @@ def settings_of(charter: Charter) -> dict[str, Any]:
     return common
 
 
-def own_settings(directory: RunDirectory) -> dict[str, Any]:
+def own_settings(directory: RunDirectory, node: str | None = None) -> dict[str, Any]:
     """Returns the machine-specific settings that a joining node saved when it first ran.
 
-    The result is empty if the node shares its run directory with other nodes.
+    The result is empty if the node shares its run directory, and has stored none of its own.
     """
     is_own = not directory.overlay_json.exists() and len(directory.event_files()) == 1
-    if not is_own or not directory.run_toml.is_file():
+    if not (is_own or local_of(directory, node)) or not directory.run_toml.is_file():
         return {}
-    kept = set(LOCAL_KEYS) - {"keys", "overlay"}
-    return {key: value for key, value in read_settings(directory.run_toml).items() if key in kept}
+    kept = set(LOCAL_KEYS) - {"keys", "overlay", "start_from"}
+    return {key: value for key, value in node_settings(directory, node).items() if key in kept}
 
 
 def settle(

@@ -11,6 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining
+from p2pgan.daemon._local import keep_local, local_of
 from p2pgan.daemon.directory import find_run, join_directory, resumed_config
 from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
 from p2pgan.daemon.network.keys import Keyring, folder_of
@@ -19,7 +20,7 @@ from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import DATASETS, FOLDER, kind_of
 from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
-from p2pgan.errors import ConfigError, DataError, unknown_name
+from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.gan.models import model, task_of
 from p2pgan.library._other_sites import check_classes, other_sites
 from p2pgan.library._resolving import is_stored, resolved
@@ -74,7 +75,10 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     there = _run_there(sources, options) if options.resume else None
     if there is not None:
         options = options.resumed(there)
-        config = options.local(directories.resumed_config(there, sources.given()))
+        named = composed(options.id or COORDINATOR)
+        if "overlay" not in sources.given():  # another overlay may move the node
+            options = _with_known_addresses(options, there, named)
+        config = options.local(resumed_config(there, sources.given(), node=named))
         config = _with_known_data(config, there, options.id)
         options = options._replace(run=options.run or directories.name_of(there), out=there.path)
     if not options.id and options.role is not Role.coordinator:  # before any image is read
@@ -114,6 +118,7 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     name = options.run or _usual_name(experiment, plain, best)
     path = options.out or Path("runs") / name
     directory = directories.share_directory(experiment, path, name, node, resume=options.resume)
+    _keep_local(directory, node, experiment.config, options, say)
     if data is not None:
         _remember(directory.path, node, data, say)
     plan = NodePlan(
@@ -168,6 +173,28 @@ def _remember(run: Path, node: str, data: str, say: Say) -> None:
         remember(run, node, data)
     except DataError as error:
         say(f"`--resume`, `score` and `export` will need `--data`: {error}")
+
+
+def _keep_local(
+    directory: RunDirectory, node: str, config: RunConfig, options: NodeOptions, say: Say
+) -> None:
+    """Stores a node's own settings and addresses. A failed write only causes a warning."""
+    try:
+        keep_local(directory, node, config, options.address, options.advertised)
+    except (OSError, RecordError) as error:
+        say(f"`--resume` will need this node's options again: {error}")
+
+
+def _with_known_addresses(
+    options: NodeOptions, directory: RunDirectory, node: str | None
+) -> NodeOptions:
+    """Returns the options with the addresses of the node's last start, unless it has a new one."""
+    local = local_of(directory, node)
+    if local is None or options.address is not None:
+        return options
+    return options._replace(
+        address=local.address, advertised=options.advertised or local.advertised
+    )
 
 
 def _with_known_data(config: RunConfig, directory: RunDirectory, node: str | None) -> RunConfig:
@@ -236,8 +263,7 @@ def _joining(
             at="--join",
             hint="leave them out; the run that you join determines both",
         )
-    if options.address is None:
-        options = options._replace(address=joining.place_beside(member))
+    usual_address = options.address or joining.place_beside(member)
     _warn_of_own_settings(sources.given(), say)
     options = options.named(sources.config())
     charter = joining.ask(member, keys=_keys_to_join(sources.config(), options))
@@ -247,9 +273,10 @@ def _joining(
     layers = [(common, f"the run at {member}")]
     if options.resume:
         options = options.resumed(directory)
-        if own := joining.own_settings(directory):
+        options = _with_known_addresses(options, directory, options.id)
+        if own := joining.own_settings(directory, options.id):
             # Raises if `site` changed.
-            resumed_config(directory, {"site": sources.given().get("site", {})})
+            resumed_config(directory, {"site": sources.given().get("site", {})}, node=options.id)
             layers.append((own, str(directory.run_toml)))
     new = joining.newcomer(charter, options.id)
     config = options.local(sources.config(*layers))
@@ -270,6 +297,7 @@ def _joining(
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
     join_directory(experiment, directory, charter.run, new.node, resume=options.resume)
+    _keep_local(directory, new.node, experiment.config, options, say)
     if config.data is not None:
         _remember(directory.path, new.node, config.data, say)
     plan = NodePlan(
@@ -279,7 +307,7 @@ def _joining(
         directory=directory.path,
         data_dir=data_dir(),
         overlay_file=Path(experiment.config.overlay),
-        address=options.address,
+        address=options.address or usual_address,
         advertised=options.advertised,
         newcomer=new,
         contact=member,

@@ -8,6 +8,7 @@ RUN/nodes/<id>/checkpoint.safetensors   saved networks
 RUN/nodes/<id>/best.safetensors         the networks with the lowest FID so far
 RUN/nodes/<id>/personal.safetensors     the networks made by `p2pgan personalise`
 RUN/nodes/<id>/samples/<iterations>.png images generated during training
+RUN/nodes/<id>/local.json               the own settings of a daemon that was started by hand
 RUN/nodes/<id>/machine.tape             inputs and outputs of a daemon's state machine (optional)
 RUN/keys/                               key pairs made for the run (`daemon/network/keys.py`)
 RUN/start.safetensors                   the initial networks, if any were given

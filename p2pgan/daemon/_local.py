@@ -1,0 +1,78 @@
+"""Keeps the local settings of a daemon that was started by hand, for its next `--resume`.
+
+Nodes may share a run directory, whose `run.toml` has the settings of the first. Each node therefore
+stores in its own folder where it differs from that file.
+"""
+
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import LOCAL_KEYS, all_settings, flat, merge, nested, read_settings
+from p2pgan.daemon._lock import is_locked
+from p2pgan.errors import RecordError
+from p2pgan.record.rundir import RunDirectory, write_text_atomic
+from p2pgan.run.resume import stored_config
+
+_KEPT: Final = {*LOCAL_KEYS, "dataset", "train.precision"} - {"overlay", "start_from", "data"}
+"""The directory has copies of the overlay and the start, and the path of own images is private."""
+
+
+class Local(msgspec.Struct, frozen=True):
+    """What a node was last started with."""
+
+    settings: dict[str, Any] = {}
+    """The values that differ from those in `run.toml`, by dotted key."""
+    address: str | None = None
+    advertised: str | None = None
+
+
+def local_of(directory: RunDirectory, node: str | None) -> Local | None:
+    """Returns what a node has stored, if anything. Raises `RecordError` if that is damaged."""
+    if not node or not (path := _path(directory, node)).is_file():
+        return None
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Local)
+    except (OSError, ValueError) as error:
+        raise RecordError(
+            message=f"cannot read the node's own settings: {error}",
+            at=str(path),
+            hint="delete this file, and give the node's options again",
+        ) from None
+
+
+def node_settings(directory: RunDirectory, node: str | None) -> dict[str, Any]:
+    """Returns the tables of `run.toml`, with the node's own values in their places."""
+    local = local_of(directory, node) or Local()
+    own = (nested(key, value) for key, value in local.settings.items())
+    return merge(read_settings(directory.run_toml), *own)
+
+
+def keep_local(
+    directory: RunDirectory,
+    node: str,
+    config: RunConfig,
+    address: str | None,
+    advertised: str | None,
+) -> None:
+    """Stores what a node starts with, unless it is running already.
+
+    Raises:
+        OSError, RecordError: if the file cannot be written.
+    """
+    shared = flat(all_settings(stored_config(directory)))
+    settings = {
+        key: value
+        for key, value in flat(all_settings(config)).items()
+        if _KEPT & {key, key.partition(".")[0]} and value != shared[key]
+    }
+    if not is_locked(directory, node):
+        path = _path(directory, node)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        write_text_atomic(path, msgspec.json.encode(Local(settings, address, advertised)).decode())
+
+
+def _path(directory: RunDirectory, node: str) -> Path:
+    return directory.node_events(node).with_name("local.json")

@@ -1,0 +1,54 @@
+"""Daemons that share a run directory each resume with their own local settings."""
+
+import random
+
+import networkx as nx
+import pytest
+
+from p2pgan.errors import RecordError
+from p2pgan.library.node_options import NodeOptions, Role
+from p2pgan.library.node_plan import plan_node
+from p2pgan.library.sources import Sources
+from p2pgan.overlay import files
+from p2pgan.overlay.graph import Overlay
+from p2pgan.record.rundir import RunDirectory
+
+KEYS = ("daemon.http", "daemon.threads", "daemon.wait_s", "score.every", "engine.threads")
+
+
+@pytest.fixture
+def start(tmp_path):
+    addresses = {node: f"tcp://127.0.0.1:555{node}" for node in "01"}  # nothing listens
+    files.write(Overlay("two", nx.path_graph(2)).with_addresses(addresses), tmp_path / "two.json")
+
+    def planned(node, typed=(), address=None, *, resume=False):
+        sources = Sources({} if resume else {"overlay": str(tmp_path / "two.json")}, None, typed)
+        out = tmp_path / "run"
+        options = NodeOptions(node, Role.auto, address, None, None, out, resume, None, False)
+        plan, _ = plan_node(sources, options, None, lambda line: None)
+        RunDirectory(out).node_events(node).touch()
+        return plan.address, plan.config.daemon, plan.config.score, plan.config.engine
+
+    return planned
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+def test_each_node_resumes_as_it_began(start, seed):
+    rng, began = random.Random(seed), {}
+    for node in "01":
+        typed = [f"{key}={rng.randrange(1, 9)}" for key in rng.sample(KEYS, 3)]
+        began[node] = start(node, typed, rng.choice([None, f"tcp://127.0.0.1:666{node}"]))
+    began["0"] = start("0", ["daemon.http=9000"], resume=True)
+    assert began["0"][1].http == "9000"
+    assert {node: start(node, resume=True) for node in "01"} == began
+
+
+@pytest.mark.slow
+def test_a_damaged_file_is_named_and_an_older_run_needs_none(start, tmp_path):
+    began, stored = start("0", ["daemon.http=9000"]), tmp_path / "run/nodes/0/local.json"
+    stored.write_text("{")
+    with pytest.raises(RecordError, match=r"local\.json"):
+        start("0", resume=True)
+    stored.unlink()
+    assert start("0", resume=True) == began
