@@ -26,6 +26,8 @@ class Absences:
 
     def __init__(self, neighbors: Iterable[str]) -> None:
         self._unmet, self._round = set(neighbors), 0
+        self._trained = 0
+        """The rounds that the node has trained. Their numbers may skip, or repeat on a resume."""
         self._absent, self._missed = set(self._unmet), Counter[str]()
         """The neighbors that are absent now, and the number of rounds trained without each."""
         self._heard: dict[str, int] = {}
@@ -38,6 +40,7 @@ class Absences:
         match body:
             case schema.RoundFinished():
                 self._round = body.round
+                self._trained += 1
                 self._missed.update(self._absent)
             case schema.PeerJoined(peer=peer) | schema.PeerRecovered(peer=peer):
                 self._unmet.discard(peer)
@@ -57,7 +60,7 @@ class Absences:
         return self._unmet | (self._failed - self._heard.keys())
 
     def _gone(self, share: float) -> list[str]:
-        least = max(share * self._round, _ROUNDS_MIN)
+        least = max(share * self._trained, _ROUNDS_MIN)
         return sorted(
             peer for peer in self._missed.keys() - self._unheard if self._missed[peer] > least
         )
@@ -78,7 +81,7 @@ class Absences:
         never = f"{names_text(self._unheard)} never took part, and the generator lacks those images"
         lines = [never] if self._unheard else []
         lines += [
-            f"`{peer}` was absent in {self._missed[peer]} of {self._round} rounds, in which the "
+            f"`{peer}` was absent in {self._missed[peer]} of {self._trained} rounds, in which the "
             "generator did not learn its images"
             for peer in self._gone(_WARNED)
         ]

@@ -92,3 +92,15 @@ def test_a_late_site_fetches_networks_and_does_not_resume_alone(tmp_path, monkey
         assert alone.wait() == 1
     assert "daemon.wait_s=0" in alone.output
     assert rounds(1) == made
+
+
+@pytest.mark.parametrize("step", [1, 3, 10])
+def test_skipped_round_numbers_do_not_hide_an_absence(step):
+    found = Absences(["b"])
+    found.add(PeerJoined(peer="b"))
+    for count in range(1, 41):
+        found.add(RoundFinished(round=count * step, iterations=count))
+        if count == 20:
+            found.add(PeerLost(peer="b", reason="left"))
+    assert found.spoil_result
+    assert "absent in 20 of 40 rounds" in found.warnings()[0]
