@@ -1,6 +1,7 @@
 """`p2pgan node`: starting a daemon, and querying and controlling running ones."""
 
 import os
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, cast
 
@@ -102,7 +103,7 @@ def start(
     """Run one node as a foreground process (a daemon).
 
     Ctrl-C saves and stops; a second Ctrl-C aborts. With --join, the node enters a run in progress
-    and gets its settings and model weights from the other nodes. With --resume, it uses the run's
+    and gets its settings and model weights from the other nodes. With --resume, it uses its own
     stored settings. If the --keys folder holds one key pair, that pair's name is the default --id.
 
     Example: p2pgan node start --overlay three.json --keys keys --data ./scans
@@ -146,13 +147,16 @@ ControlOption = Annotated[
 
 @app.command()
 def status(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """Show each running node's state, progress and transfer counts.
+    """Show each running node's state and progress, and for whom it waits.
 
     Example: p2pgan node status --run runs/demo
     """
     from p2pgan.daemon.control import StatusRequest
 
-    answers = _answers(_queried(run, control), control, StatusRequest(), as_json=json)
+    run = _queried(run, control)
+    answers = _answers(run, control, StatusRequest(), as_json=json)
+    if not json:
+        _tell_waits(answers, _names(run))
     vectors = ("sent", "received", "dropped")
     rows = [_at_a_glance(answer) for answer in answers]
     left = ("time_left",) if any("time_left" in row for row in rows) else ()
@@ -171,6 +175,23 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
                 f"{answer['turned_away']} times"
             )
     _print(answers, columns, as_json=json, rows=rows)
+
+
+def _tell_waits(answers: list[dict[str, Any]], names: Mapping[str, str]) -> None:
+    """Prints for whom each node waits, and with whom its handshake fails."""
+    import msgspec
+
+    from p2pgan.daemon._waits import Waits
+
+    for answer in answers:
+        waits = msgspec.convert(answer.get("waits", {}), Waits).renamed(names)
+        who = f"node `{printable(answer['node'])}`"
+        if waits.peers:
+            say(f"{who} {waits.current_text()}")
+        if waits.slowest:
+            say(f"{who} {waits.share_text()}")
+        for peer, detail in answer.get("refused", {}).items():
+            say(f"{who} cannot train with `{printable(names.get(peer, peer))}`: {detail}")
 
 
 def _at_a_glance(answer: dict[str, Any]) -> dict[str, Any]:
@@ -345,16 +366,21 @@ def _answers(
     run: Path | None, control: str | None, question: "Request", *, as_json: bool
 ) -> list[dict[str, Any]]:
     """Asks the selected nodes, and returns their replies. Only JSON keeps ids for sites' names."""
-    from p2pgan.inspect._named import site_names
-    from p2pgan.record.rundir import RunDirectory
-
     answers = _ask_all(_controls(run, control), question)
-    names = {} if run is None or as_json else site_names(RunDirectory.open(run))
+    names = {} if as_json else _names(run)
     for answer in answers if names else ():
         links = answer.get("peers")  # a status has only their number
         for row in (answer, *(links if isinstance(links, list | tuple) else ())):
             row |= {key: names[row[key]] for key in _OF_A_NODE if row.get(key) in names}
     return answers
+
+
+def _names(run: Path | None) -> Mapping[str, str]:
+    """Returns the names of a run's sites, by node id."""
+    from p2pgan.inspect._named import site_names
+    from p2pgan.record.rundir import RunDirectory
+
+    return {} if run is None else site_names(RunDirectory.open(run))
 
 
 def _controls(run: Path | None, control: str | None) -> dict[str, str]:

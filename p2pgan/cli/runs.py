@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 LATEST: Final = Path("latest")
 """Stands for the latest run, unless a file or folder has that name."""
 
+_ENDS: Final = {"finished": "finished", "stopped": "interrupted"}
+
 
 def runs(
     folder: Annotated[
@@ -31,8 +33,8 @@ def runs(
 ) -> None:
     """List runs and their scores, oldest first.
 
-    A run with "no summary" is still training, was killed, or had its nodes started separately with
-    `p2pgan node start`.
+    A simulation with "no summary" is still training or was killed. Daemons are described by the
+    logs that are in the run's directory.
 
     Example: p2pgan runs
     """
@@ -64,14 +66,16 @@ class _Row(msgspec.Struct):
 
 
 def _row(run: "RunDirectory") -> _Row:
-    """Returns a run's row for the `p2pgan runs` table, without reading its log.
+    """Returns a run's row for the `p2pgan runs` table.
 
     If the run's files cannot be read, the row has the state `damaged`.
     """
     path = str(run)
     written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()
     with suppress(P2PGanError, LookupError, TypeError, msgspec.ValidationError):
-        if run.summary.is_file():
+        if _has_only_logs(run):
+            facts = run.read_run_toml() | _logged_facts(run)
+        elif run.summary.is_file():
             facts = run.read_summary()
             facts["state"] = "interrupted" if facts["interrupted"] else "finished"
             facts["verdict"] = facts.get("verdict", {}).get("title")
@@ -81,6 +85,37 @@ def _row(run: "RunDirectory") -> _Row:
             facts = run.read_run_toml() | {"state": "no summary", "iterations": None}
         return msgspec.convert(facts | {"path": path, "written": written}, _Row)
     return _Row(path, written)
+
+
+def _has_only_logs(run: "RunDirectory") -> bool:
+    """Returns whether a run has logs of daemons, and no summary that is as recent as they are."""
+    if not set(run.event_files()) - {run.events}:
+        return False
+    from p2pgan.dashboard.state.watched import is_summed_up
+
+    return not is_summed_up(run)
+
+
+def _logged_facts(run: "RunDirectory") -> dict[str, Any]:
+    """Returns the state, progress and score of daemons, as `logs summary` finds them."""
+    from p2pgan.daemon._lock import is_locked
+    from p2pgan.inspect.summary import read_summary
+
+    summary, history = read_summary(run)
+    if is_live := any(is_locked(run, node) for node in history.seen):
+        state = "running"
+    elif {"failed", "refused", "diverged"} & {*history.ends.values()}:
+        state = "failed"
+    else:
+        state = _ENDS.get(history.standing(is_live=False), "killed")
+    verdict = history.verdict(is_live=is_live)
+    score = metrics_of(summary.scorer)["fid"].title.lower()
+    return {
+        "state": state,
+        "iterations": summary.iterations,
+        "verdict": verdict.title,
+        score: verdict.fid and verdict.fid.mean,
+    }
 
 
 def _cells(row: _Row) -> tuple[object, ...]:

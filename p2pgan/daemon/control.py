@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final, get_args
 
 import msgspec
 
+from p2pgan.daemon._waits import Waits
 from p2pgan.daemon.control_socket import ask
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.errors import RemoteProtocolError
@@ -111,6 +112,9 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
     active_view: int | None = None
     passive_view: int | None = None
     """Sizes of the partial membership views. A node that uses them cannot count all members."""
+    waits: Waits = msgspec.field(default_factory=Waits)
+    refused: dict[str, str] = {}
+    """How each node differs with which the handshake fails, for up to `GAPS_TOLD` nodes."""
 
 
 class PeerRow(msgspec.Struct, frozen=True, kw_only=True):

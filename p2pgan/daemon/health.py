@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final, Literal
 
 from p2pgan import optional
+from p2pgan.daemon._waits import Waits
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.statistics import PeerMachineStatistics
@@ -138,6 +139,7 @@ class Health:
     is_diverged: bool = False
     scorer: str = ""
     """Name of the scorer, which determines the names of the metrics."""
+    waits: Waits = field(default_factory=Waits)
 
     def problem(self, now: float) -> str:
         """Returns the reason why the node is unhealthy, or an empty string."""
@@ -170,6 +172,8 @@ class Observed:
     dropped: Counter[str] = field(default_factory=Counter)
     saved_s: float | None = None
     is_diverged: bool = False
+    refused: dict[str, str] = field(default_factory=dict)
+    """How each node differs with which a handshake has failed, until it joins."""
 
     def note(self, record: Record, now: float) -> None:
         self.records[record.kind] += 1
@@ -177,6 +181,10 @@ class Observed:
             self.vector_bytes[record.kind] += record.fields.get("bytes") or 0
             if record.kind == "vector_dropped":
                 self.dropped[reason_of(record.fields["reason"])] += 1
+        elif record.kind == "peer_refused" and record.fields.get("detail"):
+            self.refused[record.fields["peer"]] = record.fields["detail"]
+        elif record.kind == "peer_joined":
+            self.refused.pop(record.fields["peer"], None)
         elif record.kind == "checkpoint_saved":
             self.saved_s = now
         elif record.kind == "round_finished":

@@ -1,18 +1,21 @@
 """Writes a daemon's log records, and prints notable events and advice for the user."""
 
 import os
+import time
 from collections.abc import Iterable
 from typing import Final
 
 import msgspec
 
 from p2pgan import optional
+from p2pgan.daemon._waits import Waits
 from p2pgan.daemon.absences import Absences
 from p2pgan.daemon.startup import NodePlan, Say, earlier_records, restores_checkpoint
 from p2pgan.errors import RecordError
 from p2pgan.node.saving import Resumption
 from p2pgan.protocol.instructions import Record
 from p2pgan.record import schema
+from p2pgan.record._repeats import Repeats
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, CheckpointRestored
 from p2pgan.record.writer import RecordWriter
@@ -39,6 +42,9 @@ _OF_DEFAULTS: Final = ("architecture", "classes", "images", "run", "scorer")
 """The reasons for a refusal that the defaults of another release can cause. A run's default name
 derives from its settings, so it is among them."""
 
+_LONG_WAIT_S: Final = 3.0
+"""A single wait is told from this length on, which is before a silent partner is given up."""
+
 
 class Log:
     """Writes the state machine's records to the log and prints the notable ones."""
@@ -46,6 +52,7 @@ class Log:
     def __init__(self, writer: RecordWriter, directory: RunDirectory, say: Say) -> None:
         self._writer, self._directory, self._say = writer, directory, say
         self._teller = optional.sentences.Teller()
+        self._repeats = Repeats(say, time.monotonic)
         self._saved, self.is_site = "", False
         self._slow: SlowLinks | None = None
         self._hint = ""
@@ -72,11 +79,24 @@ class Log:
             record = Record.of(body, record.clock)
         self._write(body, record.clock)
         self._show(record)
-        if isinstance(body, schema.PeerRefused) and body.reason in _OF_DEFAULTS and self._hint:
+        if self._hint and _may_be_of_release(body):
             self._say(self._hint)
             self._hint = ""
         if self._slow is not None and (advice := self._slow.advice(body)):
             self._say(advice)
+
+    def tell_lasting(self, waits: Waits) -> None:
+        """Prints for whom the node waits, and the repeated troubles that have not passed."""
+        if waits.duration_s >= _LONG_WAIT_S:
+            trouble = f"{waits.peers} {waits.purpose}"
+            self._repeats.begin("wait", trouble, f"this node {waits.current_text()}")
+        else:
+            self._repeats.end("wait")
+        if waits.slowest:
+            self._repeats.begin("pace", waits.slowest, f"this node {waits.share_text()}")
+        else:
+            self._repeats.end("pace")
+        self._repeats.tell_lasting()
 
     def settle(self) -> None:
         """Flushes buffered records to the operating system."""
@@ -126,13 +146,19 @@ class Log:
         match record.body:
             case schema.CheckpointSaved(path=path):  # a coordinator saves after every round
                 self._saved = f"saved {self._directory.path / path}"
+                self._repeats.record("", record.kind, record.fields, "")
             case schema.NodeStopped() if self._saved:
                 self._say(self._saved)
             case schema.NodeStarted() | schema.NodeStopped():
                 pass  # the process prints its own lines for these
             case _:
                 if line := self._teller.tell("", record.kind, record.fields):
-                    self._say(line)
+                    self._repeats.record("", record.kind, record.fields, line)
+
+
+def _may_be_of_release(body: Body) -> bool:
+    """Returns whether a record is a refusal without a known cause, as between two releases."""
+    return isinstance(body, schema.PeerRefused) and body.reason in _OF_DEFAULTS and not body.detail
 
 
 def had_met(plan: NodePlan) -> bool:

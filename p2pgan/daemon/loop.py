@@ -15,6 +15,7 @@ import msgspec
 
 from p2pgan import optional
 from p2pgan.daemon import control
+from p2pgan.daemon._waits import WaitMeter
 from p2pgan.daemon.health import Health, Observed, Reach, Watcher, standing
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.daemon.trainer import Trainer
@@ -72,6 +73,7 @@ class NodeLoop:
         self._machine, self._host = machine, Host(machine, around)
         self._begun_s = clock()
         self._pid = 0
+        self._meter = WaitMeter(self._begun_s)
         self._reach, self._links_s = Reach(), self._begun_s
         self._wishes: deque[ev.Event] = deque()
         self._settle: Callable[[], None] = lambda: None
@@ -149,6 +151,7 @@ class NodeLoop:
                 self._host.feed([self._wishes.popleft()])
             self._check_trainer()
             self._check_links()
+            self._check_waits()
             self._serve_log()
             self._publish_health()
         return self._host.ended
@@ -189,6 +192,10 @@ class NodeLoop:
         for link in self._reach.look(awaited, now):
             self._host.note(link)
 
+    def _check_waits(self) -> None:
+        machine, now = self._machine, self._clock()
+        self._meter.observe(machine.phase, machine.position.round, machine.waiting_for, now)
+
     def _publish_health(self) -> None:
         now, previous = self._clock(), self._health
         if not self._watchers:
@@ -204,7 +211,9 @@ class NodeLoop:
         statistics = self._machine.statistics(now)
         entrance = self._transport.entrance
         health = self._observed.health(statistics, entrance, now=now, begun_s=self._begun_s)
-        self._health = replace(health, gaps=tuple(self._reach.gaps), scorer=self._scorer)
+        self._health = replace(
+            health, gaps=tuple(self._reach.gaps), scorer=self._scorer, waits=self._meter.waits(now)
+        )
         for watcher in self._watchers:
             watcher(self._health)
 
@@ -283,7 +292,14 @@ class NodeLoop:
         )
         gaps = tuple(gap.text for gap in self._reach.gaps[: control.GAPS_TOLD])
         relayed, size = self._transport.relayed
-        return msgspec.structs.replace(status, gaps=gaps, relayed=relayed, relayed_bytes=size)
+        return msgspec.structs.replace(
+            status,
+            gaps=gaps,
+            relayed=relayed,
+            relayed_bytes=size,
+            waits=self._meter.waits(self._clock()),
+            refused=dict([*self._observed.refused.items()][-control.GAPS_TOLD :]),
+        )
 
     def _take(self, wish: ev.Event) -> str:
         """Queues a control request, or returns the reason why the state machine declines it."""

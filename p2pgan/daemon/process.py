@@ -160,6 +160,7 @@ def _run_locked(
             loop.lend(log_server)
             loop.count_lost(lambda: writer.lost)
             loop.watch(partial(_stop_if_diverged, plan, experiment, loop))
+            loop.watch(lambda health: log.tell_lasting(health.waits))
             for watcher in health_watchers:
                 loop.watch(watcher)
             say(_ready_line(plan, transport))

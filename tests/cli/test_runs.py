@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,10 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
+from p2pgan.daemon.directory import node_lock
+from p2pgan.record import schema
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.writer import RecordWriter
 
 
 @pytest.fixture(scope="module")
@@ -105,3 +110,26 @@ def test_without_runs():
     assert (run("runs").exit_code, json.loads(run("runs --json").stdout)) == (0, [])
     assert "p2pgan simulate" in run("logs summary").exception.hint
     assert run("runs nowhere").exception.at == "nowhere"
+
+
+@pytest.mark.parametrize(
+    ("reason", "state"),
+    [("finished", "finished"), ("terminated", "interrupted"), ("failed", "failed"), ("", "killed")],
+)
+def test_daemons_are_listed_by_their_logs_rather_than_an_old_summary(reason, state):
+    directory = RunDirectory(Path("runs/b"))
+    directory.events.unlink()
+    bodies = [
+        schema.NodeStarted(),
+        schema.RoundFinished(round=2, iterations=40),
+        schema.Scores(round=2, iterations=40, fid=7.0, ms=2.0, samples=9),
+        *([schema.NodeStopped(reason=reason, iterations=40, rounds=2)] if reason else []),
+    ]
+    clocks = {"wall": lambda: datetime.now(UTC), "time_s": lambda: 0.0}
+    with node_lock(directory, "0"):
+        with RecordWriter(directory.node_events("0"), "b", "0", **clocks) as writer:
+            for body in bodies:
+                writer.write(body)
+        assert json.loads(run("runs --json").stdout)[-1]["state"] == "running"
+    row = json.loads(run("runs --json").stdout)[-1]
+    assert (row["state"], row["iterations"], row["fid"]) == (state, 40, 7.0)

@@ -31,18 +31,20 @@ daemon = DaemonConfig(wait_s=0.0, checkpoint_every=1)
 score = ScoreConfig(samples=20, every=1)
 experiment = experiment_of(folder, iterations=10**8, exchange_every=10, daemon=daemon, score=score)
 plan = plan_of(experiment, folder)
-filler, told = folder / "filler", {"scores": 0, "failures": 0, "freed": 0}
+filler, told = folder / "filler", {"scores": 0, "failures": 0, "full": 0, "freed": 0}
 
 def say(line):
     if "not saved" in line:
         told["failures"] += 1
-        assert Resumption.newest(folder / "nodes/0/checkpoint.safetensors", experiment.model)
-        if told["failures"] == 3:
-            filler.unlink()
-            told["freed"] = told["scores"]
     if "FID" not in line:
         return
     told["scores"] += 1
+    if told["failures"] and not told["freed"]:
+        assert Resumption.newest(folder / "nodes/0/checkpoint.safetensors", experiment.model)
+        told["full"] += 1
+        if told["full"] == 3:
+            filler.unlink()
+            told["freed"] = told["scores"]
     if told["scores"] == 3:
         with filler.open("wb", buffering=0) as file:
             try:
@@ -81,7 +83,7 @@ def test_training_goes_on_and_saving_as_soon_as_there_is_room(tmp_path: Path) ->
     assert done.returncode == 0, done.stderr
     told = json.loads(done.stdout)
     assert told["status"] == 0
-    assert told["failures"] >= 3
+    assert told["failures"] == 1, "the warning is not repeated"
     bodies = [record.body for record in read(out)]
     reasons = [body.reason for body in bodies if isinstance(body, CheckpointFailed)]
     failed = [n for n, body in enumerate(bodies) if isinstance(body, CheckpointFailed)]

@@ -13,6 +13,7 @@ from p2pgan.inspect._named import Names, renamed
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.liveness import Liveness
 from p2pgan.inspect.terminal.tail import fields_of, head_of, plain
+from p2pgan.record._repeats import Repeats
 from p2pgan.record.recognition import FORGOTTEN
 from p2pgan.record.schema import (
     FaultInjected,
@@ -590,6 +591,7 @@ class MergedView:
     ) -> None:
         self._say, self._warnings_only, self._clock = say, warnings_only, clock
         self._teller = Teller(clock)
+        self._repeats = Repeats(self._print, clock)
         self.narrator = Narrator()
         self.names: Names = {}
         """What the lines call each node, if not by its id."""
@@ -605,11 +607,20 @@ class MergedView:
             is_turn = isinstance(record, StatusChange)
             if not (is_turn or self._teller.tell(record.node, record.kind, fields_of(record))):
                 continue
-            if self._free < 1:
-                self._left_out += 1
-                continue
+            line = line_in_words(renamed(record, self.names))
+            if record.kind in ABOUT_PEERS:  # the narrator has chosen among these
+                self._print(line)
+            else:
+                owner = "" if record.kind == "overlay_changed" else record.node
+                self._repeats.record(owner, record.kind, fields_of(record), line)
+        self._repeats.tell_lasting()
+
+    def _print(self, line: str) -> None:
+        if self._free < 1:
+            self._left_out += 1
+        else:
             self._free -= 1
-            self._say(line_in_words(renamed(record, self.names)))
+            self._say(line)
 
     def _fill(self) -> None:
         """Refills the rate limiter's token bucket, and prints how many lines it has suppressed."""
