@@ -26,7 +26,7 @@ def refusal(config, us=US, **changes):
 
 
 def changed(setting):
-    for value in (*setting.choices, "0.25", "7", "700", "top:0.5", "median"):
+    for value in (*setting.choices, "0.125", "7", "700", "top:0.5", "median", "polynomial:1"):
         with suppress(ConfigError):
             if (config := config_from(nested(setting.key, value), at="test")) != RunConfig():
                 return config, value
