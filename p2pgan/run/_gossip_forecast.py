@@ -1,11 +1,11 @@
 """Predicts the mixing and the traffic of a new `gossip` run on an overlay, from its own draws.
 
-It assumes equal weights and no faults. Shape letters: N nodes.
+It assumes equal weights and no faults. Shape letters: N nodes, R rounds of a cycle, T trials.
 """
 
+import math
 from collections import Counter
 from collections.abc import Mapping
-from functools import cache
 from typing import Final, Literal, NamedTuple
 
 import numpy as np
@@ -14,11 +14,13 @@ from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.inspect.vectors.mixing import LEAST_SHARE, gap_of, left
 from p2pgan.mixing._pairing import Pairing
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.schedules import EQUAL, Round, Schedule, consensus
+from p2pgan.overlay.schedules import LEFT, ROUNDS_MAX, Schedule
 from p2pgan.seeds import EVERYONE, stream
 
 _SAMPLED_ROUNDS, _SAMPLED_DRAWS = 200, 200_000
 """Limits on the rounds, and on rounds times nodes, over which random traffic is averaged."""
+
+_TRIALS: Final = 16
 
 _CHECK_ROUNDS: Final = 8
 """The rounds between two checks of whether a long cycle has left any difference to measure."""
@@ -43,12 +45,12 @@ def forecast(overlay: Overlay, seed: int) -> GossipForecast:
     count = len(overlay.nodes)
     if count > TABLE_NODES_MAX:
         return GossipForecast("push", None, None, *_traffic(_pushed(overlay)))
-    pairs = _pairs(overlay, seed)
-    rounds, gap = None, 0.0
-    if len(overlay.components()) == 1:
-        rounds = consensus(pairs, count, stream(seed, EVERYONE, "draws")).rounds
-        gap = _gap(pairs, count)
-    return GossipForecast("pairs", rounds, gap, *_traffic(_scheduled(overlay, pairs)))
+    partner_RN = _partners(overlay, seed)
+    gap = _gap(partner_RN) if len(overlay.components()) == 1 else 0.0
+    rounds = _mixing_rounds(partner_RN, gap, seed) if gap else None
+    transfers_N = 2 * (partner_RN != np.arange(count)).mean(0)
+    transfers = dict(zip(overlay.nodes, transfers_N.tolist(), strict=True))
+    return GossipForecast("pairs", rounds, gap, *_traffic(transfers))
 
 
 def scheduled_forecast(overlay: Overlay, schedule: Schedule, rounds: int | None) -> GossipForecast:
@@ -56,29 +58,44 @@ def scheduled_forecast(overlay: Overlay, schedule: Schedule, rounds: int | None)
     return GossipForecast("schedule", rounds, None, *_traffic(_scheduled(overlay, schedule)))
 
 
-def _pairs(overlay: Overlay, seed: int) -> Schedule:
+def _partners(overlay: Overlay, seed: int) -> np.ndarray:
+    """Returns the index of each node's partner in each round of a cycle, or else its own."""
     pairing = Pairing(overlay.adjacency, seed)
     places = {node: place for place, node in enumerate(overlay.nodes)}
-    shares = {node: {place: EQUAL} for node, place in places.items()}
-
-    @cache
-    def at(turn: int) -> Round:
-        partners = (pairing.partner(node, turn) for node in overlay.nodes)
-        return {place: shares[peer] for place, peer in enumerate(partners) if peer is not None}
-
-    return Schedule(lambda round_: at(round_ % pairing.period), pairing.period)
+    return np.array(
+        [
+            [places[pairing.partner(node, round_) or node] for node in overlay.nodes]
+            for round_ in range(1, pairing.period + 1)
+        ]
+    )
 
 
-def _gap(pairs: Schedule, count: int) -> float:
+def _average(values_NT: np.ndarray, partner_N: np.ndarray) -> None:
+    """Plays a round in place."""
+    paired = np.flatnonzero(partner_N != np.arange(len(partner_N)))
+    values_NT[paired] = (values_NT[paired] + values_NT[partner_N[paired]]) / 2
+
+
+def _gap(partner_RN: np.ndarray) -> float:
     """Returns the spectral gap per round of one cycle of pairs."""
-    w_NN = np.eye(count)
-    for round_ in range(1, (pairs.period or 1) + 1):
-        table = pairs.at(round_)
-        nodes, partners = [*table], [peer for (peer,) in table.values()]
-        w_NN[nodes] = (w_NN[nodes] + w_NN[partners]) / 2
+    w_NN = np.eye(partner_RN.shape[1])
+    for round_, partner_N in enumerate(partner_RN, 1):
+        _average(w_NN, partner_N)
         if round_ % _CHECK_ROUNDS == 0 and left(w_NN) < LEAST_SHARE:
             break
     return gap_of(w_NN, round_)
+
+
+def _mixing_rounds(partner_RN: np.ndarray, gap: float, seed: int) -> int:
+    """Averages random values until they agree. After `ROUNDS_MAX`, the gap gives the rest."""
+    values_NT = stream(seed, EVERYONE, "draws").normal(size=(partner_RN.shape[1], _TRIALS))
+    values_NT -= values_NT.mean(0)
+    goal = LEFT * np.linalg.norm(values_NT)
+    for round_ in range(ROUNDS_MAX):
+        if np.linalg.norm(values_NT) <= goal:
+            return round_
+        _average(values_NT, partner_RN[round_ % len(partner_RN)])
+    return ROUNDS_MAX + math.ceil(math.log(goal / np.linalg.norm(values_NT)) / math.log1p(-gap))
 
 
 def _scheduled(overlay: Overlay, schedule: Schedule) -> dict[str, float]:

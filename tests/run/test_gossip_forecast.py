@@ -24,3 +24,10 @@ def test_parts_never_mix_and_one_node_has_mixed():
 def test_a_hub_gets_every_push_of_a_run_too_large_for_pairs():
     found = forecast(Overlay("star", nx.star_graph(1000)), 0)
     assert (found.exchange, found.busiest_node, found.busiest_transfers) == ("push", "0", 1001)
+
+
+def test_the_gap_continues_a_play_that_would_take_too_long(monkeypatch):
+    ring = Overlay("ring", nx.cycle_graph(60))
+    played = forecast(ring, 0).mixing_rounds
+    monkeypatch.setattr("p2pgan.run._gossip_forecast.ROUNDS_MAX", 40)
+    assert forecast(ring, 0).mixing_rounds == pytest.approx(played, rel=0.1)
