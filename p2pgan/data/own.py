@@ -25,7 +25,7 @@ from p2pgan.data.images._copies import COPIES, copied_tests, with_near_copies
 from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
-from p2pgan.data.images._sparing import Split
+from p2pgan.data.images._sparing import Split, with_enough_tests
 from p2pgan.data.images._words import MASK
 from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
@@ -280,11 +280,13 @@ def _parted(
     whole = [""] * len(labels) if groups.is_divided else groups.names
     (is_test, origin), remarks = _cut(found, wanted, whole, ledger, say), found.remarks
     _patients.tell(groups, is_test.tolist(), say, is_given=origin == _MARKED)
-    if wanted.is_shared and wanted.together == "none" and not (is_test.any() or APART.get()):
+    needs_tests = rules.least == 1 or len({*found.digests}) < IMAGES_MIN
+    has_only_copies = needs_tests and wanted.together == "none" and not is_test.any()
+    if has_only_copies and wanted.is_shared and not APART.get():
         is_test[: max(TEST_MIN, round(wanted.test_share * len(is_test)))] = True
         say("warning: nearly all images are copies of one, so the test images are copies too")
     cut = tests_first(found.pixels, is_test)
-    if cut < TEST_MIN or cut == len(labels):
+    if (needs_tests and cut < TEST_MIN) or cut == len(labels):
         raise _not_parted(path, len(labels) - cut, cut)
     dataset = Dataset(
         name=OWN,
@@ -306,6 +308,8 @@ def _parted(
     for line in remarks:
         say(line)
     ordered = [groups.names[n] for n in np.argsort(is_test, kind="stable")]
+    dataset = with_enough_tests(dataset, say)
+    ordered += ordered[: len(dataset.test_images) - cut]
     choices = {"patients": groups.text, "tests": origin}
     return OwnImages(dataset, names, ordered, choices, found.left_out, found.examples)
 

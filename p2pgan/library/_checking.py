@@ -28,6 +28,7 @@ from p2pgan.run._min_patients import (
     check_applicable,
     check_sites,
     warnings_of,
+    whole_shards,
 )
 from p2pgan.run._reading import read_sites, wanted_shape
 from p2pgan.run._resolver import best_settings
@@ -97,9 +98,7 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
 
 def _census(config: RunConfig, sites: Mapping[str, OwnImages], say: Say) -> Census:
     """Warns of what `site.min_patients` means for each site. The images can be checked anyway."""
-    shards = {
-        name: (own.dataset, np.arange(len(own.dataset.labels))) for name, own in sites.items()
-    }
+    shards = whole_shards(sites)
     census = census_of(config, shards, max((own.classes for own in sites.values()), key=len))
     if census.pools and len(sites) == 1:  # the sites that it pools with are elsewhere
         census = replace(census, is_complete=False)

@@ -2,7 +2,6 @@
 
 import bisect
 import itertools
-import math
 from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
@@ -26,12 +25,13 @@ from p2pgan.gan.models import BUILT_IN, fitting_site_model, model
 from p2pgan.gan.scoring import resnet
 from p2pgan.library.node_options import NodeOptions
 from p2pgan.library.paths import data_dir
+from p2pgan.mixing._counts import rounded_up
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.links._meeting import READING, Meeting
 from p2pgan.protocol.messages import MAX_LISTED, Findings, SiteImages
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
-from p2pgan.run._min_patients import trained_classes
+from p2pgan.run._min_patients import small_sites, trained_classes
 from p2pgan.run._reading import patient_limit
 from p2pgan.run._resolver import resolve
 from p2pgan.run._situation import Situation, surveys_of
@@ -92,16 +92,23 @@ def _introduction(
     if own:
         (channels, *sides), labels, count = own[0]
         is_wanted = bool(labels) and _wants_classes(config, given)
-        # A user who has settled the classes need not tell their names.
-        if is_wanted and not config.classes:
-            with reading_progress(say):
-                classes = _classes_to_tell(config, given, own[0])
-            if kept := labels.keys() - {*classes}:
-                say(f"the names of the classes {names_text(kept)} stay at this node")
-        # A site whose classes are all too small must not take the others' classes from them.
-        is_small = config.revision > 6 and len(labels) <= CLASSES_MAX
-        has_classes = is_wanted and bool(classes or config.classes or is_hub or is_small)
-        images = SiteImages(_rounded(count), min(sides), channels > 1, has_classes)
+        run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
+        with reading_progress(say):
+            alone = resolve(run, resnet.fetched).config
+            # A user who has settled the classes need not tell their names.
+            if is_wanted and not config.classes:
+                classes = _classes_to_tell(alone, own[0])
+                if kept := labels.keys() - {*classes}:
+                    say(f"the names of the classes {names_text(kept)} stay at this node")
+            # Classes that are all too small must not cost the other sites theirs.
+            could_be_classes = config.revision > 6 and len(labels) <= CLASSES_MAX
+            has_classes = is_wanted and bool(
+                classes or config.classes or is_hub or could_be_classes
+            )
+            is_small = any(small_sites(_with_classes(alone, labels) if has_classes else alone))
+        images = SiteImages(
+            rounded_up(count), min(sides), channels > 1, has_classes, is_small=is_small
+        )
     told = "rounded number, " + ("size, color and class names" if classes else "size and color")
     wait_s = config.daemon.wait_s
     say(
@@ -112,24 +119,17 @@ def _introduction(
     return images, classes
 
 
-def _rounded(count: int) -> int:
-    """Rounds a number of images up to a quarter octave, so that no class seems too small."""
-    return int(2 ** (math.ceil(4 * math.log2(max(1, count))) / 4))
-
-
 def _wants_classes(config: RunConfig, given: Collection[str]) -> bool:
     return config.train.conditional or "train.conditional" not in given
 
 
-def _classes_to_tell(config: RunConfig, given: Collection[str], own: Survey) -> tuple[str, ...]:
+def _classes_to_tell(alone: RunConfig, own: Survey) -> tuple[str, ...]:
     """Returns the names of a node's classes, without those that it would not train on.
 
     Raises:
-        P2PGanError: if the node cannot train with the settings that its images alone would get.
+        P2PGanError: if the node cannot train with the settings that its images `alone` would get.
     """
-    run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=[own])
-    alone = resolve(run, resnet.fetched).config
-    if config.site._pools:  # a node that cannot pool must not name its small classes
+    if alone.site._pools:  # a node that cannot pool must not name its small classes
         compatibility.check(alone, "daemons")
     if alone.train.conditional:
         return _trained_classes(alone, own.labels)
@@ -210,19 +210,21 @@ def _keys(config: RunConfig, options: NodeOptions, overlay: Overlay, say: Say) -
 
 
 def _surveys(findings: Findings, named: Collection[str]) -> list[Survey]:
-    """Returns the sites' images as a simulation surveys them, with the shape of all together."""
+    """Returns the sites' images as a simulation surveys them, with the large ones' shape."""
     sites = [site for site in findings.sites if site and site.side]
     if not sites:
         return []
-    sides, counts = zip(*sorted((site.side, site.count) for site in sites), strict=True)
+    leading = [site for site in sites if not site.is_small] or sites
+    sides, counts = zip(*sorted((site.side, site.count) for site in leading), strict=True)
     below = [*itertools.accumulate(counts)]
     side = sides[min(bisect.bisect(below, below[-1] // 2), len(sides) - 1)]  # the median image's
-    shape = (3 if any(site.has_color for site in sites) else 1, side, side)
+    shape = (3 if any(site.has_color for site in leading) else 1, side, side)
     classes = named or findings.classes or ()
 
     def labels(site: SiteImages) -> Counter[str]:
         each = max(1, round(site.count / max(1, len(classes))))
-        return Counter(dict.fromkeys(classes if site.has_classes else (), each))
+        follows = site not in leading
+        return Counter(dict.fromkeys(classes if site.has_classes or follows else (), each))
 
     return [Survey(shape, labels(site), site.count) for site in sites]
 

@@ -8,12 +8,12 @@ from typing import Any, Final
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._windows import COMMON_READING
 from p2pgan.config.run import RunConfig
-from p2pgan.errors import P2PGanError
+from p2pgan.errors import DataError, P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.library._resolving import resolved
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
-from p2pgan.run._min_patients import NoLargeClassError, trained_classes
+from p2pgan.run._min_patients import NoLargeClassError, small_sites, trained_classes
 from p2pgan.run._resolver import Resolved
 from p2pgan.run._situation import check_folders, surveys_of
 from p2pgan.run.defaults import with_settings
@@ -81,6 +81,17 @@ def own_classes(config: RunConfig, data: str | None) -> tuple[str, ...]:
     except P2PGanError:  # preparing the site reports it
         return classes
     return trained_classes(alone, images.dataset, classes)
+
+
+def check_may_drop_classes(config: RunConfig) -> None:
+    """Raises `DataError` if a site that brings no classes is too small to cost a study its own."""
+    if config.site._pools and any(small_sites(with_classes(config, ()))):
+        raise DataError(
+            message="the study has classes, but this site has none, and is too small to take them "
+            "from the others (`site.min_patients`)",
+            at="--data",
+            hint="label the images, or ask the founder for a study with `train.conditional=false`",
+        )
 
 
 def founding_classes(

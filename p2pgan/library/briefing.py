@@ -87,6 +87,11 @@ class Forecast(NamedTuple):
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
         swaps = bool(experiment.algorithm.swapped and experiment.nodes[1:])
         lines += experiment.model.family.notes(config, swaps=swaps)
+        if config.fl.secure and experiment.model.sites:
+            lines.append(
+                "warning: this generator keeps the sites apart, so `fl.secure` does not hide each "
+                "site's classes and their rounded sizes from the coordinator"
+            )
         if config.train.conditional and model_kind(config.model).is_site_model and not _done:
             lines.append(
                 f"classes: {len(experiment.class_names)} (exports will include their names); "

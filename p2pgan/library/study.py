@@ -54,6 +54,7 @@ from p2pgan.gan.scoring import resnet
 from p2pgan.library._batch_in_time import smaller_batch
 from p2pgan.library._study_settings import (
     OF_MACHINES,
+    check_may_drop_classes,
     founding_classes,
     is_local,
     own_classes,
@@ -383,7 +384,9 @@ def join(
         members, welcome = _apply(ticket, None, say)
         classes: tuple[str, ...] = ()
         if members._gathers_classes or members._classes:
-            classes = own_classes(_config(members, site, sources), site.data)
+            config = with_settings(_config(members, site, sources), {"data": site.data})
+            if not (classes := own_classes(config, site.data)):
+                check_may_drop_classes(config)
             check_classes(members, classes)
         if not agrees(_offer(members, site, sources, classes, say, has_ended=welcome.has_ended)):
             return False

@@ -426,6 +426,8 @@ class SiteImages(msgspec.Struct, frozen=True, array_like=True):
     has_classes: bool
     is_reading: bool = False
     """Whether the node is still reading its images, and will tell the other fields later."""
+    is_small: bool = False
+    """Whether none of its groups reaches `site.min_patients`, so that it follows the others."""
 
 
 class Findings(msgspec.Struct, frozen=True, kw_only=True):

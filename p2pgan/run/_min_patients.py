@@ -1,4 +1,4 @@
-"""Applies `site.min_patients`: nothing that leaves a site may describe fewer patients.
+"""Applies `site.min_patients`: a site trains on no group with fewer patients unasked.
 
 A smaller class is left out of that site's shard, whatever the model is. A site that pools such
 classes keeps them, and its training step waits until all sites together have enough patients.
@@ -22,12 +22,14 @@ from p2pgan.data._small_classes import (
     patients_text,
 )
 from p2pgan.data.datasets import OWN, Dataset
-from p2pgan.data.images.sources import TEST_MIN
+from p2pgan.data.images._sparing import with_enough_tests
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.gan.models import model
 from p2pgan.gan.sites._shared.clusters import CLUSTER_MIN
 from p2pgan.run._reading import Say, asks_for_limit, patient_limit, read_sites, wanted_shape
 from p2pgan.run._situation import surveys_of
+from p2pgan.run.images import has_own, unheard
 from p2pgan.text.wording import count_text, names_text
 
 _KEY = "site.min_patients"
@@ -158,6 +160,27 @@ def trained_classes(config: RunConfig, data: Dataset, names: Sequence[str]) -> t
     return tuple(census.having("trained", "pooled")[""])
 
 
+def small_sites(config: RunConfig) -> list[bool]:
+    """Reads this process's sites, and tells for each whether none of its groups reaches the limit.
+
+    Such a site has no say in the run's size, color and use of classes. The list is empty if the run
+    has no sites or no limit, or if the images cannot be read, which starting the run reports.
+    """
+    if config.revision < 7 or patient_limit(config) == 1 or not has_own(config):
+        return []
+    try:
+        wanted = wanted_shape(config, model(config.model or "mlp-digits").image_shape)
+        sites, _ = read_sites(config, wanted, unheard)
+    except DataError:
+        return []
+    census = census_of(config, whole_shards(sites), ())
+    return [not trained for trained in census.having("trained").values()]
+
+
+def whole_shards(sites: "Mapping[str, optional.own_images.OwnImages]") -> Shards:
+    return {name: (own.dataset, np.arange(len(own.dataset.labels))) for name, own in sites.items()}
+
+
 def unlisted_classes(config: RunConfig) -> list[str]:
     """Returns the classes of a site's images that a conditional run with a limit does not have."""
     is_site = config.data is not None and patient_limit(config) > 1
@@ -185,9 +208,9 @@ def without_unlisted(
         return None
     ((site, own),) = sites.items()
     large = trained_classes(config, own.dataset, names)
-    data = _of_first_classes(own.dataset, len(config.classes))
-    if not large or {*large} & {*unlisted} or len(data.test_labels) < TEST_MIN:
+    if not large or {*large} & {*unlisted}:
         return None
+    data = with_enough_tests(_of_first_classes(own.dataset, len(config.classes)), lines.append)
     fewer = f"fewer than {patients_text(data, config.site.min_patients)}"
     for line in (*lines, _left_out_text(fewer, classes_text({"": unlisted}))):
         say(line)

@@ -24,7 +24,7 @@ from p2pgan.gan.scoring import dino, resnet
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
-from p2pgan.run._min_patients import NoLargeClassError
+from p2pgan.run._min_patients import NoLargeClassError, small_sites
 from p2pgan.run._reading import patient_limit
 from p2pgan.run._situation import SMALL_SIDE, Situation, check_folders, has_own_images, surveys_of
 from p2pgan.run.components import Clock
@@ -182,6 +182,12 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     _note_swaps(resolved)
     _check_diagnostics(run, resolved)
     _keep_limit(resolved)
+    # Without pooling, a small site stops the run. Daemons that have met have allowed for theirs.
+    if run.config.site._pools and resolved.run.sites[1:] and not (run.small or run.has_met):
+        are_small = small_sites(resolved.config)
+        if any(are_small) and not all(are_small):
+            surveyed = replace(run, sites=resolved.run.sites)
+            return _by_table(surveyed.led_by_large_sites(are_small), fetch)
     if why := _why_no_large_class(resolved):
         sites = [site._replace(labels=Counter()) for site in resolved.run.sites]
         resolved = _by_table(replace(run, sites=sites), fetch)

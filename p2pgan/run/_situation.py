@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Final, Literal
@@ -81,6 +81,8 @@ class Situation:
     data_dir: Path
     sites: Sequence[Survey] = ()
     """The image shape and the classes of each of the user's data sets."""
+    small: Collection[int] = ()
+    """The places in `sites` of those below `site.min_patients`, if others reach it."""
     has_met: bool = False
     """Whether `sites` describes the images of all daemons of the run, and not only this one's."""
     room: Callable[[ModelKind], int] | None = None
@@ -105,7 +107,11 @@ class Situation:
         config, kind, chosen = self.config, self.model.kind, algorithm(self.config.algorithm)
         is_own, is_alone = "model" in own_code(config), is_single(self.model.name)
         side = max((min(site.shape[1:]) for site in self.sites), default=0)
-        labels = {str(number): site.labels for number, site in enumerate(self.sites)}
+        labels = {
+            str(place): site.labels
+            for place, site in enumerate(self.sites)
+            if site.labels or place not in self.small
+        }
         sees_all = config.partition == "iid" or chosen.is_pooled or bool(chosen.swapped)
         # The founder of a study does not know the other sites' classes.
         knows_classes = self.way != "study" or bool(config.classes or config.start_from)
@@ -215,6 +221,14 @@ class Situation:
         if "D" not in chosen.mixed or chosen.has_coordinator or self._sparse_overlay is None:
             return False
         return 0 < overlay_gap(self._sparse_overlay).value < _SLOW_GAP
+
+    def led_by_large_sites(self, are_small: Sequence[bool]) -> "Situation":
+        """Returns this run with the image shape that it would have without its small sites."""
+        small = [place for place, is_small in enumerate(are_small) if is_small]
+        large = [one for n, one in enumerate(_places(self.config, self.data_dir)) if n not in small]
+        with reading_rules(self.config):
+            shape = sources.survey_sites(large)[0].shape
+        return replace(self, sites=[site._replace(shape=shape) for site in self.sites], small=small)
 
     def model_name(self, family: Family) -> str:
         """Returns the name of the family's model for the run's images and sites.

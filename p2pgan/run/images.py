@@ -230,8 +230,8 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
     """Joins the data sets of all sites into one, and records which indices belong to each site."""
     owns = list(sites.values())
     classes = max((own.classes for own in owns), key=len)
-    for own in owns:
-        _check_classes(config, own)
+    for site, own in sites.items():
+        _check_classes(config, own, site if classes else "")
     data = [own.dataset for own in owns]
     forms = {
         f"inputs {d.images.shape[1:]} with targets {d.training_targets.shape[1:]} of "
@@ -395,12 +395,13 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
         )
 
 
-def _check_classes(config: RunConfig, own: "optional.own_images.OwnImages") -> None:
+def _check_classes(config: RunConfig, own: "optional.own_images.OwnImages", site: str = "") -> None:
     if config.train.conditional and not own.classes:
         labels = "`data=(images, labels)`" if held_images(config) else "a subfolder for each class"
         labels += "" if held_images(config) else " or a table of labels"
+        whose = f" of `{site}`" if site else ""
         raise ConfigError(
-            message="`train.conditional=true` needs labels, but the images have no classes",
+            message=f"`train.conditional=true` needs labels, but the images{whose} have no classes",
             hint=f"provide {labels}",
             at="--data" if config.data is not None else "--dataset",
         )

@@ -1,20 +1,33 @@
 """The manual's table of what leaves a site agrees with the messages that nodes really send."""
 
 import re
+from contextlib import suppress
 from pathlib import Path
 
+import msgspec
 import numpy as np
 import pytest
 
 from p2pgan.compression.formats import numbers
 from p2pgan.gan.sites.groups import SIZE_UNIT
+from p2pgan.library._study_settings import resolved_study
+from p2pgan.library.sources import Sources
+from p2pgan.node.saving import NodePlace
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.network import Endpoint
+from p2pgan.study._families import first_contribution
+from p2pgan.study.replica import Replica
+from p2pgan.study.training import Means, SiteTrainer, codec_of
 from p2pgan.types import COORDINATOR
 from tests.docs.terminal import done
+from tests.study.world import founded, signer
 
 PAGE = (Path(__file__).parents[2] / "docs" / "security.md").read_text()
 SECTION = PAGE.partition("## What leaves a site")[2].partition("\n## ")[0]
 ROWS = [line.strip("| ").split(" | ") for line in SECTION.splitlines() if line.startswith("| `")]
+OF_STUDIES = [row for row in ROWS if row[1] == "`study`"]
+OF_DAEMONS = [row for row in ROWS if row not in OF_STUDIES]
 
 COUNTS, ROUNDED = (17, 20), (16, 2**4.25)
 MODELS = {"`parts-`": "parts-8-gray-x3", "`mixture-`": "mixture-8-gray-x3", "`mlp-`": "mlp-digits"}
@@ -22,10 +35,13 @@ WORDS = {"G": "generator", "D": "discriminator", "masked": "masked update", "sha
 
 
 def has_class_sizes(data):
-    """Returns whether a payload begins with the rounded sizes, or has them in a sparse table."""
+    """Returns whether a payload begins with the rounded sizes, or has them in a row or table."""
     for start in range(4):
         values = numbers(data[start : start + (len(data) - start) // 4 * 4])
         if values[:2].tolist() == pytest.approx(ROUNDED):
+            return True
+        are_first, are_second = ((SIZE_UNIT * values - size).abs() < 1e-4 for size in ROUNDED)
+        if (are_first[:-1] & are_second[1:]).any():
             return True
         # The mean of three workers' tables holds a third of each count.
         for unit in (SIZE_UNIT, 3 * SIZE_UNIT):
@@ -35,15 +51,42 @@ def has_class_sizes(data):
     return False
 
 
+def write_site(path, seed):
+    images = np.random.default_rng(seed).integers(256, size=(sum(COUNTS) + 4, 8, 8), dtype="u1")
+    training = {"x_train": images[4:], "y_train": np.repeat([0, 1], COUNTS)}
+    np.savez(path, **training, x_test=images[:4], y_test=[0, 0, 1, 1])
+
+
+def model_of(models):
+    family = models.partition(",")[0]
+    return MODELS.get(family, f"{family.strip('`')}8-gray")
+
+
+def count_among(told):
+    """Says in the table's words what these numbers show of a site's number of images."""
+    forms = {sum(COUNTS): "exact", 38: "rounded up", 32: "a power of two", 64: "a power of two"}
+    return next((form for number, form in forms.items() if number in told), "no")
+
+
+def leaves(value):
+    """Yields all values in a message, also those inside its signed statements."""
+    if isinstance(value, bytes):
+        with suppress(ValueError):
+            value = msgspec.msgpack.decode(value)
+    if isinstance(value, dict | list):
+        for one in value.values() if isinstance(value, dict) else value:
+            yield from leaves(one)
+    else:
+        yield value
+
+
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
-@pytest.mark.parametrize("row", ROWS, ids=lambda row: f"{row[0]} {row[1]}")
+@pytest.mark.parametrize("row", OF_DAEMONS, ids=lambda row: f"{row[0]} {row[1]}")
 def test_a_row_lists_what_its_messages_hold(tmp_path, monkeypatch, row):
     models, settings, receivers, payloads, total, classes, _ = row
     for site in range(3):
-        images = np.random.default_rng(site).integers(256, size=(sum(COUNTS) + 4, 8, 8), dtype="u1")
-        training = {"x_train": images[4:], "y_train": np.repeat([0, 1], COUNTS)}
-        np.savez(tmp_path / f"{site}.npz", **training, x_test=images[:4], y_test=[0, 0, 1, 1])
+        write_site(tmp_path / f"{site}.npz", site)
     sent, send = [], Endpoint.send_vector
 
     def overheard(endpoint, order, data, chunk_bytes):
@@ -51,8 +94,7 @@ def test_a_row_lists_what_its_messages_hold(tmp_path, monkeypatch, row):
         return send(endpoint, order, data, chunk_bytes)
 
     monkeypatch.setattr(Endpoint, "send_vector", overheard)
-    family, (algorithm, *words) = models.partition(",")[0], re.findall("`(.+?)`", settings)
-    model = MODELS.get(family, f"{family.strip('`')}8-gray")
+    model, (algorithm, *words) = model_of(models), re.findall("`(.+?)`", settings)
     words += ["train.conditional=true", "exchange_every=1", "engine.threads=1", "batch_size=2"]
     words += ["score.scorer=random", "score.samples=8", "score.times=1"]
     done(
@@ -69,8 +111,37 @@ def test_a_row_lists_what_its_messages_hold(tmp_path, monkeypatch, row):
     found = (
         {"coordinator" if one.peer == COORDINATOR else "peers" for one in orders},
         {WORDS.get(kind, kind) for kind in kinds},
-        "exact" if sum(COUNTS) in told else "a power of two" if told & {32, 64} else "no",
+        count_among(told),
         # The mean that a coordinator sends back shows what masked updates have told it.
         any(has_class_sizes(data) for _, _, data in sent),
     )
     assert found == ({*receivers.split(", ")}, {*payloads.split(", ")}, total, classes == "rounded")
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("row", OF_STUDIES, ids=lambda row: row[0])
+def test_a_row_lists_what_the_letters_of_a_study_hold(tmp_path, row):
+    models, _, _, payloads, total, classes, _ = row
+    write_site(path := tmp_path / "secret-name.npz", 0)
+    words = f"model={model_of(models)} classes=0,1 train.conditional=true score.scorer=random"
+    config = resolved_study(Sources({}, None, (*words.split(),), {}), str(path), 2, print).config
+    plan = prepare(with_settings(config, {"nodes": 1, "batch_size": 2}), tmp_path)
+    members, letters = founded("01"), []
+    own, other = (Replica(members, signer(n), codec_of(plan), lambda: None, print) for n in "01")
+    own.start(0)
+    other.start(0)
+    own.contribute(first_contribution(members.terms, plan, "0"), 0, is_exact=True)
+    trainer = SiteTrainer(plan, NodePlace(node="0", run="", checkpoint=tmp_path / "saved", boot=""))
+    start_P, _ = Means(plan, {})._start(own, {"0"})
+    own.contribute(trainer.train(start_P, 1, [], 1, 1)[0], 1)
+    for _ in range(4):
+        letters.append(own.answer("1", other.letter("0", 0), 0))
+        other.read("0", letters[-1], 0)
+    sent = msgspec.msgpack.encode(letters)
+    (weights,) = {letter.parcel.whole for letter in letters if letter.parcel}
+    both = plan.model.generator.parameters + plan.model.discriminator.parameters
+    assert "Status" in leaves(sent)
+    assert path.stem.encode() not in sent
+    assert payloads == ("generator, discriminator" if len(weights) >= 4 * both else "generator")
+    assert (count_among([*leaves(sent)]), has_class_sizes(weights)) == (total, classes == "rounded")

@@ -4,11 +4,15 @@ from collections import Counter
 
 import numpy as np
 import pytest
+from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images.sources import Survey
-from p2pgan.errors import ConfigError
-from p2pgan.library._other_sites import _introduction, _losses, check_classes
+from p2pgan.errors import ConfigError, DataError
+from p2pgan.library._other_sites import _introduction, _losses, _surveys, check_classes
+from p2pgan.library._study_settings import check_may_drop_classes
+from p2pgan.protocol.links._meeting import Meeting
+from p2pgan.protocol.messages import SiteImages
 from p2pgan.run._min_patients import NoLargeClassError
 from p2pgan.run._situation import surveys_of
 from p2pgan.run.defaults import with_settings
@@ -100,3 +104,28 @@ def test_a_late_node_is_told_what_its_images_lose_unasked(given, words):
     lost = _losses(config, given, own, running)
     assert [word for word in ("32 pixels", "color", "`cat`") if word in lost] == words
     assert not _losses(config, given, running, running)
+
+
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize("way", ["auto", "pool"])
+@pytest.mark.parametrize("patients", [LEAST - 1, LEAST])
+def test_only_a_site_that_reaches_the_limit_changes_what_the_others_get(tmp_path, patients, way):
+    images = np.random.default_rng(0).integers(256, size=(90, 20, 20, 3), dtype="u1")
+    np.savez(tmp_path / "site.npz", x=images, patients=np.arange(90) % patients)
+    given = {"data": str(tmp_path / "site.npz"), "site.min_patients": LEAST, "nodes": 1}
+    given |= {"site.small_groups": way, "score.scorer": "random"}
+    other = SiteImages(64, 17, has_color=False, has_classes=True)
+    findings = Meeting("a", "ab", other, "xy").findings
+    _, own = _surveys(replace(findings, sites=(other, introduced(given)[0])), ())
+    follows = patients < LEAST
+    assert (own.shape, bool(own.labels)) == ((1, 17, 17) if follows else (3, 20, 20), follows)
+    if follows and way == "pool":
+        with pytest.raises(DataError, match="the study has classes"):
+            check_may_drop_classes(in_run(given, "xy"))
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_a_node_trains_although_its_test_images_are_of_a_class_that_it_leaves_out(tmp_path):
+    sizes = {"a": (LEAST, 1), "b": (LEAST, 1), "rare": (3, 1)}
+    given = written(tmp_path / "site.npz", sizes, np.random.default_rng(0))
+    assert len(prepare(in_run(given, "ab"), tmp_path).shards["0"]) == 2 * LEAST

@@ -9,7 +9,7 @@ from PIL import Image
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
-from p2pgan.errors import ConfigError, DataError
+from p2pgan.errors import ConfigError, DataError, P2PGanError
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._shared.clusters import Clustering, narrow_clusters
 from p2pgan.library._checking import checked, report_lines
@@ -288,3 +288,33 @@ def test_folders_that_may_be_patients_stop_a_run_until_the_user_says_what_they_a
     assert len(plan("train.conditional=true").config.classes) == 6
     data = plan("site.together=folder").dataset
     assert (data.classes, len({*data.patients, *data.test_patients})) == (1, 6)
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_single_images_that_just_reach_the_limit_are_all_accepted(site, tmp_path, seed):
+    counts = dict(enumerate(np.random.default_rng(seed).integers(10, 12, 1 + seed % 3)))
+    paths = [site("a", counts)]
+    given = sources("model=pixel-24-gray", f"train.conditional={str(len(counts) > 1).lower()}")
+    plan, said = started(given.with_sites(paths), tmp_path)
+    assert (np.bincount(plan.dataset.labels[plan.shards["0"]], minlength=len(counts)) >= 10).all()
+    spare = sum(counts.values()) - 10 * len(counts)
+    assert any("scores use training images" in line for line in said) == (spare < 2)
+    assert plan.scoring.can_score
+    report = checked(given, paths, tmp_path / "sheet.png", print)
+    assert report["all"]["training"] == len(plan.shards["0"])
+
+
+def test_the_test_split_takes_no_patient_from_a_pool(site, tmp_path):
+    given = sources("site.small_groups=pool").with_sites([site("a", {0: 4}), site("b", {0: 6})])
+    assert [*map(len, started(given, tmp_path)[0].shards.values())] == [4, 6]
+
+
+def test_a_small_site_has_no_say_in_size_color_and_classes(site, tmp_path):
+    images = np.random.default_rng(0).integers(256, size=(90, 32, 32, 3), dtype="u1")
+    paths = [site("a", {0: 30, 1: 30}), tmp_path / "few.npz"]
+    np.savez(paths[1], x=images, y=np.arange(90) % 2, patients=np.arange(90) % 4)
+    config = started(sources("site.small_groups=pool").with_sites(paths), tmp_path)[0].config
+    assert (config.model, config.train.conditional) == ("joint-24-gray", True)
+    np.savez(paths[1], x=images[:6])
+    with pytest.raises(P2PGanError, match="few"):
+        started(sources("site.small_groups=pool").with_sites(paths), tmp_path)

@@ -292,6 +292,9 @@ def test_a_class_that_comes_too_late_for_a_part_is_reported(tmp_path, monkeypatc
     write_shaded(Path("images/a"), "light", 24, side=17)
     with Forked("-m", "p2pgan", "study", "extend", "a", "-i", "2") as founder:
         terminal.wait_until(lambda: "listens at" in founder.output, founder)
-        with Forked("-m", "p2pgan", "study", "run", "b"):
+        with Forked("-m", "p2pgan", "study", "run", "b") as other:
             founder.wait()
+            other.wait()
     assert "began without" in founder.output
+    for output in (founder.output, other.output, done("sample b --count 1 --out samples")):
+        assert "no images of `light`" in output

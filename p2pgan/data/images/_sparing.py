@@ -3,11 +3,14 @@
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Final
 
 import numpy as np
 
+from p2pgan.data.datasets import Dataset
 from p2pgan.data.images.sources import TEST_MIN
+from p2pgan.data.types import Say
 
 _SITE: Final = None
 """Stands for all of a site's images, where otherwise a class is named."""
@@ -36,9 +39,9 @@ class Split:
     def spared(self, is_test: np.ndarray, least: int, *, keeps_small: bool) -> np.ndarray:
         """Returns `is_test`, changed so that all that has `least` patients trains on as many.
 
-        With `keeps_small`, a smaller site or class trains on all of its patients. Scores need
-        `TEST_MIN` test images all the same. If no patient can be spared, these are single images of
-        patients who have others, and as a last resort images of the smallest class.
+        With `keeps_small`, a smaller site or class trains on all of its patients. If no patient can
+        be spared, the test images are single images of patients who have others. Without such
+        patients, there may be fewer than `TEST_MIN` (see `with_enough_tests`).
         """
         floors = {
             label: min(total, least)
@@ -54,8 +57,6 @@ class Split:
         singles = [[place] for group in self._groups for place in group]
         self._fill(self._groups, floors)
         self._fill(singles, floors)
-        singles.sort(key=lambda one: (self._totals[self._labels[one[0]]], self._labels[one[0]]))
-        self._fill(singles, {})
         return self._is_test
 
     def _fill(self, groups: Iterable[list[int]], floors: dict[str | None, int]) -> None:
@@ -87,6 +88,23 @@ class Split:
                 if not counts[patient]:
                     del counts[patient]
         return moved
+
+
+def with_enough_tests(data: Dataset, say: Say) -> Dataset:
+    """Repeats the first training images as test images, if there are too few for a score."""
+    if (count := TEST_MIN - len(data.test_images)) <= 0:
+        return data
+    say(
+        "warning: too few images can be spared for tests (`site.min_patients`), so scores use "
+        "training images and will be too good, and an audit cannot clear this site"
+    )
+    if data.patients is not None and data.test_patients is not None:
+        data = replace(data, test_patients=np.append(data.test_patients, data.patients[:count]))
+    return replace(
+        data,
+        test_images=np.concatenate([data.test_images, data.images[:count]]),
+        test_labels=np.append(data.test_labels, data.labels[:count]),
+    )
 
 
 def _places_by(keys: Iterable[bytes]) -> dict[bytes, list[int]]:

@@ -7,6 +7,7 @@ from functools import lru_cache
 from itertools import takewhile
 from typing import Final
 
+from p2pgan.data.images._people import are_people
 from p2pgan.data.images._rules import RULES
 
 _HELD_OUT: Final = r"h[eo]ld[-_ ]?out"
@@ -128,7 +129,9 @@ def is_id(name: str) -> bool:
 
 
 def may_be_patients(names: Collection[str]) -> bool:
-    """Returns whether at least half of some folders are named by ids, or by codes such as `s7`."""
+    """Returns whether folders are named after people, or mostly by ids or codes such as `s7`."""
+    if are_people(names):
+        return True
     words = Counter(word for name in names for word in {*words_of(name)})
     common = {word for word, count in words.items() if 2 * count >= len(names)}
     ids = {name for name in names if is_id(name)}

@@ -13,11 +13,13 @@ import torch
 from msgspec.structs import replace
 
 from p2pgan.compression.formats import words
+from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan._moving_average import follow_round
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
 from p2pgan.gan.sites._shared.merging import counts_guarded
+from p2pgan.mixing._counts import rounded_up
 from p2pgan.mixing.fl_gan import Server, combined, fair, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
@@ -34,12 +36,23 @@ from p2pgan.run.updates import UpdateWriter, applied, parameter_servers, push, r
 from p2pgan.types import COORDINATOR, NETS, Net
 
 
+def _told_images(experiment: Experiment, node: str) -> int:
+    """Returns the number of images that a worker reports, which is 1 if the mean needs none.
+
+    It is exact only for a shard of a data set that all nodes have, and up to revision 6.
+    """
+    config, images = experiment.config, len(experiment.shards[node])
+    if config.revision < 7 or experiment.dataset.name not in (OWN, SITES):
+        return images
+    return 1 if config.fl.secure or config.fl.weighting == "uniform" else rounded_up(images)
+
+
 class UpdateWork(CohortWork):
     """An FL-GAN worker's computations: training the global model and encoding the update."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat, own_cohort(experiment, seat.node))
-        self._shard = len(experiment.shards[seat.node])
+        self._shard = _told_images(experiment, seat.node)
         self._sends_deltas = experiment.config.fl.send == "deltas"
         self._adopted: dict[Net, torch.Tensor] = {}
         self._liar = experiment.liar(seat.node)
@@ -75,7 +88,7 @@ class UpdateWork(CohortWork):
             self._mixers[net].begin(self._own(net))
 
     def pack(self) -> tuple[bytes, int]:
-        """Returns the encoded update for the coordinator, and the worker's number of images.
+        """Returns the encoded update for the coordinator, and the reported number of images.
 
         The update holds either the trained weights or their changes in this round.
         """
@@ -350,7 +363,7 @@ class MaskedUpdateWork(UpdateWork):
     def pack(self) -> tuple[bytes, int]:
         """Stores the update for masking, and returns the first message of secure aggregation.
 
-        The second result is the worker's number of images, or 0 if its update is not finite.
+        The second result is the reported number of images, or 0 if its update is not finite.
         """
         data, images = super().pack()
         self._update_P = np.frombuffer(data, dtype="<f4")

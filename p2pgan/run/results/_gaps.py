@@ -52,7 +52,8 @@ def gaps_of(
     warnings = [f"warning: {line}" for line in lines]
     if classes and (unknown := unknown_classes(model, vector_V)):
         elsewhere = ", unless it is one that is missing" if missing else ""
-        warnings.append(lacks_text(classes, unknown) + elsewhere)
+        late = ", or had them when its part began" if model.kind.traits.starts_by_site else ""
+        warnings.append(lacks_text(classes, unknown) + late + elsewhere)
     return Gaps(warnings, bool(missing) or is_outdated)
 
 

@@ -27,6 +27,8 @@ _AT_ONCE: Final = 8
 class PartsStudy(SlotStudy):
     """A site contributes only its own part, which is a moving average already."""
 
+    REPORTS_GAPS = True
+
     @staticmethod
     def room(kind: ModelKind) -> tuple[int, int]:
         """The result must fit in one message, beside a contribution of up to three parts' bytes."""

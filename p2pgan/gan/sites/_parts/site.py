@@ -50,8 +50,8 @@ _DISPLACED: Final = (
 )
 _NEW_CLASS: Final = (
     "this site has a class that its part of the generator began without, and a part that has "
-    "trained learns hardly any new class, so its samples may show other classes; to learn it, "
-    "start a new run or study with `--from`"
+    "trained learns hardly any new class, so the generator lacks this site's images of it; to "
+    "learn them, start a new run or study with `--from`"
 )
 _ANEW: Final = (
     "a site's groups match no part of the checkpoint, so its part begins anew with the warm-up; "
@@ -110,6 +110,8 @@ class Site:
         """The optimizers' steps, which are fewer than `iterations` if the part was taken over."""
         self.whitening: list[tuple[Tensor, Tensor]] = []
         self.backgrounds = self.codes.new_zeros(len(self.codes), generator.BACKGROUND)
+        self.offered_KJ = groups.sizes_KJ
+        """The sizes of the groups that the generator samples."""
         self._is_used_G = groups.sizes_KJ.flatten() > 0
         self._members: list[np.ndarray] = []
 
@@ -119,9 +121,7 @@ class Site:
         `parts` is the node's generator, and `given` that of the checkpoint which the run starts
         from. After a crash, the shared copy of a part may have trained for longer than the site's.
         """
-        had_K = parts.sizes_KSJ[:, self.slot].gt(0).any(1)
-        if had_K.any() and self.groups.sizes_KJ[~had_K].any():
-            note(_NEW_CLASS, "this site's images")
+        self._withhold_late_classes(parts)
         age = parts.iterations()[self.held]
         if age > self.iterations:
             if self.is_displaced(parts):
@@ -135,6 +135,14 @@ class Site:
             self._inherit(parts, given)
         else:
             self._go_on(parts.weights_SP[self.slot], 0)
+
+    def _withhold_late_classes(self, parts: Parts) -> None:
+        """Offers no class that was added to a trained part, since its samples would show others."""
+        had_K, sizes_KJ = parts.sizes_KSJ[:, self.slot].gt(0).any(1), self.groups.sizes_KJ
+        if had_K.any() and sizes_KJ[~had_K].any():
+            note(_NEW_CLASS, "this site's images")
+            if self.steps and sizes_KJ[had_K].any():
+                self.offered_KJ = sizes_KJ * had_K[:, None]
 
     def is_displaced(self, parts: Parts) -> bool:
         """Returns whether the site's slot holds the groups of other images."""

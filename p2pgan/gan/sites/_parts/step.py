@@ -150,7 +150,7 @@ class PartsTask:
             while left := iterations - len(losses):
                 losses += self._iterate(site, judge, feed, lanes, min(left, lanes.width))
         site.publish(parts)
-        self.table.write(parts.sizes_KSJ, self.nodes[index], site.groups.sizes_KJ)
+        self.table.write(parts.sizes_KSJ, self.nodes[index], site.offered_KJ)
         if rotation is not None:
             rotation.pack(carried, site.handed())
         return Losses.mean_of(losses)
