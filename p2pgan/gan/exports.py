@@ -49,6 +49,7 @@ class Conditional(nn.Module):
     """Generates an image of the requested class (numbered from 0) from each latent.
 
     Asking for one of the `missing` classes, which the generator has not learned, is an error.
+    A runtime that checks no indices gives an image of NaN instead.
     """
 
     def __init__(self, layers: nn.Module, classes: int, missing: tuple[int, ...] = ()) -> None:
@@ -56,20 +57,34 @@ class Conditional(nn.Module):
         self.layers, self.classes, self.missing = layers, classes, missing
 
     def forward(self, latents: Tensor, labels: Tensor | None = None) -> Tensor:
-        known = [label for label in range(self.classes) if label not in self.missing]
         codes = torch.diag(latents.new_ones(self.classes))
-        codes = codes[known] if self.missing else codes
-        if isinstance(labels, Tensor):  # a negative label must fail, not count from the end
-            labels = torch.where(labels < 0, self.classes, labels)
         if labels is None:  # all learned classes in turn
-            labels = torch.arange(latents.shape[0], device=latents.device) % len(known)
-        elif self.missing:  # a traced graph fails too, because it looks for a row past the last
-            rows = [known.index(k) if k in known else len(known) for k in range(self.classes)]
-            labels = torch.tensor(rows, device=latents.device)[labels]
-            if not torch.compiler.is_compiling() and (labels == len(known)).any():
+            known = [label for label in range(self.classes) if label not in self.missing]
+            turns = torch.arange(latents.shape[0], device=latents.device) % len(known)
+            labels = torch.tensor(known, device=latents.device)[turns]
+        labels = torch.as_tensor(labels, device=latents.device)
+        is_refused = (labels < 0) | (labels >= self.classes)
+        for label in self.missing:
+            is_refused = is_refused | (labels == label)
+            if not torch.compiler.is_compiling() and (labels == label).any():
                 raise ValueError(f"the generator has not learned the labels {self.missing}")
-        images: Tensor = self.layers(torch.cat([latents, codes[labels]], dim=1))
-        return images
+        # A graph cannot raise an error. Most runtimes do at a row past the last, but not all.
+        rows = torch.where(is_refused, self.classes, labels)
+        images: Tensor = self.layers(torch.cat([latents, codes[rows]], dim=1))
+        return images.masked_fill(is_refused.view(-1, *[1] * (images.dim() - 1)), torch.nan)
+
+
+class _WidthCheck:
+    """A hook that refuses latents of a wrong width, which layers that slice them would take."""
+
+    def __init__(self, width: int, classes: int) -> None:
+        self.width, self.classes = width, classes
+
+    def __call__(self, _: nn.Module, given: tuple[Tensor, ...], named: dict[str, Tensor]) -> None:
+        (latents,) = (*given, *named.values())
+        if latents.dim() != 2 or latents.shape[1] != self.width + self.classes:
+            shape = [*latents.shape[:-1], latents.shape[-1] - self.classes]
+            raise ValueError(f"expected latents of the shape [images, {self.width}], got {shape}")
 
 
 class Skip(nn.Sequential):
@@ -164,7 +179,9 @@ class PlainGenerator:
                 parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(kind)}\n"
         if self.code.startswith(f"{type(self.layers).__name__}("):  # a family's own class
             parts["torch"], parts["names"] = "import math\nimport torch\n", "Tensor, nn"
-            source = inspect.getsource(type(self.layers))
+            source = "\n\n".join(map(inspect.getsource, (_WidthCheck, type(self.layers))))
+            check = f"{_WidthCheck.__name__}({self.latent}, {self.classes})"
+            parts["code"] += f"\nlayers.register_forward_pre_hook({check}, with_kwargs=True)"
             parts["definition"] = (
                 f"from torch.nn import functional\n{parts['definition']}\n{source}\n"
             )
@@ -202,6 +219,8 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
             if model.sites:
                 slots = [model.kind.slots] if model.kind.slots else []
                 code = f"{type(layers).__name__}{(*model.image_shape[:2], classes, *slots)}"
+                check = _WidthCheck(model.latent - classes, classes)
+                layers.register_forward_pre_hook(check, with_kwargs=True)
         else:
             parts = translated(model.generator)
             layers, code = with_weights(model.generator, parts, vector_P), _code(parts)

@@ -1,8 +1,10 @@
 """Files of a generator, opened by three lines where p2pgan cannot be imported."""
 
 import importlib.util
+import runpy
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -209,3 +211,36 @@ def test_a_generator_that_has_diverged_is_refused() -> None:
 def test_a_layer_without_a_counterpart_is_our_own_mistake() -> None:
     with pytest.raises(NotImplementedError, match="MinibatchDiscrimination"):
         translated(Network((Linear(3, 4), MinibatchDiscrimination(4, 2, 2))))
+
+
+@pytest.mark.parametrize("classes", [0, 3])
+@pytest.mark.parametrize("name", ["joint-8", "parts-8-x2", "pixel-8", "mixture-4-gray-x2"])
+def test_latents_of_a_wrong_width_are_refused(name: str, classes: int, tmp_path: Path) -> None:
+    made = generator(model(name).with_classes(classes))
+    for ending, content in encode(made, ".safetensors", "{}").items():
+        (tmp_path / f"g{ending}").write_bytes(content)
+    for module in (runpy.run_path(str(tmp_path / "g.py"))["generator"], made.module):
+        assert len(module(latents=latents(2, made.latent))) == 2
+        for width in (made.latent - 1, made.latent + 1):
+            with pytest.raises(ValueError, match=rf"{made.latent}\], got \[2, {width}\]"):
+                module(latents(2, width))
+
+
+@pytest.mark.slow
+def test_onnx_makes_no_image_of_a_refused_class_even_if_no_index_is_checked() -> None:
+    import onnx
+    import onnxruntime
+
+    made = replace(generator(CONV), missing=(1,))
+    exported = onnx.load_from_string(encode(made, ".onnx", "{}")[".onnx"])
+    labels = np.array([0, 1, 2, -1, made.classes])
+    inputs = {"latents": latents(5, made.latent).numpy(), "labels": labels}
+    with pytest.raises(Exception, match="Gather"):
+        onnxruntime.InferenceSession(exported.SerializeToString()).run(None, inputs)
+    # With one more row, the look-up succeeds as it does in such a provider.
+    (lookup,) = (node for node in exported.graph.node if node.op_type.startswith("Gather"))
+    codes = np.eye(made.classes + 1, made.classes, dtype="f4")
+    exported.graph.initializer.append(onnx.numpy_helper.from_array(codes, "longer"))
+    lookup.input[0] = "longer"
+    (images,) = onnxruntime.InferenceSession(exported.SerializeToString()).run(None, inputs)
+    assert np.isnan(images).reshape(5, -1).mean(1).tolist() == [0, 1, 0, 1, 1]
