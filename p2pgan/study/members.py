@@ -53,6 +53,8 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """How long each site trains at most; 0 if only its iterations count."""
     guarantee: Guarantee | None = None
     """The differential privacy that every site must give at least."""
+    first_age: Count | None = None
+    """The iterations that the generator had before the study; `None` if that is not known."""
     continues: bool = False
     """Whether the founder began from an earlier generator with a part for each site."""
     rotates: bool = False

@@ -19,6 +19,7 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import own_images
 from p2pgan.run.prepare import prepare
+from p2pgan.run.results._gaps import shortness
 from p2pgan.run.results.saved import Run
 from p2pgan.study import _classes, _pace
 from p2pgan.study._families import first_contribution
@@ -35,7 +36,7 @@ from tests.study.world import CODEC, VALUES, Site, call, founded, member, sent, 
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_a_site_adds_its_share_of_the_weights_and_only_its_own_row(tmp_path):
-    members, replicas, trainers = founded("abc"), {}, {}
+    members, replicas, trainers = founded("abc", first_age=0), {}, {}
     for name, count in zip("abc", (16, 32, 64), strict=True):
         slot = members.size_table((1, 256, 1)).slot(name)
         tables = {"graph": {"name": "study"}, "nodes": [{"id": name, "slot": slot}], "edges": []}
@@ -86,6 +87,10 @@ def test_a_site_adds_its_share_of_the_weights_and_only_its_own_row(tmp_path):
         site_table, _ = round_of("abc")
         assert site_table.clocks()[table.slot("c")] == clock
         assert site_table.editions_S.nonzero().flatten().tolist() == [table.slot("c")]
+
+    for name in "abc":  # rounds that do not overlap count once, too
+        round_of(name)
+        assert "only 15 iterations" in shortness(plan.model, means.generator(a))
 
     members.change(signer("a"), "b", None)
     _, ends = round_of("ac")
@@ -245,6 +250,7 @@ def test_a_default_study_makes_all_sites_classes_until_a_site_is_removed(tmp_pat
     ticket = done("study invite a b").strip()
     generator, model = run_both("run a", f"join b {ticket} --data images/b --address none --yes")
     assert [*SiteTable.of(generator, model.sites).clocks().values()] == [16, 16]
+    assert SiteTable.of(generator, model.sites).iterations() <= 16
     assert p2pgan.open("a").classes == p2pgan.open("b").classes == ("dark", "light")
 
     assert "cannot erase" in done("study remove a b")
@@ -296,5 +302,6 @@ def test_a_class_that_comes_too_late_for_a_part_is_reported(tmp_path, monkeypatc
             founder.wait()
             other.wait()
     assert "began without" in founder.output
-    for output in (founder.output, other.output, done("sample b --count 1 --out samples")):
+    sampled = terminal.p2pgan("sample b --count 1 --out samples")
+    for output in (founder.output, other.output, sampled.output):
         assert "no images of `light`" in output

@@ -24,7 +24,7 @@ def member(name, *, is_steward=False):
     return Member(signer(name).key, hashlib.sha256(name.encode()).digest(), is_steward)
 
 
-def founded(names="abc", *, sites=None, settings="", limit_s=0, classes=()):
+def founded(names="abc", *, sites=None, settings="", limit_s=0, classes=(), first_age=None):
     """The member list of a study that the first name has founded."""
     terms = Terms(
         founder=names[0],
@@ -35,6 +35,7 @@ def founded(names="abc", *, sites=None, settings="", limit_s=0, classes=()):
         training_s=1,
         limit_s=limit_s,
         classes=classes,
+        first_age=first_age,
     )
     members = Members(signer(names[0]).sign(terms, ""))
     for name in names[1:]:

@@ -81,6 +81,9 @@ class JointStudy(SummedStudy):
     def first_contribution(self, node: str) -> Tensor:
         return as_contribution(self._plan.first_vectors, self._plan, node)
 
+    def first_age(self) -> int:
+        return SiteTable.of(self._plan.first_vectors["G"], self._plan.model.sites).iterations()
+
     def followed(self) -> int:
         return self._plan.model.generator.parameters
 
@@ -97,6 +100,10 @@ class JointStudy(SummedStudy):
                 table.clocks_S[slot], table.presence_S[slot] = own.clock[0].abs(), 1
                 if own.clock < 0:
                     table.editions_S[slot] = 1 / AGE_UNIT
+        # Sites that train at different times each add their whole rounds to the sum.
+        if (first_age := replica.members.terms.first_age) is not None:
+            longest = max(replica.iterations().values(), default=0)
+            table.age.clamp_(max=(first_age + longest) / AGE_UNIT)
         return generator_V
 
     def round_start(self, replica: Replica) -> Tensor:

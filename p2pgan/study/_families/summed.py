@@ -47,6 +47,10 @@ class SummedStudy:
         """Returns the initial weights in the layout of a contribution."""
         return torch.cat([self._plan.first_vectors[net] for net in self._plan.algorithm.mixed])
 
+    def first_age(self) -> int | None:
+        """Returns the iterations of the founder's first generator, if `assemble` needs them."""
+        return None
+
     def followed(self) -> int:
         """Returns how many of the shared values the moving average follows, from the first."""
         return self._plan.model.generator.size
