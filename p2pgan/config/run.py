@@ -81,6 +81,9 @@ class RunConfig(Table, frozen=True, kw_only=True):
     start_from: Annotated[str | None, LOCAL] = None
     """A checkpoint of the same model that all nodes start from (`--from`). The optimizers and the
     iteration count start afresh."""
+    withdrawn_slots: Annotated[tuple[int, ...], LATER] = ()
+    """The generator's slots of sites that have withdrawn from an earlier run, which no node takes
+    while others are free. `--from` sets it. In a study, slots follow from the sites' keys."""
     iterations: Annotated[int, SOME] = 3000
     """Generator steps per node. With `fl.fraction`, only a worker that is chosen in every round
     takes that many."""

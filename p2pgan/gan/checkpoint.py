@@ -66,6 +66,8 @@ class Checkpoint:
     """The generator's score, if this checkpoint was kept as the best so far."""
     local: bytes = field(default=b"", repr=False)
     """The state of a user's `Task` that the node does not exchange; empty for other models."""
+    withdrawn_slots: tuple[int, ...] = ()
+    """The slots of the sites that were erased from this checkpoint."""
 
     @property
     def generator(self) -> Tensor:
@@ -117,6 +119,7 @@ class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
     outline: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     """The structure of a user's networks, used to report how other networks differ."""
     rating: Rating | msgspec.UnsetType = msgspec.UNSET
+    withdrawn_slots: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 def about_of(path: Path) -> CheckpointHeader | None:
@@ -161,6 +164,7 @@ def encode(checkpoint: Checkpoint, model: Model) -> bytes:
         state=base64.b64encode(checkpoint.state).decode(),
         outline=model.outline or msgspec.UNSET,
         rating=checkpoint.rating or msgspec.UNSET,
+        withdrawn_slots=checkpoint.withdrawn_slots or msgspec.UNSET,
     )
     metadata = {METADATA_KEY: msgspec.json.encode(about).decode()}
     return safetensors.torch.save(tensors, metadata)
@@ -222,6 +226,7 @@ def load(path: Path, model: Model) -> Checkpoint:
         },
         state=state,
         rating=about.rating if isinstance(about.rating, Rating) else None,
+        withdrawn_slots=about.withdrawn_slots or (),
     )
 
 

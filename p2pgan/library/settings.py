@@ -735,6 +735,9 @@ class Settings(TypedDict, total=False):
     start_from: str | None
     """A checkpoint of the same model that all nodes start from (`--from`). The optimizers and the
     iteration count start afresh."""
+    withdrawn_slots: tuple[int, ...]
+    """The generator's slots of sites that have withdrawn from an earlier run, which no node takes
+    while others are free. `--from` sets it. In a study, slots follow from the sites' keys."""
     iterations: int
     """Generator steps per node. With `fl.fraction`, only a worker that is chosen in every round
     takes that many."""

@@ -26,7 +26,14 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run._min_patients import NoLargeClassError, small_sites
 from p2pgan.run._reading import patient_limit
-from p2pgan.run._situation import SMALL_SIDE, Situation, check_folders, has_own_images, surveys_of
+from p2pgan.run._situation import (
+    SMALL_SIDE,
+    Situation,
+    Way,
+    check_folders,
+    has_own_images,
+    surveys_of,
+)
 from p2pgan.run.components import Clock
 from p2pgan.run.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
 from p2pgan.run.prepare import check_images, prepare_all
@@ -153,7 +160,7 @@ def best_settings(
 
 def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     resolved = Resolved(replace(run, given=_settled_keys(run.config, run.given)))
-    resolved.take(_of_start(run.config), "the checkpoint of `--from` has it")
+    resolved.take(_of_start(run.config, run.way), "the checkpoint of `--from` has it")
     if run.config.defaults == "plain":
         _keep_limit(resolved)
         return resolved
@@ -431,8 +438,8 @@ def _held_back(run: Situation) -> set[str]:
     return held
 
 
-def _of_start(config: RunConfig) -> dict[str, Any]:
-    """Returns the `model` and class settings that match the checkpoint named by `start_from`.
+def _of_start(config: RunConfig, way: Way) -> dict[str, Any]:
+    """Returns the `model`, class settings and withdrawn slots of the checkpoint `start_from`.
 
     The class settings come from the `run.toml` of the run that saved the checkpoint, or else are
     inferred from its network layout. The result is empty unless the model is a built-in one.
@@ -444,15 +451,20 @@ def _of_start(config: RunConfig) -> dict[str, Any]:
     if about.model not in BUILT_IN and not model_kind(about.model).is_site_model:
         return {}
     pair, values = model(about.model), dict[str, Any](model=about.model)
+    withdrawn = {*(about.withdrawn_slots or ())}
     run_toml = RunDirectory(path.resolve().parent.parent.parent).run_toml
     if run_toml.is_file() and read_tables(run_toml).get(RUN_TABLE, {}).get("name") == about.run:
         stored = flat(read_tables(run_toml))
         plain = {"classes": [], "train.conditional": False, "train.projection": False}
         values |= {key: stored.get(key, value) for key, value in plain.items()}
+        withdrawn.update(stored.get("withdrawn_slots", ()))
     elif about.layout != pair.digest() and not is_single(about.model):
         values["train.conditional"] = True
         if not has_own_images(config):
             values["classes"] = list(DIGITS)
     elif not pair.classes:
         values["train.conditional"] = False
+    # Only weights that all sites share remember a slot that was erased.
+    if withdrawn and not pair.kind.slots and config.revision > 6 and way != "study":
+        values["withdrawn_slots"] = sorted(withdrawn)
     return values

@@ -12,7 +12,9 @@ def size_table_of(config: RunConfig, model: Model, overlay: Overlay) -> SizeTabl
     """Returns the table of image counts, with the slots of the overlay's nodes."""
     is_relayed = model.kind.traits.relays_rows
     nodes = _in_order(overlay) if is_relayed or config.revision > 5 else overlay.nodes
-    table = SizeTable.of(model.sites, nodes, is_trusting=config.robust.is_trusting)
+    table = SizeTable.of(
+        model.sites, nodes, is_trusting=config.robust.is_trusting, _withdrawn=config.withdrawn_slots
+    )
     # In a study the overlay lists only this site, so the slot comes from its attribute.
     named = overlay.graph.nodes(data="slot")
     own = {node: slot % model.sites[1] for node, slot in named if type(slot) is int}

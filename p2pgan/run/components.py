@@ -146,7 +146,7 @@ COMPONENTS: Final = (
     _C("a stand-in", "virtual.train & clock=virtual", loses="real_networks"),
     _C("trained networks", "virtual.train=networks or clock!=virtual",
        reads="train. privacy. site. model dataset data classes images partition size start_from "
-       "batch_size score.scorer score.samples samples."),
+       "withdrawn_slots batch_size score.scorer score.samples samples."),
     _C("a single network", "task=single", loses="discriminator"),
     _C("a user's `Task`", "task=own", loses="discriminator explicit_gradients"),
     _C("a discriminator with labels or patches", "task=autograd", loses="explicit_gradients"),

@@ -97,6 +97,8 @@ class Experiment(RunPlan):
             agreed += ("tracking",)
         if self.is_paired:
             agreed += ("pairs", config.seed)  # the seed draws the partners
+        if config.withdrawn_slots:
+            agreed += (sorted(config.withdrawn_slots),)
         if self.counts_samples:
             agreed += ("samples",)
         if is_own(config.train.loss):

@@ -150,3 +150,16 @@ def test_a_model_that_does_not_tell_sites_apart_is_refused(tmp_path):
     run = p2pgan.simulate(nodes=2, iterations=2, out=tmp_path / "run")
     with pytest.raises(ConfigError, match="nothing can be erased"):
         run.withdraw(0, force=True)
+
+
+@pytest.mark.slow
+def test_no_site_of_a_later_run_inherits_the_slot_of_one_that_has_withdrawn(path, tmp_path):
+    before, gone = slots_in(path)
+    p2pgan.open(path).withdraw("north", force=True)
+    start = shutil.copy(path / "nodes/1/checkpoint.safetensors", tmp_path)
+    for name in ("second", "third"):
+        later = trained(tmp_path / name, f"--from {start} --set score.times=1")
+        slots, first = slots_in(later)
+        assert first != gone
+        assert slots == (before - gone) | first
+        start = later / "nodes/1/checkpoint.safetensors"

@@ -130,28 +130,37 @@ class SizeTable:
     is_relayed: bool = False
     """Whether a node that does not trust still fills the empty slot of a known site from any
     sender. Otherwise it could sample only its neighbors' images."""
+    _withdrawn: tuple[int, ...] = ()
+    """The slots for which the weights may still make the images of a site that has withdrawn."""
 
     @classmethod
-    def of(cls, shape: tuple[int, ...], nodes: Iterable[str], *, is_trusting: bool) -> "SizeTable":
+    def of(
+        cls,
+        shape: tuple[int, ...],
+        nodes: Iterable[str],
+        *,
+        is_trusting: bool,
+        _withdrawn: tuple[int, ...] = (),
+    ) -> "SizeTable":
         """Assigns each node its own section (slot) of the table of image counts, by hashing its id.
 
         On a collision the next free slot is used. Nodes share slots only once all are taken.
         """
-        slots, free = dict[str, int](), set(range(shape[1]))
+        slots = dict[str, int]()
+        table = cls(shape, slots, is_trusting, _withdrawn=_withdrawn)
         for node in nodes:
-            slots[node] = _hashed(node) % shape[1]
-            while free and slots[node] not in free:
-                slots[node] = (slots[node] + 1) % shape[1]
-            free.discard(slots[node])
-        return cls(shape, slots, is_trusting)
+            slots[node] = table.slot(node)
+        return table
 
     def slot(self, node: str) -> int:
         """Returns a node's slot. An unknown node gets the first free one from its hash on."""
         if node in self.slots:
             return self.slots[node]
         taken, count = {*self.slots.values()}, self.shape[1]
-        places = [(_hashed(node) + step) % count for step in range(count)]
-        return next((place for place in places if place not in taken), places[0])
+        first = _hashed(node)
+        places = [(first + step) % count for step in range(count)]
+        free = (place for place in places if place not in taken)
+        return min(free, key=lambda place: place in self._withdrawn, default=places[0])
 
     def view(self, vector: Tensor) -> Tensor:
         """Returns a (class, site, cluster) view of the image counts in a generator's weights."""

@@ -82,7 +82,8 @@ class Erasure:
         """Returns a checkpoint without the sites, or `None` if it has made only their images."""
         vectors = {net: vector.clone() for net, vector in checkpoint.vectors.items()}
         ema = None if checkpoint.ema is None else checkpoint.ema.clone()
-        erased = replace(checkpoint, vectors=vectors, ema=ema)
+        slots = tuple(sorted({*checkpoint.withdrawn_slots, *self.slots}))
+        erased = replace(checkpoint, vectors=vectors, ema=ema, withdrawn_slots=slots)
         if not self.keeps_state:
             erased = replace(erased, kept={}, state=b"")
             if "D" in vectors:
