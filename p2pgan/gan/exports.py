@@ -179,7 +179,7 @@ class PlainGenerator:
                 parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(kind)}\n"
         if self.code.startswith(f"{type(self.layers).__name__}("):  # a family's own class
             parts["torch"], parts["names"] = "import math\nimport torch\n", "Tensor, nn"
-            source = "\n\n".join(map(inspect.getsource, (_WidthCheck, type(self.layers))))
+            source = f"{inspect.getsource(_WidthCheck)}\n\n{inspect.getsource(type(self.layers))}"
             check = f"{_WidthCheck.__name__}({self.latent}, {self.classes})"
             parts["code"] += f"\nlayers.register_forward_pre_hook({check}, with_kwargs=True)"
             parts["definition"] = (

@@ -20,6 +20,8 @@ from p2pgan.library.starting import new_config
 from p2pgan.run._min_patients import NoLargeClassError, protected
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
+from tests.docs import terminal
+from tests.sites import write_shaded
 
 
 def labeled(labels, patients=None):
@@ -318,3 +320,11 @@ def test_a_small_site_has_no_say_in_size_color_and_classes(site, tmp_path):
     np.savez(paths[1], x=images[:6])
     with pytest.raises(P2PGanError, match="few"):
         started(sources("site.small_groups=pool").with_sites(paths), tmp_path)
+
+
+@pytest.mark.slow
+def test_an_audit_does_not_clear_a_site_that_could_spare_no_test_image(tmp_path):
+    images, run = write_shaded(tmp_path / "north", "dark", 16, side=8), tmp_path / "run"
+    scores = "--set score.scorer=random --set score.samples=8 --set score.times=1"
+    terminal.done(f"train {images} --out {run} --model pixel-8-gray -i 2 {scores}")
+    assert "inconclusive" in terminal.p2pgan(f"audit {run} --json").output
