@@ -327,4 +327,5 @@ def test_an_audit_does_not_clear_a_site_that_could_spare_no_test_image(tmp_path)
     images, run = write_shaded(tmp_path / "north", "dark", 16, side=8), tmp_path / "run"
     scores = "--set score.scorer=random --set score.samples=8 --set score.times=1"
     terminal.done(f"train {images} --out {run} --model pixel-8-gray -i 2 {scores}")
-    assert "inconclusive" in terminal.p2pgan(f"audit {run} --json").output
+    audit = f"audit {run} --out {tmp_path / 'audit.html'} --fail-on inconclusive"
+    assert terminal.p2pgan(audit).exit_code == 3
