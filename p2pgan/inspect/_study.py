@@ -20,6 +20,8 @@ NO_MIXING: Final = (
 
 class _Row(msgspec.Struct):
     name: str
+    iterations: int = 0
+    is_removed: bool = False
 
 
 class _Status(msgspec.Struct):
@@ -62,10 +64,18 @@ def as_trained(settings: Mapping[str, Any], *, rotates: bool) -> dict[str, Any]:
 
 def sites_of(log: Log) -> list[str]:
     """Returns the names of the sites that a study's folder knows; none for any other log."""
+    return [row.name for row in _members(log)]
+
+
+def contributions_of(log: Log) -> dict[str, int]:
+    """Returns the iterations of each current site of a study; nothing for any other log."""
+    return {row.name: row.iterations for row in _members(log) if not row.is_removed}
+
+
+def _members(log: Log) -> list[_Row]:
     with suppress(OSError, ValueError):
         if isinstance(log, RunDirectory):
-            status = msgspec.json.decode(log.study_status.read_bytes(), type=_Status)
-            return [row.name for row in status.members]
+            return msgspec.json.decode(log.study_status.read_bytes(), type=_Status).members
     return []
 
 

@@ -11,6 +11,10 @@ import msgspec
 from p2pgan.config._metrics import own_title
 from p2pgan.config.scorers import metrics_of, scorer_of
 from p2pgan.errors import P2PGanError
+from p2pgan.inspect._diagnosis.diagnosis import diagnose
+from p2pgan.inspect._diagnosis.evidence import Evidence
+from p2pgan.inspect._diagnosis.findings import Diagnosis
+from p2pgan.inspect._diagnosis.timings import Timings
 from p2pgan.inspect._named import ids_in
 from p2pgan.inspect._study import has_rotated
 from p2pgan.inspect.troubles import NodeTroubles, Troubles
@@ -196,6 +200,7 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The mean, deviation and range over the nodes of each metric of a user's task."""
     rotates: bool = False
     """Whether the sites of a study have trained each other's parts, which no setting says."""
+    diagnosis: Diagnosis = Diagnosis()
 
     @property
     def is_timed(self) -> bool:
@@ -243,9 +248,11 @@ def read_summary(
     log: Log, *others: Reader, vectors: VectorTally | None = None
 ) -> tuple[RunSummary, RunHistory]:
     """Like `summarise`, but also returns the `RunHistory` that was built from the log."""
-    collected = _Collected(vectors or VectorTally(ids=ids_in(log)))
+    vectors = vectors or VectorTally(ids=ids_in(log))
+    collected, timings = _Collected(vectors), Timings()
     for records in filter(None, map(list, skimmed_gulps(log))):
         collected.add(records)
+        timings.add_all(records)
         for reader in others:
             for record in records:
                 reader.add(record)
@@ -253,7 +260,7 @@ def read_summary(
         collected.config = log.read_run_toml()
     result = result_of(log)
     summary = collected.summary(result)
-    summary = msgspec.structs.replace(summary, rotates=has_rotated(log, collected.config))
+    summary = msgspec.structs.replace(summary, rotates=has_rotated(log, collected.config), diagnosis=diagnose(Evidence(log, timings, collected.history, vectors)))
     # The warnings at the end hold unless the run has advanced since.
     lines = result.get("warnings") if result.get("iterations") == summary.iterations else None
     lines = [printable(str(line)) for line in lines] if isinstance(lines, list) else []

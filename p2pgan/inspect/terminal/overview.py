@@ -12,6 +12,7 @@ from p2pgan.config._metrics import main_metric, shown_metrics
 from p2pgan.config._sites import dataset_text, names_by_node
 from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import OF_SINGLE, networks_of, titles_of
+from p2pgan.inspect._diagnosis.findings import Diagnosis
 from p2pgan.inspect._study import as_trained, sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
@@ -65,10 +66,13 @@ def summary_text(
     `every_node` lists all nodes even if there are many. `reasons` maps each logged reason for
     dropping a weight transfer to its explanation.
     """
+    times = summary.diagnosis.table(None if every_node else NODES_MAX)
     parts = [
         "\n".join(_head(summary)),
+        "\n".join(_diagnosis(summary.diagnosis)),
         "\n".join(f"{WARNING}{printable(warning)}" for warning in summary.warnings),
         "\n".join((*_scores(summary), *_vectors(summary, reasons or {}), *_others(summary))),
+        table(times[0], times[1:]) if times else "",
         _nodes(summary, every_node=every_node),
     ]
     return "\n\n".join(part for part in parts if part)
@@ -93,6 +97,26 @@ def _head(summary: RunSummary) -> Iterator[str]:
         f"{who}, {rounds}"
         f"{count_text(summary.iterations, 'iteration')} in {took}: "
         f"{_standing(nodes)}"
+    )
+
+
+def _diagnosis(diagnosis: Diagnosis) -> Iterator[str]:
+    for finding in diagnosis.findings:
+        yield from _labeled("held back", finding.what)
+        yield from _labeled("  cost", finding.cost)
+        yield from _labeled("  remedy", finding.remedy)
+    yield from _labeled("diagnosis", diagnosis.note)
+
+
+def _labeled(label: str, text: str) -> list[str]:
+    """Wraps a text beside its label, and keeps names and options whole."""
+    return textwrap.wrap(
+        text,
+        80,
+        initial_indent=f"{label:<10}",
+        subsequent_indent=_INDENT,
+        break_long_words=False,
+        break_on_hyphens=False,
     )
 
 
@@ -124,9 +148,7 @@ def _scores(summary: RunSummary) -> Iterator[str]:
     samples = next((spread["samples"] for spread in summary.scores.values()), 0)
     if summary.verdict.fid and samples:
         yield f"{'verdict':<10}{summary.verdict.title}"
-        yield from textwrap.wrap(
-            summary.verdict.remedy, 80, initial_indent=_INDENT, subsequent_indent=_INDENT
-        )
+        yield from _labeled("", summary.diagnosis.advice(summary.verdict.remedy))
     shown = shown_metrics(summary.scorer, summary.metrics)
     labels = {key: (one.title, one.better) for key, one in shown.items()}
     if not samples:  # stand-ins for networks generate no images

@@ -141,6 +141,9 @@ class VectorTally:
         """Counts of vectors that were never received, by reason."""
         self.discarded: Counter[str] = Counter()
         """Counts of vectors that were received but not used, by reason."""
+        self.undelivered: Counter[tuple[str, str, str]] = Counter()
+        self.unused: Counter[tuple[str, str, str]] = Counter()
+        """The same two counts by sender, receiver and reason."""
         self.is_study = False
         """Whether the nodes are sites of a study, each of which keeps its log to itself. A transfer
         then counts at both ends if one has logged it."""
@@ -234,8 +237,12 @@ class VectorTally:
 
     def _follow_received(self, node: str, body: VectorReceived) -> None:
         if reason := self._accounts.received(node, body):
-            self._edge(body.peer, node).dropped -= 1
-            self.reasons[reason] -= 1
+            self._count_undelivered(body.peer, node, reason, -1)
+
+    def _count_undelivered(self, sender: str, receiver: str, reason: str, count: int = 1) -> None:
+        self._edge(sender, receiver).dropped += count
+        self.reasons[reason] += count
+        self.undelivered[sender, receiver, reason] += count
 
     def _count_judged(self, node: str, body: VectorJudged) -> None:
         self._edge(body.peer, node).judged += 1
@@ -249,15 +256,14 @@ class VectorTally:
             return
         match self._accounts.dropped(node, body):
             case Drop.GIVEN_UP:
-                self._edge(node, body.peer).dropped += 1
+                self._count_undelivered(node, body.peer, body.reason)
                 self._lost_bytes[node, body.peer] += body.bytes or 0
-                self.reasons[body.reason] += 1
             case Drop.REFUSED:
-                self._edge(body.peer, node).dropped += 1
-                self.reasons[body.reason] += 1
+                self._count_undelivered(body.peer, node, body.reason)
             case Drop.DISCARDED:
                 self._edge(body.peer, node).discarded += 1
                 self.discarded[body.reason] += 1
+                self.unused[body.peer, node, body.reason] += 1
             case Drop.COPY:
                 self.copies += 1
             case Drop.KNOWN:

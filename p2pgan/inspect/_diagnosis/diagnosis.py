@@ -1,0 +1,47 @@
+"""The one diagnosis that opens the summary, the report and the dashboard."""
+
+from collections.abc import Iterator
+
+from p2pgan.inspect._diagnosis.evidence import Evidence
+from p2pgan.inspect._diagnosis.findings import NAMED_MAX, Diagnosis, SiteTime
+from p2pgan.inspect._diagnosis.flow import discard_findings, shares, split_findings
+from p2pgan.inspect._diagnosis.links import link_findings, measured_links
+from p2pgan.inspect._diagnosis.nodes import absent_s, node_findings
+from p2pgan.inspect._diagnosis.spans import length_s
+from p2pgan.text.wording import names_text
+
+
+def diagnose(run: Evidence) -> Diagnosis:
+    """Returns what holds a run back. Discarded work comes last, since it has the other causes."""
+    findings = [*node_findings(run), *link_findings(run, measured_links(run))]
+    findings += [*split_findings(run, findings)]
+    findings.sort(key=lambda finding: -finding.severity)
+    findings += discard_findings(run)
+    notes = []
+    if not findings and run.round_s and not run.is_lockstep:
+        notes.append(f"nothing {'in this log ' if run.unlogged else ''}holds the run back")
+    if run.unlogged:
+        names = names_text(run.unlogged, NAMED_MAX)
+        notes.append(f"there is no log of {names} here, which could tell more")
+    return Diagnosis(findings=findings, sites=[*_sites(run)], note="; ".join(notes))
+
+
+def _sites(run: Evidence) -> Iterator[SiteTime]:
+    of_result = shares(run)
+    for name in run.neighbors:
+        node, share = run.nodes.get(name), of_result.get(name)
+        away_s = None if run.is_lockstep else absent_s(run, name) or None
+        if node is not None and not run.is_lockstep:
+            stalled_s = min(node.train_s, length_s(node.stalls))
+            running_s = length_s(node.lives) - length_s(run.stalls[name])
+            yield SiteTime(
+                node=name,
+                iteration_s=node.iteration_s or None,
+                training_s=node.train_s - stalled_s,
+                waiting_s=max(0.0, running_s - (node.train_s - stalled_s) - node.score_s),
+                scoring_s=node.score_s,
+                absent_s=away_s,
+                share=share,
+            )
+        elif share is not None or away_s:
+            yield SiteTime(node=name, absent_s=away_s, share=share)

@@ -1,0 +1,124 @@
+"""The result of a diagnosis, in the words that all views show."""
+
+from collections.abc import Callable, Sequence
+from typing import Final, Literal
+
+import msgspec
+
+from p2pgan.text.wording import duration_text, names_text, printable
+
+Kind = Literal[
+    "slow_node",
+    "absent_node",
+    "scoring",
+    "dead_link",
+    "one_way_link",
+    "lossy_link",
+    "slow_link",
+    "indirect_link",
+    "split",
+    "discarded",
+]
+
+NAMED_MAX: Final = 3
+"""The most nodes or links that a sentence names."""
+
+
+class Finding(msgspec.Struct, frozen=True, kw_only=True):
+    """One thing that holds a run back."""
+
+    kind: Kind
+    nodes: list[str] = []
+    links: list[tuple[str, str]] = []
+    what: str
+    cost: str
+    remedy: str
+    severity: float
+    """Roughly the share of the run's time, training or exchanges that is lost."""
+
+
+class SiteTime(msgspec.Struct, frozen=True, kw_only=True):
+    """How a site has spent its time. A figure is `None` if the log cannot tell it."""
+
+    node: str
+    iteration_s: float | None = None
+    training_s: float | None = None
+    waiting_s: float | None = None
+    """The rest of its running time, which includes transfers, merges and saving."""
+    scoring_s: float | None = None
+    absent_s: float | None = None
+    share: float | None = None
+    """Its estimated share of the training that the result holds."""
+
+
+class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
+    """What holds a run back, worst first, and where each site's time went."""
+
+    findings: list[Finding] = []
+    sites: list[SiteTime] = []
+    note: str = ""
+    """That nothing was found, or what the log cannot tell."""
+
+    def advice(self, remedy: str) -> str:
+        """Returns a verdict's remedy, unless it asks for more of a run that is held back."""
+        asks_for_more = "`--iterations`" in remedy or "`--minutes`" in remedy
+        is_held_back = any(finding.severity for finding in self.findings)
+        return "first mend what holds the run back" if asks_for_more and is_held_back else remedy
+
+    def troubled_links(self) -> dict[tuple[str, str], str]:
+        """Returns the links that a map marks, each as `dead` or `poor`."""
+        return {
+            link: "dead" if finding.kind in ("dead_link", "one_way_link") else "poor"
+            for finding in self.findings
+            if finding.kind.endswith("_link")
+            for link in finding.links
+        }
+
+    def table(self, most: int | None = None) -> list[list[str]]:
+        """Returns the sites' table with its header, or nothing. Of too many, the slowest stay."""
+        columns: list[tuple[str, str, Callable[[float], str]]] = [
+            ("iteration", "iteration_s", seconds_text),
+            ("training", "training_s", duration_text),
+            ("waiting", "waiting_s", duration_text),
+            ("scoring", "scoring_s", duration_text),
+            ("absent", "absent_s", duration_text),
+            ("share", "share", percent_text),
+        ]
+        sites, rows = self.sites, [["site"]]
+        if most is not None and len(sites) > most:
+            sites = sorted(sites, key=lambda site: -(site.iteration_s or 0))[:NAMED_MAX]
+            rows = [["slowest sites"]] if sites[0].iteration_s else []
+        if not (sites and rows):
+            return []
+        rows += [[printable(site.node)] for site in sites]
+        for title, name, text in columns:
+            values = [getattr(site, name) for site in sites]
+            if any(value is not None for value in values):
+                cells = ["–" if value is None else text(value) for value in values]
+                for row, cell in zip(rows, [title, *cells], strict=True):
+                    row.append(cell)
+        return rows if len(rows[0]) > 1 else []
+
+
+def percent_text(share: float) -> str:
+    return f"{100 * share:.{1 if 0 < share < 0.02 else 0}f} %"
+
+
+def seconds_text(time_s: float) -> str:
+    return f"{1000 * time_s:.3g} ms" if time_s < 0.9995 else duration_text(time_s)
+
+
+def quoted(node: str) -> str:
+    return names_text([node])
+
+
+def listed(texts: Sequence[str]) -> str:
+    """Joins the first few texts, and counts the rest."""
+    if len(texts) > NAMED_MAX + 1:
+        texts = [*texts[:NAMED_MAX], f"{len(texts) - NAMED_MAX:,} more"]
+    return " and ".join(filter(None, [", ".join(texts[:-1]), texts[-1]]))
+
+
+def links_text(links: Sequence[tuple[str, str]], sign: str = "–") -> str:
+    names = listed([f"{quoted(one)}{sign}{quoted(other)}" for one, other in links])
+    return f"the link{'s' if len(links) > 1 else ''} {names}"

@@ -1,0 +1,278 @@
+"""Measures the time of each node and link in one pass over a log.
+
+Times are on the clock of the node that wrote the record, and clocks need not agree. The faults that
+a simulator has injected are not read, so a simulated run is judged as a real one would be.
+"""
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from p2pgan.inspect._diagnosis.spans import Span
+from p2pgan.record import schema
+from p2pgan.record.history import figure_in
+from p2pgan.record.schema import Record
+from p2pgan.types import COORDINATOR
+
+STALL_ROUNDS: Final = 8
+STALL_S: Final = 5.0
+"""A node has stood still if a round takes so many of its usual ones, and at least this long."""
+
+_SAMPLES_MAX: Final = 64
+"""The most timed transfers of a link. Beyond it, every second one is forgotten."""
+
+
+@dataclass(slots=True)
+class Contact:
+    """What one node has logged about one peer."""
+
+    joins: int = 0
+    joined_s: float = math.inf
+    """The time of the first handshake."""
+    lost: list[Span] = field(default_factory=list)
+    """When the peer was out of reach. The last span is endless if it still is."""
+    route: schema.LinkChanged | None = None
+    is_refused: bool = False
+    sends: int = 0
+    sent_s: float = 0.0
+    sent_round: int = -1
+    heard_s: float | None = None
+    """When the peer's latest vector arrived."""
+    rounds: tuple[int, int] = (0, 0)
+    """The peer's round and the node's own at that time."""
+    silence: Span = (0.0, 0.0)
+    """The longest time between two of its vectors."""
+    waited_s: float = 0.0
+    """The time between the end of the node's training and its sending to the peer."""
+    weight: float = 0.0
+    """The sum of the weights with which the peer's generators were averaged in during training."""
+    stride: int = 1
+    """One in so many vectors for the peer is timed."""
+    transits: list[tuple[float, int]] = field(default_factory=list)
+    """The seconds and bytes of vectors for the peer, from this node's clock to the peer's."""
+    replies: list[tuple[float, int]] = field(default_factory=list)
+    """The seconds from a sending until the peer's vector of that round, and the latter's bytes."""
+    lags_s: list[float] = field(default_factory=list)
+    """By how much the node has sent later than the peer in the same round."""
+
+    @property
+    def is_lost(self) -> bool:
+        return bool(self.lost) and self.lost[-1][1] == math.inf
+
+
+@dataclass(slots=True)
+class NodeTimes:
+    """What one node has logged about its own time."""
+
+    contacts: defaultdict[str, Contact] = field(default_factory=lambda: defaultdict(Contact))
+    earlier_lives: list[Span] = field(default_factory=list)
+    started_s: float = 0.0
+    seen_s: float = 0.0
+    """The time of its latest sign of life."""
+    zero_s: float = 0.0
+    """The time at which `time_s` was 0 in its current process."""
+    first_s: float = math.inf
+    last_s: float = -math.inf
+    """The start of its first round, and the end of its last."""
+    marked_s: float = 0.0
+    """The end of its latest job, after which a scoring may begin."""
+    round: int = 0
+    iterations: int = 0
+    restored: int = 0
+    undone: int = 0
+    """The iterations that restarts have lost."""
+    trained: int = 0
+    """The iterations that it has made itself."""
+    train_s: float = 0.0
+    score_s: float = 0.0
+    usual_rounds: int = 0
+    usual_iterations: int = 0
+    usual_train_s: float = 0.0
+    usual_s: float = 0.0
+    """The sums over its usual rounds, which leave out the warm-up of a process and stalls."""
+    stalls: list[Span] = field(default_factory=list)
+    long_waits: list[Span] = field(default_factory=list)
+    partner: Contact | None = None
+    merges: list[schema.VectorMixed] = field(default_factory=list)
+    """The latest receiver and the merges of the current round."""
+
+    @property
+    def lives(self) -> list[Span]:
+        return [*self.earlier_lives, (self.started_s, self.seen_s)]
+
+    @property
+    def iteration_s(self) -> float:
+        """The usual time of an iteration; 0 if it is unknown."""
+        return self.usual_train_s / self.usual_iterations if self.usual_iterations else 0.0
+
+    @property
+    def round_s(self) -> float:
+        """The usual time of a round, waiting included; 0 if it is unknown."""
+        return self.usual_s / max(1, self.usual_rounds)
+
+
+class Timings:
+    """Collects `NodeTimes` from records in the order of a merged log."""
+
+    def __init__(self) -> None:
+        self.nodes: dict[str, NodeTimes] = {}
+        self.is_virtual = self.is_lockstep = False
+        self._period = 0
+        self._under_way: dict[str, tuple[Contact, float]] = {}
+        self._handlers: dict[str, Callable[[str, NodeTimes, Any, float], None]] = {
+            "vector_sent": self._sent,
+            "vector_received": self._received,
+            "vector_mixed": self._mixed,
+            "vector_dropped": self._dropped,
+            "round_finished": self._round_finished,
+            "checkpoint_restored": self._restored,
+            **dict.fromkeys(("scores", "evaluated", "quality"), self._scored),
+            **dict.fromkeys(("checkpoint_saved", "averaged", "agreed", "node_stopped"), self._mark),
+            **dict.fromkeys(("peer_joined", "peer_recovered", "peer_lost"), self._met),
+            **dict.fromkeys(("link_changed", "peer_refused"), self._met),
+        }
+
+    def add_all(self, records: Iterable[Record]) -> None:
+        """Takes the next records. This is a hot loop, hence a lookup instead of `match`."""
+        handlers, nodes = self._handlers, self.nodes
+        for record in records:
+            kind = record.kind
+            if (handle := handlers.get(kind)) is not None:
+                node = nodes.get(record.node) or self._started(record)
+                handle(record.node, node, record.body, node.zero_s + record.time_s)
+            elif kind == "node_started":
+                self._started(record)
+            elif kind == "run_started" and isinstance(body := record.body, schema.RunStarted):
+                self.is_virtual = body.time == "virtual"
+                self.is_lockstep = not (record.node or self.is_virtual)
+                self._period = int(figure_in(body.config, "exchange_every"))
+
+    # -- nodes -------------------------------------------------------------------------------------
+
+    def _started(self, record: Record) -> NodeTimes:
+        now_s = record.time_s if self.is_virtual else record.wall.timestamp()
+        if (node := self.nodes.get(record.node)) is None:
+            node = self.nodes[record.node] = NodeTimes()
+        else:
+            node.earlier_lives = node.lives
+        node.started_s = node.seen_s = node.marked_s = now_s
+        node.zero_s = now_s - record.time_s
+        if not self.is_lockstep:
+            node.undone += max(0, node.iterations - node.restored)
+            node.iterations, node.restored = node.restored, 0
+        node.merges.clear()
+        return node
+
+    def _restored(self, _: str, node: NodeTimes, body: schema.CheckpointRestored, __: float) -> None:
+        node.restored = body.iterations
+
+    def _mark(self, _: str, node: NodeTimes, __: schema.Body, now_s: float) -> None:
+        node.seen_s = node.marked_s = now_s
+
+    def _scored(self, _: str, node: NodeTimes, __: schema.Body, now_s: float) -> None:
+        if not self.is_virtual:  # a simulator scores from outside, in no time
+            node.score_s += max(0.0, now_s - node.marked_s)
+            node.seen_s = node.marked_s = now_s
+
+    def _round_finished(
+        self, _: str, node: NodeTimes, body: schema.RoundFinished, now_s: float
+    ) -> None:
+        train_s, wait_s = body.train_s or 0.0, body.exchange_s or 0.0
+        made, is_first = body.iterations - node.iterations, node.last_s <= node.started_s
+        if made > self._period > 0 and (is_first or COORDINATOR in node.contacts):
+            made = self._period  # a newcomer and a worker also count what they have missed
+        if is_first:
+            node.last_s = now_s - train_s - wait_s
+            node.first_s = min(node.first_s, node.last_s)
+        if made > 0:
+            node.trained += made
+            if self.is_virtual or not is_first:
+                _time_round(node, made, train_s, wait_s, now_s)
+        if (partner := node.partner) is not None and partner.sent_s > now_s - wait_s:
+            partner.waited_s += partner.sent_s - (now_s - wait_s)
+        _count_merges(node)
+        node.train_s += train_s
+        node.round, node.iterations, node.partner = body.round, body.iterations, None
+        node.last_s = node.seen_s = node.marked_s = now_s
+
+    # -- links -------------------------------------------------------------------------------------
+
+    def _met(self, _: str, node: NodeTimes, body: Any, now_s: float) -> None:
+        contact, node.seen_s = node.contacts[body.peer], now_s
+        if contact.is_lost and isinstance(body, schema.PeerJoined | schema.PeerRecovered):
+            contact.lost[-1] = contact.lost[-1][0], now_s
+        match body:
+            case schema.PeerJoined():
+                contact.joins += 1
+                contact.joined_s, contact.is_refused = min(contact.joined_s, now_s), False
+            case schema.PeerLost(reason="silent" | "disconnected") if not contact.is_lost:
+                contact.lost.append((now_s, math.inf))
+            case schema.LinkChanged():
+                contact.route = body
+            case schema.PeerRefused():
+                contact.is_refused = body.reason != "leaving"
+
+    def _sent(self, name: str, node: NodeTimes, body: schema.VectorSent, now_s: float) -> None:
+        contact = node.partner = node.contacts[body.peer]
+        contact.sends += 1
+        contact.sent_s, contact.sent_round = now_s, body.round
+        if contact.sends % contact.stride or self.is_lockstep:
+            return
+        if (peer := self.nodes.get(body.peer)) is not None:
+            self._under_way[body.exchange] = contact, now_s
+            if (back := peer.contacts.get(name)) and back.sent_round == body.round:
+                contact.lags_s.append(now_s - back.sent_s)
+        if contact.sends >= _SAMPLES_MAX * contact.stride:
+            contact.stride *= 2
+            del contact.transits[::2], contact.replies[::2], contact.lags_s[::2]
+
+    def _received(self, _: str, node: NodeTimes, body: Any, now_s: float) -> None:
+        contact = node.contacts[body.peer]
+        heard_s, (from_s, to_s) = contact.heard_s, contact.silence
+        if heard_s is not None and now_s - heard_s > to_s - from_s:
+            contact.silence = heard_s, now_s
+        contact.heard_s, contact.rounds = now_s, (body.round, node.round)
+        if body.round == contact.sent_round and not contact.sends % contact.stride:
+            contact.replies.append((now_s - contact.sent_s, body.bytes))
+        if body.exchange in self._under_way:
+            sender, sent_s = self._under_way.pop(body.exchange)
+            sender.transits.append((now_s - sent_s, body.bytes))
+
+    def _dropped(self, name: str, node: NodeTimes, body: schema.VectorDropped, now_s: float) -> None:
+        """Times a vector that has crossed its link, but has come too late."""
+        sender, _ = self._under_way.get(body.exchange, (None, 0))
+        is_receiver = sender is not None and sender is not node.contacts[body.peer]
+        if is_receiver and body.bytes and body.reason in ("late", "finished"):
+            self._received(name, node, body, now_s)
+
+    def _mixed(self, name: str, node: NodeTimes, body: schema.VectorMixed, _: float) -> None:
+        node.merges.append(body)
+        if name == COORDINATOR:  # in lockstep, it logs no rounds
+            _count_merges(node)
+
+
+def _count_merges(node: NodeTimes) -> None:
+    for merge in node.merges:
+        if merge.weight and 0 < merge.weight <= 1 and "G" in merge.nets:
+            node.contacts[merge.peer].weight += merge.weight
+    node.merges.clear()
+
+
+def _time_round(node: NodeTimes, made: int, train_s: float, wait_s: float, now_s: float) -> None:
+    """Counts a round of `made` iterations as a usual one, unless the node has stood still in it."""
+    if train_s + wait_s > STALL_S and node.usual_rounds:
+        # Long rounds in a row are those of a machine that has become slow.
+        is_repeated = bool(node.stalls) and node.stalls[-1][1] >= node.last_s
+        if train_s > max(STALL_S, STALL_ROUNDS * made * node.iteration_s) and not is_repeated:
+            node.stalls.append((now_s - wait_s - train_s, now_s))
+            return
+        if is_repeated and train_s > STALL_ROUNDS * made * node.iteration_s:
+            node.stalls.pop()
+        if wait_s > max(2 * STALL_S, STALL_ROUNDS * node.round_s):
+            node.long_waits.append((now_s - wait_s, now_s))
+    node.usual_rounds += 1
+    node.usual_iterations += made
+    node.usual_train_s += train_s
+    node.usual_s += now_s - node.last_s
