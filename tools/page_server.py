@@ -287,6 +287,7 @@ def app(*runs: MadeUp) -> ASGIApp:
             Route(f"{below}/state", state),
             Route(f"{below}/events", events),
             Route(f"{below}/glance", lambda request: Json(run_of(request).glance())),
+            Route(f"{below}/diagnosis", lambda _: Json({})),
             Route(f"{below}/mix", lambda request: Json(run_of(request).mix())),
             Route(f"{below}/real.png", lambda request: Response(status_code=204)),
             Route(f"{below}/matrix", matrix),

@@ -55,7 +55,7 @@ def summary(
     ] = False,
     as_json: AsJson = False,
 ) -> None:
-    """Show a run's warnings, scores, traffic and each node's state.
+    """Show what holds a run back, its scores, traffic and nodes.
 
     Example: p2pgan logs summary runs/demo
     """
@@ -324,9 +324,10 @@ def graph(
     force: ForceOption = False,
     as_json: AsJson = False,
 ) -> None:
-    """Export the graph of nodes for Gephi, Cytoscape or Graphviz.
+    """Export the graph of nodes for graph tools or a simulation.
 
-    Nodes carry their scores, and edges their traffic.
+    Nodes carry their scores and speeds, and edges their traffic, latency, bandwidth and loss.
+    `p2pgan simulate --clock virtual --overlay FILE` tries the run again with them.
 
     Example: p2pgan logs graph runs/demo --out demo.gexf
     """

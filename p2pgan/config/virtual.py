@@ -9,6 +9,10 @@ from typing import Annotated, Literal
 from p2pgan.config.distributions import bandwidth, latency, sessions, speeds
 from p2pgan.config.values import AMOUNT, CHANCE, DAY, LATER, POSITIVE, SOME, Range, Table
 
+SPLIT_SHARE = 0.5
+"""The part of an iteration that a step of MD-GAN takes: workers and coordinator each do about half
+of the work (thesis, section 5.2.3)."""
+
 ITERATION_MAX_S = 86_400.0
 """One day. A longer iteration is taken for a typo."""
 

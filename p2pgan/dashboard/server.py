@@ -25,6 +25,7 @@ from p2pgan.config.toml import flat
 from p2pgan.dashboard.access import Access
 from p2pgan.dashboard.answers import Json, number
 from p2pgan.dashboard.cards import saving
+from p2pgan.dashboard.cards._diagnosis import get_diagnosis
 from p2pgan.dashboard.cards.class_mix import get_mix
 from p2pgan.dashboard.cards.glance import get_glance
 from p2pgan.dashboard.cards.nodes import matrix_of, node_of
@@ -86,6 +87,7 @@ class Dashboard:
             Route(f"{run}/events", self._events),
             Route(f"{run}/matrix", self._matrix),
             Route(f"{run}/glance", partial(self._card, get_glance)),
+            Route(f"{run}/diagnosis", partial(self._card, get_diagnosis)),
             Route(f"{run}/mix", partial(self._card, get_mix)),
             Route(f"{run}/real.png", partial(self._card, get_real)),
             Route(f"{run}/thumbnail.png", self._thumbnail),

@@ -38,7 +38,6 @@ from p2pgan.record.schema import (
     RunStarted,
     Scores,
     Tally,
-    Traffic,
 )
 from p2pgan.record.scores import (
     QUALITY_FIGURES as QUALITY_FIGURES,
@@ -201,6 +200,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     rotates: bool = False
     """Whether the sites of a study have trained each other's parts, which no setting says."""
     diagnosis: Diagnosis = Diagnosis()
+    ranks_by_all: bool = True
+    """Whether the scores against the pooled test images can be ranked."""
 
     @property
     def is_timed(self) -> bool:
@@ -260,7 +261,11 @@ def read_summary(
         collected.config = log.read_run_toml()
     result = result_of(log)
     summary = collected.summary(result)
-    summary = msgspec.structs.replace(summary, rotates=has_rotated(log, collected.config), diagnosis=diagnose(Evidence(log, timings, collected.history, vectors)))
+    summary = msgspec.structs.replace(
+        summary,
+        rotates=has_rotated(log, collected.config),
+        diagnosis=diagnose(Evidence(log, timings, collected.history, vectors)),
+    )
     # The warnings at the end hold unless the run has advanced since.
     lines = result.get("warnings") if result.get("iterations") == summary.iterations else None
     lines = [printable(str(line)) for line in lines] if isinstance(lines, list) else []
@@ -335,23 +340,27 @@ class _Collected:
             self._run, self._first, self._last = records[0].run, walls[0], walls[0]
         self._first, self._last = min(self._first, *walls), max(self._last, *walls)
         self._tally.add_all(records)
-        others = [record for record in records if record.kind not in VECTORS]  # a small minority
-        for record in others:
-            self._add(record)
+        for record in [record for record in records if record.kind not in VECTORS]:
+            self._troubles.add(record)
+            body: Any = record.body
+            if record.kind == "round_finished":  # the two frequent kinds skip the slow `match`
+                self._add_round(record.node, body)
+            elif record.kind == "traffic":
+                if not body.sent.keys().isdisjoint(UNRECORDED):
+                    count_sent(self._kinds, body)
+            else:
+                self._add(record)
         self._troubles.saw(records)
 
+    def _add_round(self, node: str, body: RoundFinished) -> None:
+        self._rounds[node] = body
+        self._busy_s[node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
+        self._iterations_at.setdefault(body.round, body.iterations)
+
     def _add(self, record: Record) -> None:
-        self._troubles.add(record)
         self._recognitions.add(record)
         node, body = record.node, record.body
         match body:
-            case RoundFinished():
-                self._rounds[node] = body
-                self._busy_s[node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
-                if body.round not in self._iterations_at:
-                    self._iterations_at[body.round] = body.iterations
-            case Traffic():
-                count_sent(self._kinds, body)
             case Scores() if body.after is not None:
                 self._scores_after[node] = body  # not part of the training curve
             case RunStarted():
@@ -445,6 +454,7 @@ class _Collected:
             ),
             warnings=list(self._warnings(nodes, last_scores, loose)),
             metrics=history._task_metrics(),
+            ranks_by_all=not history.comparability.obstacle(history.counted(), of_all=True),
             too_large=self._too_large,
             hostile=sorted(history.hostile, key=natural),
             verdict=history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid")),

@@ -12,6 +12,7 @@ from msgspec.structs import asdict, replace
 from p2pgan.config._metrics import shown_metrics
 from p2pgan.config.scorers import scorer_of
 from p2pgan.record import schema, verdict
+from p2pgan.record._comparable import Comparability
 from p2pgan.record._young import is_young
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
@@ -56,6 +57,7 @@ class RunHistory:
         self.stopped_s = 0.0
         """The time of the last stop, on the run's clock."""
         self.latest, self.curve = LatestScores(), ScoreCurve()
+        self.comparability = Comparability()
         self._lost: dict[str, datetime] = {}
         self._used_s: dict[str, float] = {}
         """The part of the time limit that had passed at each node's latest round."""
@@ -93,9 +95,12 @@ class RunHistory:
             case schema.Consensus():
                 self._looks.add(record.time_s)
             case RunStarted():
+                self.comparability.add(record)
                 self.starts.append(body)
                 self.settings = self.settings or body.config
                 self.is_virtual = body.time == "virtual"
+            case schema.Averaged() | schema.Agreed():
+                self.comparability.add(record)
             case schema.NodeStarted():
                 self.ends[node] = ""
                 self.crashed.discard(node)
@@ -233,7 +238,8 @@ class RunHistory:
         detail += f"; real images score {figure_text(real_fid)}" if has_floor else ""
         if last and not any(scores.samples for scores in last.values()):
             trend, tone, title, has_diverged, fids = "unknown", "", "No networks trained", False, []
-        ranked, advice = self._ranked(sound, last), ""
+        unranked = self.comparability.obstacle(last)
+        ranked, advice = [] if unranked else self._ranked(sound, last), ""
         if tone in ("warn", "bad") or (is_noise and standing != "running"):
             shards = self.shards()[1].values()
             advice = verdict.remedy(
@@ -253,6 +259,7 @@ class RunHistory:
             real_fid=real_fid,
             best=ranked[0] if len(ranked) > 1 else None,
             worst=ranked[-1] if len(ranked) > 1 else None,
+            unranked=unranked,
         )
 
     def _up_to(self, node: str, iterations: float) -> list[tuple[int, float]]:

@@ -228,6 +228,8 @@ class LogMerger:
         process, number = _parts(body.exchange)
         if number < 0 or body.purpose in UNRECORDED or process in self._ended:
             return False
+        if process == _parts(self._latest.get(receipt.node, ""))[0]:
+            return False  # the node has dropped a vector of its own
         if body.peer not in self._clock or body.peer in self._over:
             return False
         if receipt.clock <= self._clock[body.peer]:

@@ -103,6 +103,8 @@ class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
     best: Ranked | None = None
     worst: Ranked | None = None
     """The worst node. Nodes are ranked by their scores after about equally many iterations."""
+    unranked: str = ""
+    """Why the nodes' scores cannot be ranked, in which case there is no best or worst node."""
 
     def __str__(self) -> str:
         detail = f" ({self.detail})" if self.detail else ""

@@ -23,9 +23,10 @@ from p2pgan.inspect._diagnosis.findings import Finding
 from p2pgan.inspect.summary import summarise
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.start import begin, first_record
+from p2pgan.sim.output import open_log
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.links import Delivery, Links
-from p2pgan.sim.virtual.run import VirtualRun, open_log, physics_of, prepared
+from p2pgan.sim.virtual.run import VirtualRun, physics_of, prepared
 from tools.reliability.agreement import BASE, END_S, MODEL, PERIOD, ROUND_S, drawn_graph
 
 ROUNDS = 40
@@ -88,6 +89,8 @@ def plant(scene: Scene, cause: str, rng: np.random.Generator) -> set[str]:
     elif "link" in cause:
         scene.blocked = {(node, peer)} if cause == "one-way link" else {(node, peer), (peer, node)}
         scene.blocks_all = cause == "dead link"
+        if not scene.blocks_all:  # the last mean would try this link for half an hour
+            scene.settings["final"] = "none"
     else:
         if cause == "late":  # the others first wait half a minute for it
             from_s, lasts_s = 0.0, lasts_s + 30

@@ -64,6 +64,8 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     best: Ranked | None
     worst: Ranked | None
     """`best` and `worst` are `None` where there is only one generator."""
+    unranked: str = ""
+    """Why the nodes' scores cannot be ranked, if so."""
     is_shared: bool
     """Whether a coordinator has the one generator."""
     nodes: int
@@ -87,6 +89,9 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         look.summary.get("warnings") if look.standing != "running" else None,
     )
     warnings = [str(line) for line in stored] if isinstance(stored, list) else []
+    remedy = verdict.remedy
+    if remedy and look.standing != "running":  # a live run would be diagnosed for every frame
+        remedy = run.diagnosed.current().advice(remedy)
     time_text, time_note = look.times()
     return Glance(
         standing=look.standing,
@@ -107,11 +112,12 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         real_fid=verdict.real_fid,
         best=None if look.is_shared else verdict.best,
         worst=None if look.is_shared else verdict.worst,
+        unranked=verdict.unranked,
         is_shared=look.is_shared,
         nodes=int((look.ids != COORDINATOR).sum()),
         troubles=look.troubles,
         finished=look.finished(),
-        warnings=[*warnings, *filter(None, [verdict.remedy])],
+        warnings=[*warnings, *filter(None, [remedy])],
     )
 
 

@@ -15,11 +15,11 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.scorers import metrics_of, networks_of, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.dashboard.state.rows import BEFORE, Rows
 from p2pgan.inspect._study import is_rotation
+from p2pgan.inspect._views import has_partial_views
 from p2pgan.inspect.algorithms import LogTraits, traits_of
 from p2pgan.inspect.liveness import STATUSES, Liveness, Status
 from p2pgan.inspect.vectors.accounts import Accounts, Drop
@@ -495,16 +495,12 @@ class Timeline:
 
         Edges to nodes that left cleanly stay, or a finished run would be drawn without any edges.
         """
-        if body.reason in ("detached", "silent") and self._may_have_views():
+        has_views = has_partial_views(self.settings, len(self._index))
+        if body.reason in ("detached", "silent") and has_views:
             one, other = self._index.get(node, -1), self._index.get(body.peer, -1)
             link = self._linked.pop((min(one, other), max(one, other)), None)
             if link is not None:
                 self.unlinks.add((self.count, link))
-
-    def _may_have_views(self) -> bool:
-        membership = self.settings.get("membership")
-        views = membership.get("views", "auto") if isinstance(membership, dict) else "auto"
-        return views == "partial" or (views == "auto" and len(self._index) > TABLE_NODES_MAX)
 
     def _run_started(self, node: str, body: RunStarted) -> None:
         if not self.starts:

@@ -15,6 +15,7 @@ import numpy.typing as npt
 from p2pgan.config._metrics import shown_metrics
 from p2pgan.config._sites import dataset_text
 from p2pgan.config.run import partition_of
+from p2pgan.dashboard.state._diagnosed import Diagnosed
 from p2pgan.dashboard.state.frames import (
     FIGURES,
     Frame,
@@ -159,6 +160,7 @@ class WatchedRun:
         overlay = _overlay_of(log)
         self.timeline, self.places = Timeline(overlay), Places(overlay)
         self.sites = self.timeline.chronicle.names = site_names(log)
+        self.diagnosed = Diagnosed(log)
         self._followers: dict[Path, Follower] = {}
         self._reading: Iterator[Record] | None = None
         self._failure: RecordError | None = None
@@ -186,6 +188,7 @@ class WatchedRun:
         try:
             for number, record in enumerate(self._reading, 1):
                 self.timeline.add(record)
+                self.diagnosed.add(record)
                 if number % AT_ONCE == 0:
                     yield
         except RecordError as error:

@@ -10,6 +10,7 @@ import { Scene } from "./scene.js";
 import { Viewport } from "./viewport.js";
 import { number, stateOf, titled } from "./words.js";
 
+const LINKS = { dead: { color: "--bad", dashes: [2, 5] }, poor: { color: "--warn", dashes: [9, 4] } };
 const REACH = 6; // pixels around a node that count as a hit
 const NODES_MS = 200; // least interval between redraws for new data
 const CROWD = 300; // with more nodes, that interval is five times as long
@@ -225,9 +226,25 @@ export class OverlayMap {
     placeLabels(wishes, seen, { width, height, spared }, (text) => context.measureText(text).width);
   }
 
+  /** Mark links, each given as the ids of its ends and `dead` or `poor`. */
+  markLinks(links) {
+    if (String(links) === String(this.troubled ?? [])) return;
+    this.troubled = links;
+    if (this.scene) this.paint({ edges: true });
+  }
+
+  /** The look of each marked edge, by its index. */
+  _looks() {
+    const edgeOf = (one, other) => this.scene.neighbors[this.run.indexOf(one)]?.get(this.run.indexOf(other));
+    const looks = new Map((this.troubled ?? []).map(([one, other, look]) => [edgeOf(one, other), LINKS[look]]));
+    looks.delete(undefined);
+    return looks;
+  }
+
   _drawEdges() {
     const { edges: context } = this;
-    const curves = this.scene.edges.flat().map((curve) => this.zoomed(curve));
+    const looks = this._looks();
+    const curves = this.scene.edges.filter((_, edge) => !looks.has(edge)).flat().map((curve) => this.zoomed(curve));
     context.clearRect(0, 0, this.width, this.height);
     context.beginPath();
     let length = 0;
@@ -240,6 +257,15 @@ export class OverlayMap {
     context.globalAlpha = Math.max(0.06, 1 / (1 + (3 * length) / ground));
     context.strokeStyle = color("--edge");
     context.stroke();
+    context.save();
+    for (const [edge, look] of looks) {
+      Object.assign(context, { globalAlpha: 1, lineWidth: 2, strokeStyle: color(look.color) });
+      context.setLineDash(look.dashes);
+      context.beginPath();
+      for (const curve of this.scene.edges[edge]) traceCurve(context, this.zoomed(curve));
+      context.stroke();
+    }
+    context.restore();
   }
 
   _draw() {

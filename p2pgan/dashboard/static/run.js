@@ -65,10 +65,10 @@ export class Run extends EventTarget {
   }
 
   /** Store the facts that only the status strip fetches, and fire `noted` if they changed. */
-  note({ troubles: { stuck = [], dead = [] }, finished = [], real_fid }) {
-    const key = JSON.stringify([stuck, dead, finished, real_fid]);
+  note({ troubles: { stuck = [], dead = [] }, finished = [], real_fid, unranked }) {
+    const key = JSON.stringify([stuck, dead, finished, real_fid, unranked]);
     if (key === this.noted) return;
-    Object.assign(this, { noted: key, stuck: new Set(stuck), dead: new Set(dead), finished: new Set(finished), real_fid });
+    Object.assign(this, { noted: key, stuck: new Set(stuck), dead: new Set(dead), finished: new Set(finished), real_fid, unranked });
     this.dispatchEvent(new Event("noted"));
   }
 

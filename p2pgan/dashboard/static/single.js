@@ -93,6 +93,7 @@ function showState(state) {
   run = new Run(state);
   nameScoresBy(run);
   run.addEventListener("noted", () => {
+    showColor();
     nodes.show(run);
     legend.show(run);
     panel.show();
@@ -154,9 +155,9 @@ function showMode(mode) {
 
 const isShown = () => run !== null && run.run === player.name;
 
-/** Color the map by FID as soon as there is one, unless the user has chosen a color. */
+/** Color the map by FID as soon as that ranks the nodes, unless the user has chosen a color. */
 function showColor() {
-  if (!isColorChosen) byId("color").value = run.nodes.fid.some(Number.isFinite) ? "fid" : "status";
+  if (!isColorChosen) byId("color").value = run.nodes.fid.some(Number.isFinite) && !run.unranked ? "fid" : "status";
   if (map.by === byId("color").value) return;
   map.by = byId("color").value;
   map.refresh();

@@ -48,9 +48,10 @@ export class Strip {
   }
 
   _ranks() {
-    const { best, worst, is_shared, fid, trend, troubles } = this.glance;
+    const { best, worst, unranked, is_shared, fid, trend, troubles } = this.glance;
     const name = troubles.dead ? "Worst living node" : "Worst node";
     if (is_shared) return { name: "Generator", big: ["Shared"], note: ["all nodes use the coordinator's generator"] };
+    if (unranked) return { name: "Nodes", big: ["Not ranked"], note: [unranked] };
     if (!worst) {
       const unscored = trend === "diverged" ? "no node has a finite score" : "no scores to compare";
       return { name, big: ["–"], note: [fid === null ? unscored : "only one node has a score"] };

@@ -10,6 +10,9 @@ from p2pgan.inspect._diagnosis.nodes import absent_s, node_findings
 from p2pgan.inspect._diagnosis.spans import length_s
 from p2pgan.text.wording import names_text
 
+_EVEN = 1.1
+"""Lockstep has no times, so it gets a table only if a share is this many times an even one."""
+
 
 def diagnose(run: Evidence) -> Diagnosis:
     """Returns what holds a run back. Discarded work comes last, since it has the other causes."""
@@ -28,6 +31,8 @@ def diagnose(run: Evidence) -> Diagnosis:
 
 def _sites(run: Evidence) -> Iterator[SiteTime]:
     of_result = shares(run)
+    if run.is_lockstep and max(of_result.values(), default=0) * len(of_result) < _EVEN:
+        return
     for name in run.neighbors:
         node, share = run.nodes.get(name), of_result.get(name)
         away_s = None if run.is_lockstep else absent_s(run, name) or None

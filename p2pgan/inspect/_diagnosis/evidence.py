@@ -100,9 +100,10 @@ class Evidence:
             pair_of(name, peer)
             for name, node in self.nodes.items()
             for peer, contact in node.contacts.items()
-            if contact.joins or contact.route or contact.sends or contact.heard_s is not None
+            if contact.joins or contact.route
         }
-        return sorted(pair for pair in self.planned | tried if pair[0] != pair[1])
+        used = {pair_of(*way) for way in self.edges}
+        return sorted(pair for pair in self.planned | tried | used if pair[0] != pair[1])
 
     @cached_property
     def neighbors(self) -> dict[str, list[str]]:
@@ -122,7 +123,7 @@ class Evidence:
     # -- time --------------------------------------------------------------------------------------
 
     @cached_property
-    def _ahead_s(self) -> dict[str, float]:
+    def ahead_s(self) -> dict[str, float]:
         """By how much each node's clock is ahead. Both ends log a handshake at about one moment."""
         ahead_s = dict.fromkeys(self.nodes, 0.0) if self.is_virtual else {}
         for root in self.nodes:
@@ -138,7 +139,7 @@ class Evidence:
 
     def aligned(self, node: str, spans: Iterable[Span]) -> list[Span]:
         """Converts spans from a node's clock to the common one."""
-        ahead_s = self._ahead_s.get(node, 0.0)
+        ahead_s = self.ahead_s.get(node, 0.0)
         return [(from_s - ahead_s, to_s - ahead_s) for from_s, to_s in spans]
 
     @cached_property
@@ -147,7 +148,7 @@ class Evidence:
         return united(
             span
             for name, node in self.nodes.items()
-            for span in self.aligned(name, common(node.lives, [(node.first_s, node.last_s)]))
+            for span in self.aligned(name, common(node.lives, [node.training]))
         )
 
     @cached_property
@@ -164,7 +165,9 @@ class Evidence:
         # Old logs of studies, and logs whose first part is deleted, lack the handshakes.
         is_known = contact.joins or (contact.heard_s is None and self._has_handshakes(node))
         before = [(-math.inf, contact.joined_s)] if is_due and is_known else []
-        return self.aligned(node, [*before, *contact.lost])
+        ends_together = self.is_paired or self.has_coordinator
+        after = [(contact.left_s, math.inf)] if ends_together and peer not in self.nodes else []
+        return self.aligned(node, [*before, *contact.lost, *after])
 
     def _has_handshakes(self, node: str) -> bool:
         return node in self.history.ends and self.is_study == self.tally.is_study
@@ -193,7 +196,9 @@ class Evidence:
         )
         after = self.aligned(name, [(node.seen_s, math.inf)])
         # A node that has not ended may be in a long round or a scoring.
-        patience_s = max(STALL_ROUNDS * max(node.round_s, self.round_s), 12 * STALL_S * self.noise_s)
+        patience_s = max(
+            STALL_ROUNDS * max(node.round_s, self.round_s), 12 * STALL_S * self.noise_s
+        )
         is_over = end or name in self.gone or length_s(common(after, self.training)) > patience_s
         there = self.aligned(name, node.lives) + ([] if is_over and not is_done else after)
         return without(self.training, there)

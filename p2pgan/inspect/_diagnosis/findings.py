@@ -1,6 +1,6 @@
 """The result of a diagnosis, in the words that all views show."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, Literal
 
 import msgspec
@@ -117,6 +117,10 @@ def listed(texts: Sequence[str]) -> str:
     if len(texts) > NAMED_MAX + 1:
         texts = [*texts[:NAMED_MAX], f"{len(texts) - NAMED_MAX:,} more"]
     return " and ".join(filter(None, [", ".join(texts[:-1]), texts[-1]]))
+
+
+def nodes_text(nodes: Collection[str]) -> str:
+    return f"node{'s' if len(nodes) > 1 else ''} {listed([*map(quoted, nodes)])}"
 
 
 def links_text(links: Sequence[tuple[str, str]], sign: str = "–") -> str:

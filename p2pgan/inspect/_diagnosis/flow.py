@@ -16,10 +16,11 @@ from p2pgan.inspect._diagnosis.findings import (
     Finding,
     links_text,
     listed,
+    nodes_text,
     percent_text,
     quoted,
 )
-from p2pgan.inspect._diagnosis.links import LOST
+from p2pgan.inspect._diagnosis.links import LOST, UNTRIED
 from p2pgan.inspect._diagnosis.nodes import absent_s
 from p2pgan.text.wording import count_text, names_text, printable
 from p2pgan.types import COORDINATOR
@@ -143,7 +144,8 @@ def _bottleneck(run: Evidence) -> Iterator[Finding]:
 def discard_findings(run: Evidence) -> Iterator[Finding]:
     """Yields the vectors that arrived in vain, and the training that restarts have undone."""
     unused, sent, reasons = Counter[str](), Counter[str](), Counter[str]()
-    fates = run.tally.undelivered + run.tally.unused
+    refused = {key: count for key, count in run.tally.undelivered.items() if key[2] not in UNTRIED}
+    fates = Counter(refused) + run.tally.unused
     wasted = {key: count for key, count in fates.items() if key[2] not in LOST | _ROUTINE}
     for (sender, _), edge in run.edges.items():
         sent[sender] += max(edge.sent, edge.received + edge.dropped)
@@ -161,7 +163,7 @@ def discard_findings(run: Evidence) -> Iterator[Finding]:
         yield Finding(
             kind="discarded",
             nodes=[*senders],
-            what=f"much of the work of {listed([*map(quoted, senders)])} was discarded, mostly as "
+            what=f"much of the work of {nodes_text(senders)} was discarded, mostly as "
             f"`{printable(reason)}`",
             cost=f"{reasons.total():,} of {total:,} vectors arrived but were not used",
             remedy=_REMEDIES.get(reason, "see `p2pgan logs tail --kind vector_dropped`"),
@@ -181,7 +183,7 @@ def _undone(run: Evidence) -> Iterator[Finding]:
         yield Finding(
             kind="discarded",
             nodes=[*undone],
-            what=f"{listed([*map(quoted, undone)])} lost unsaved training in a restart",
+            what=f"{nodes_text(undone)} lost unsaved training in a restart",
             cost=count_text(sum(undone.values()), "iteration"),
             remedy="lower `daemon.checkpoint_s`",
             severity=min(1, sum(undone.values()) / sum(one.trained for one in run.nodes.values())),

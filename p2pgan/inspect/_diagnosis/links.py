@@ -24,6 +24,11 @@ LOST: Final = frozenset(
 )
 """The reasons for which a vector has not crossed its link."""
 
+UNTRIED: Final = frozenset({"finished", "superseded", "restarted", "detached"})
+"""The reasons for dropping a vector that say nothing about its link."""
+
+_IN_FLIGHT_MAX: Final = 2
+
 _LOST_MIN: Final = 3
 _LOST_SHARE: Final = 0.15
 """A link is named if it loses this share of its vectors, or is down for this share of the time."""
@@ -62,7 +67,10 @@ class Link:
 
     @property
     def loss(self) -> float:
-        return 1.0 if self.is_dead else sum(self.lost) / max(1, sum(self.lost + self.arrived))
+        """The share of lost vectors. One or two are taken for accidents."""
+        if self.is_dead or sum(self.lost) < _LOST_MIN:
+            return float(self.is_dead)
+        return sum(self.lost) / sum(self.lost + self.arrived)
 
     @property
     def mbps(self) -> float:
@@ -81,24 +89,42 @@ def measured_links(run: Evidence) -> list[Link]:
     """Returns the links of which at least one end has a log."""
     if run.is_lockstep:
         return []
-    lost = Counter[Pair]()
-    for (sender, receiver, reason), count in run.tally.undelivered.items():
-        lost[sender, receiver] += count * (reason in LOST)
+    arrived, lost = _fates(run)
     cycle_s = run.round_s * max(map(len, run.neighbors.values()), default=0)
     pairs = [pair for pair in run.pairs if pair[0] in run.nodes or pair[1] in run.nodes]
-    return [_measured(run, pair, lost, cycle_s) for pair in pairs]
+    return [_measured(run, pair, arrived, lost, cycle_s) for pair in pairs]
 
 
-def _measured(run: Evidence, pair: Pair, lost: Counter[Pair], cycle_s: float) -> Link:
+def _fates(run: Evidence) -> tuple[Counter[Pair], Counter[Pair]]:
+    """Counts the vectors that have crossed each link, even if in vain, and those that have not."""
+    arrived, lost = Counter[Pair](), Counter[Pair]()
+    for way, edge in run.edges.items():
+        if way[1] not in run.nodes:
+            arrived[way] = edge.sent - edge.dropped
+        else:  # a sender may wait for a lost vector until the run ends
+            arrived[way], lost[way] = edge.received, max(0, edge.on_way - _IN_FLIGHT_MAX)
+    for (sender, receiver, reason), count in run.tally.undelivered.items():
+        if reason in LOST:
+            lost[sender, receiver] += count
+        elif reason not in UNTRIED:
+            arrived[sender, receiver] += count
+    return +arrived, +lost
+
+
+def _measured(
+    run: Evidence, pair: Pair, crossed: Counter[Pair], lost: Counter[Pair], cycle_s: float
+) -> Link:
     back, together = pair[::-1], run.together(pair)
     together_s = length_s(together)
-    arrived = _arrived(run, pair, lost[pair]), _arrived(run, back, lost[back])
+    arrived = crossed[pair], crossed[back]
     transfer_s, size_bytes = _transfer(run, pair)
     down_s = length_s(common(run.out_of_reach(*pair) + run.out_of_reach(*back), together))
-    if run.is_paired and _keep_step(run, pair):
-        silent_s = length_s(common(common(_silences(run, pair), _silences(run, back)), together))
-        if silent_s > _SILENT_CYCLES * (cycle_s + len(run.neighbors) * transfer_s):
-            down_s = max(down_s, silent_s)
+    silent_s = length_s(common(common(_silences(run, pair), _silences(run, back)), together))
+    is_overdue = silent_s > _SILENT_CYCLES * (cycle_s + len(run.neighbors) * transfer_s)
+    # A connection is found broken only some time after its last vector.
+    has_broken = down_s > run.round_s and run.contact(*pair).lost and run.contact(*back).lost
+    if (has_broken and any(arrived)) or (is_overdue and _keep_step(run, pair)):
+        down_s = max(down_s, silent_s)
     least_s = max(_LOST_SHARE * run.duration_s, _LOST_MIN * run.round_s, 2 * run.noise_s)
     is_whole = down_s >= together_s > run.duration_s / 2
     # What is sent to an absent node is lost on any link.
@@ -117,17 +143,12 @@ def _measured(run: Evidence, pair: Pair, lost: Counter[Pair], cycle_s: float) ->
     )
 
 
-def _arrived(run: Evidence, way: Pair, lost: int) -> int:
-    """Returns how many vectors have crossed a link, whether or not their receiver took them."""
-    if (edge := run.edges.get(way)) is None:
-        return 0
-    return max(0, (edge.received + edge.dropped if way[1] in run.nodes else edge.sent) - lost)
-
-
 def _keep_step(run: Evidence, pair: Pair) -> bool:
     """Returns whether two nodes should meet regularly, which a very slow machine does not."""
-    is_awaited = all(end in run.nodes and run.nodes[end].round_s < 1.5 * run.round_s for end in pair)
-    return pair in run.planned and (is_awaited or not run.is_timed)
+    is_awaited = all(
+        end in run.nodes and run.nodes[end].round_s < 1.5 * run.round_s for end in pair
+    )
+    return run.is_paired and pair in run.planned and (is_awaited or not run.is_timed)
 
 
 def _silences(run: Evidence, way: Pair) -> list[Span]:
@@ -148,20 +169,26 @@ def _transfer(run: Evidence, pair: Pair) -> tuple[float, float]:
         ways = [contact.replies for contact in contacts if contact.replies and run.is_paired]
     if not ways:
         return 0.0, 0.0
-    times_s, sizes = zip(*map(median_low, ways), strict=True)
+    times_s, sizes = zip(*map(_usual, ways), strict=True)
     return max(0.0, fmean(times_s)), fmean(sizes)
 
 
+def _usual(transfers: Sequence[tuple[float, int]]) -> tuple[float, int]:
+    """Returns the median seconds and bytes of the larger vectors, which show the bandwidth."""
+    least_bytes = fmean(size for _, size in transfers) / 2
+    return median_low([one for one in transfers if one[1] >= least_bytes] or transfers)
+
+
 def _latency_s(run: Evidence, pair: Pair) -> float:
-    """Returns a lower bound on the latency, by which the first to come to a meeting sends later."""
+    """Returns a cautious latency, by which the first to come to a meeting sends later."""
     lags_s = run.contact(*pair).lags_s + [-lag_s for lag_s in run.contact(*pair[::-1]).lags_s]
     if not (run.is_paired and lags_s):
         return 0.0
     if run.is_virtual:
         return median_low(map(abs, lags_s))
-    lags_s.sort()  # their spread does not depend on the clocks
-    quarter = (len(lags_s) + 1) // 4
-    return (lags_s[-1 - quarter] - lags_s[quarter]) / 2
+    # Queues inflate the spread of the lags, and an error in the clocks' offset their size.
+    offset_s = run.ahead_s[pair[0]] - run.ahead_s[pair[1]]
+    return min((max(lags_s) - min(lags_s)) / 2, *(abs(lag_s - offset_s) for lag_s in lags_s))
 
 
 def link_findings(run: Evidence, links: Sequence[Link]) -> Iterator[Finding]:
@@ -179,7 +206,7 @@ def link_findings(run: Evidence, links: Sequence[Link]) -> Iterator[Finding]:
             slow.append(link)
         elif link.down_s:
             down.append(link)
-        elif sum(link.lost) >= _LOST_MIN and link.loss >= _LOST_SHARE:
+        elif link.loss >= _LOST_SHARE:
             lossy.append(link)
         elif _detour(run, link):
             indirect.append(link)

@@ -1,11 +1,18 @@
 """Finds the nodes that are slow or absent, or that spend their time on scores."""
 
+import math
 from collections.abc import Iterator, Mapping
 from typing import Final
 
 from p2pgan.inspect._diagnosis.evidence import Evidence, typical
-from p2pgan.inspect._diagnosis.findings import Finding, listed, percent_text, quoted, seconds_text
-from p2pgan.inspect._diagnosis.spans import length_s
+from p2pgan.inspect._diagnosis.findings import (
+    Finding,
+    nodes_text,
+    percent_text,
+    quoted,
+    seconds_text,
+)
+from p2pgan.inspect._diagnosis.spans import length_s, without
 from p2pgan.text.wording import count_text, duration_text
 from p2pgan.types import COORDINATOR
 
@@ -47,7 +54,7 @@ def _slower(times_s: Mapping[str, float]) -> dict[str, float]:
 
 
 def _are(nodes: Mapping[str, float]) -> str:
-    return f"{listed([*map(quoted, nodes)])} {'are up to' if len(nodes) > 1 else 'is'}"
+    return f"{nodes_text(nodes)} {'are up to' if len(nodes) > 1 else 'is'}"
 
 
 def _slow_machines(run: Evidence) -> Iterator[Finding]:
@@ -60,12 +67,12 @@ def _slow_machines(run: Evidence) -> Iterator[Finding]:
     node = run.nodes[name]
     usual = typical(one.trained for other, one in run.trainers.items() if other not in slow)
     if run.is_timed or run.is_study or node.trained * _SLOW < usual:
-        cost = f"it made {node.trained:,} iterations and others {usual:,.0f}"
+        cost = f"{quoted(name)} made {node.trained:,} iterations and others {usual:,.0f}"
         cost += ", so its images count less" if node.trained < usual else ""
         remedy, severity = _FASTER, (1 - 1 / factor) * len(slow) / len(run.trainers)
     else:
         cost = f"about {duration_text(lost_s[name])} of the run's {duration_text(run.duration_s)}"
-        remedy = f"{_FASTER}, or use `--minutes`, with which no one waits for it"
+        remedy = f"{_FASTER}, or use `--minutes`, with which all end together"
         severity = run.share_of(lost_s[name])
     yield Finding(
         kind="slow_node",
@@ -79,7 +86,7 @@ def _slow_machines(run: Evidence) -> Iterator[Finding]:
 
 
 def _awaited_peers(run: Evidence) -> Iterator[Finding]:
-    """Yields the partner without a log for which the others have waited longest, if that is long."""
+    """Yields the partner without a log that was awaited longest, if that was long."""
     waits = [
         (contact.waited_s, peer, name)
         for peer in run.unlogged
@@ -92,29 +99,38 @@ def _awaited_peers(run: Evidence) -> Iterator[Finding]:
         yield Finding(
             kind="slow_node",
             nodes=[peer],
-            what=f"{quoted(peer)} comes late to its meetings: it is slow, or waits for another node",
+            what=f"node {quoted(peer)} comes late to meetings: it is slow, or waits for others",
             cost=f"{quoted(name)} waited {duration_text(waited_s)} for it",
             remedy="see its own log, or use `--minutes`, with which no one waits for a slow node",
             severity=run.share_of(waited_s),
         )
 
 
+def _study_paces(run: Evidence) -> dict[str, float]:
+    """Returns the seconds per iteration of the sites whose whole training this site has watched."""
+    name, own = next(iter(run.nodes.items()))
+    ends_s = {} if own.earlier_lives else {name: own.last_s}
+    for site, contact in own.contacts.items():
+        if 0 < contact.first_round <= _ROUNDS_MIN:
+            ends_s[site] = contact.contributed_s
+    return {
+        site: length_s(without(run.training, [*run.away[site], (ends_s[site], math.inf)])) / made
+        for site, made in run.contributions.items()
+        if site in ends_s and made > 0
+    }
+
+
 def _paces(run: Evidence) -> tuple[dict[str, float], str]:
     """Returns numbers in proportion to the nodes' slowness as peers see it, and their source."""
     if run.is_study:
-        paces = {
-            site: (run.duration_s - length_s(run.away[site])) / iterations
-            for site, iterations in run.contributions.items()
-            if iterations > 0
-        }
-        return paces, "the iterations that have arrived here"
+        return _study_paces(run), "the iterations that have arrived here"
     if run.has_coordinator:
         replies = {name: run.contact(COORDINATOR, name).replies for name in run.neighbors}
         paces = {name: typical(time_s for time_s, _ in each) for name, each in replies.items()}
         return paces, "the time of its answers"
     paces = dict.fromkeys(run.nodes, 1.0)
     for peer in run.unlogged:
-        theirs, ours = max(run.contact(name, peer).rounds for name in run.neighbors[peer])
+        theirs, ours = max(run.contact(name, peer).rounds for name in run.nodes)
         if theirs > 0 and max(theirs, ours) > 2 * _ROUNDS_MIN and not absent_s(run, peer):
             paces[peer] = ours / theirs
     return paces, "the rounds in which it has sent"
@@ -122,7 +138,9 @@ def _paces(run: Evidence) -> tuple[dict[str, float], str]:
 
 def _slow_peers(run: Evidence) -> Iterator[Finding]:
     """Yields the slow nodes of a run of which only one node's log, or a few, are there."""
-    if not run.unlogged or run.duration_s <= max(_ROUNDS_MIN * run.round_s, run.noise_s):
+    if not (run.unlogged and run.round_s) or run.duration_s <= _ROUNDS_MIN * max(
+        run.round_s, run.noise_s
+    ):
         return
     paces, source = _paces(run)
     compared = run.trainers if len(run.trainers) > 1 else {}
@@ -177,7 +195,7 @@ def _absent(run: Evidence) -> Iterator[Finding]:
         yield Finding(
             kind="absent_node",
             nodes=names,
-            what=f"{'each of ' if up_to else ''}{listed([*map(quoted, names)])} {how}, and was "
+            what=f"{'each of the ' if up_to else ''}{nodes_text(names)} {how}, and was "
             f"absent for {up_to}{duration_text(times_s[names[0]])}",
             cost=f"{missed} in {up_to}{percent_text(share)} of the run",
             remedy=remedy,
@@ -188,13 +206,12 @@ def _absent(run: Evidence) -> Iterator[Finding]:
 def _crashed(run: Evidence) -> Iterator[Finding]:
     ends = run.history.ends
     names = [name for name in run.trainers if name in run.gone or ends.get(name) == "crash"]
-    if names:
-        most = max(node.iterations for node in run.nodes.values())
-        missed = most - min(run.nodes[name].iterations for name in names)
+    most = max((node.iterations for node in run.nodes.values()), default=0)
+    if missed := max((most - run.nodes[name].iterations for name in names), default=0):
         yield Finding(
             kind="absent_node",
             nodes=names,
-            what=f"{listed([*map(quoted, names)])} died",
+            what=f"{nodes_text(names)} died",
             cost=f"images were missing from the last {count_text(missed, 'iteration')}",
             remedy="simulate without crashes to see what they cost",
             severity=missed / max(1, most),
@@ -211,7 +228,7 @@ def _scoring(run: Evidence) -> Iterator[Finding]:
         yield Finding(
             kind="scoring",
             nodes=[*busy],
-            what=f"scoring takes much of the time of {listed([*map(quoted, busy)])}",
+            what=f"scoring takes much of the time of {nodes_text(busy)}",
             cost=f"up to {duration_text(max(busy.values()))} without training",
             remedy="lower `score.times` or `score.samples`",
             severity=run.share_of(sum(busy.values()) / len(run.neighbors)),

@@ -48,6 +48,11 @@ class Contact:
     """The time between the end of the node's training and its sending to the peer."""
     weight: float = 0.0
     """The sum of the weights with which the peer's generators were averaged in during training."""
+    first_round: int = 0
+    contributed_s: float = -math.inf
+    """In a study, the round in which the peer's changes first came, and when they last did."""
+    left_s: float = math.inf
+    """When the peer took its leave, unless it has come back."""
     stride: int = 1
     """One in so many vectors for the peer is timed."""
     transits: list[tuple[float, int]] = field(default_factory=list)
@@ -103,6 +108,12 @@ class NodeTimes:
         return [*self.earlier_lives, (self.started_s, self.seen_s)]
 
     @property
+    def training(self) -> Span:
+        """From its first round to its last, or to the last changes of a study that reached it."""
+        others_s = (contact.contributed_s for contact in self.contacts.values())
+        return self.first_s, max([self.last_s, *others_s])
+
+    @property
     def iteration_s(self) -> float:
         """The usual time of an iteration; 0 if it is unknown."""
         return self.usual_train_s / self.usual_iterations if self.usual_iterations else 0.0
@@ -147,6 +158,9 @@ class Timings:
             elif kind == "run_started" and isinstance(body := record.body, schema.RunStarted):
                 self.is_virtual = body.time == "virtual"
                 self.is_lockstep = not (record.node or self.is_virtual)
+                if self.is_lockstep:  # its transfers take no time
+                    handlers.pop("vector_sent", None)
+                    handlers.pop("vector_received", None)
                 self._period = int(figure_in(body.config, "exchange_every"))
 
     # -- nodes -------------------------------------------------------------------------------------
@@ -165,7 +179,9 @@ class Timings:
         node.merges.clear()
         return node
 
-    def _restored(self, _: str, node: NodeTimes, body: schema.CheckpointRestored, __: float) -> None:
+    def _restored(
+        self, _: str, node: NodeTimes, body: schema.CheckpointRestored, __: float
+    ) -> None:
         node.restored = body.iterations
 
     def _mark(self, _: str, node: NodeTimes, __: schema.Body, now_s: float) -> None:
@@ -188,7 +204,7 @@ class Timings:
             node.first_s = min(node.first_s, node.last_s)
         if made > 0:
             node.trained += made
-            if self.is_virtual or not is_first:
+            if self.is_virtual or not (is_first or self.is_lockstep):
                 _time_round(node, made, train_s, wait_s, now_s)
         if (partner := node.partner) is not None and partner.sent_s > now_s - wait_s:
             partner.waited_s += partner.sent_s - (now_s - wait_s)
@@ -205,10 +221,14 @@ class Timings:
             contact.lost[-1] = contact.lost[-1][0], now_s
         match body:
             case schema.PeerJoined():
-                contact.joins += 1
+                if contact.left_s < now_s:
+                    contact.lost.append((contact.left_s, now_s))
+                contact.joins, contact.left_s = contact.joins + 1, math.inf
                 contact.joined_s, contact.is_refused = min(contact.joined_s, now_s), False
             case schema.PeerLost(reason="silent" | "disconnected") if not contact.is_lost:
                 contact.lost.append((now_s, math.inf))
+            case schema.PeerLost(reason="left"):
+                contact.left_s = now_s
             case schema.LinkChanged():
                 contact.route = body
             case schema.PeerRefused():
@@ -218,7 +238,7 @@ class Timings:
         contact = node.partner = node.contacts[body.peer]
         contact.sends += 1
         contact.sent_s, contact.sent_round = now_s, body.round
-        if contact.sends % contact.stride or self.is_lockstep:
+        if contact.sends % contact.stride:
             return
         if (peer := self.nodes.get(body.peer)) is not None:
             self._under_way[body.exchange] = contact, now_s
@@ -240,15 +260,22 @@ class Timings:
             sender, sent_s = self._under_way.pop(body.exchange)
             sender.transits.append((now_s - sent_s, body.bytes))
 
-    def _dropped(self, name: str, node: NodeTimes, body: schema.VectorDropped, now_s: float) -> None:
+    def _dropped(
+        self, name: str, node: NodeTimes, body: schema.VectorDropped, now_s: float
+    ) -> None:
         """Times a vector that has crossed its link, but has come too late."""
         sender, _ = self._under_way.get(body.exchange, (None, 0))
         is_receiver = sender is not None and sender is not node.contacts[body.peer]
         if is_receiver and body.bytes and body.reason in ("late", "finished"):
             self._received(name, node, body, now_s)
 
-    def _mixed(self, name: str, node: NodeTimes, body: schema.VectorMixed, _: float) -> None:
-        node.merges.append(body)
+    def _mixed(self, name: str, node: NodeTimes, body: schema.VectorMixed, now_s: float) -> None:
+        if body.weight:
+            node.merges.append(body)
+        elif body.origin and body.purpose is None:
+            contact = node.contacts[body.origin]
+            contact.first_round = contact.first_round or body.round
+            contact.contributed_s = node.seen_s = node.marked_s = now_s
         if name == COORDINATOR:  # in lockstep, it logs no rounds
             _count_merges(node)
 

@@ -67,14 +67,19 @@ class Mark(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def overlay_map(
-    overlay: Overlay, marks: Mapping[str, Mark], vectors: Mapping[tuple[str, str], int], told: str
+    overlay: Overlay,
+    marks: Mapping[str, Mark],
+    vectors: Mapping[tuple[str, str], int],
+    told: str,
+    troubled: Mapping[tuple[str, str], str] | None = None,
 ) -> Markup:
     """Returns an SVG drawing of the graph of nodes, with each edge styled by its traffic.
 
     Args:
         marks: how to draw each node, by node id.
-        vectors: the number of transfers, by (sender, receiver).
+        vectors: the number of delivered transfers, by (sender, receiver).
         told: the alt text.
+        troubled: the links that are `dead` or `poor`.
     """
     form, where_N2 = form_of(overlay), positions(overlay) * [1, -1]
     if form not in ("circle", "star"):
@@ -88,6 +93,11 @@ def overlay_map(
     leaving: list[list[Positions]] = [[] for _ in overlay.nodes]
     spared = [np.zeros((0, 2))]
     looks = _edge_looks(overlay, vectors)
+    place = {node: index for index, node in enumerate(overlay.nodes)}
+    for link, look in (troubled or {}).items():
+        if overlay.graph.has_edge(*link):
+            i, j = sorted(place[end] for end in link)
+            looks[i, j] = f"edge {look}"
     ends_E22 = where_N2[np.array(list(looks), dtype=np.intp)]
     for (i, j), bend in zip(looks, bends(form, where_N2, ends_E22, SIDE / 2), strict=True):
         pieces = curves(where_N2[[i, j]], bend)

@@ -7,12 +7,17 @@ from typing import Any
 import msgspec
 
 from p2pgan.config.scorers import LOSS, worded
+from p2pgan.inspect._diagnosis.evidence import Evidence, pair_of
+from p2pgan.inspect._diagnosis.timings import Timings
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.clock import RecordClock
+from p2pgan.inspect.exports._measured import link_attributes, machine_attributes
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
+from p2pgan.overlay._properties import IDEAL_LINK
 from p2pgan.overlay.files import from_node_link, read, to_node_link
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import positions
+from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import Log, RunDirectory, skimmed
 from p2pgan.record.schema import (
     Evaluated,
@@ -27,7 +32,6 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.record.scores import LatestScores
 
 Pair = tuple[str, str]
 """Two nodes joined by an edge, in the order of their ids as text."""
@@ -49,7 +53,8 @@ def graph_of(log: Log, format: str) -> Overlay:
     `format` names the graph file format whose attribute names are used. The edges are those of the
     run's initial graph, if `log` is a run directory, and all that carried network weights. GEXF
     graphs are animated: an edge exists only while a transfer is in flight on it, and unused edges
-    are omitted.
+    are omitted. Speeds and links are given as measured, or else as the run's overlay states them,
+    so that virtual time can use the graph as its overlay.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -59,11 +64,17 @@ def graph_of(log: Log, format: str) -> Overlay:
     for record in skimmed(log):
         story.add(record)
     nodes, edges = story.node_totals(), story.edge_totals()
+    evidence = Evidence(log, story.timings, story.history, story.tally)
+    machines, links = machine_attributes(evidence), link_attributes(evidence)
+    nodes = {node: totals | machines.get(node, {}) for node, totals in nodes.items()}
     plan = _plan(log, story.run, nodes, edges)
     labels = {node: {"label": name} for node, name in site_names(log).items()}
     rows = [
-        {"source": one, "target": other} | edges.get(_pair(one, other), _edge_totals([]))
-        for one, other in plan.graph.edges
+        {"source": one, "target": other}
+        | edges.get(pair_of(one, other), _edge_totals([]))
+        | {name: stated[name] for name in (*IDEAL_LINK, "latency_ms") if name in stated}
+        | links.get(pair_of(one, other), {})
+        for one, other, stated in plan.graph.edges(data=True)
     ]
     if format == "gexf":
         ways = story.ways()
@@ -135,7 +146,7 @@ class _Story:
         self.tally = VectorTally()
         self._scorer = ""
         self._clock = RecordClock()
-        self._latest = LatestScores()
+        self.history, self.timings = RunHistory(), Timings()
         self._there: dict[str, list[Spell]] = {}
         self._rounds: dict[str, dict[str, int]] = {}
         self._scores: defaultdict[str, list[tuple[float, dict[str, float | None]]]]
@@ -147,7 +158,8 @@ class _Story:
     def add(self, record: Record) -> None:
         self.run = self.run or record.run
         self.tally.add(record)
-        self._latest.add(record)
+        self.history.add(record)
+        self.timings.add_all([record])
         self._clock.see(record)
         now_s = self._clock.since_s(record)
         node, body = record.node, record.body
@@ -159,9 +171,9 @@ class _Story:
             case VectorSent() | VectorReceived():
                 if self.tally.is_study:  # the other end has no log to show that it was there
                     self._be_there(body.peer, now_s, begins=False)
-                self._end_of_way(body.exchange, _pair(node, body.peer), now_s)
+                self._end_of_way(body.exchange, pair_of(node, body.peer), now_s)
             case VectorDropped() if body.exchange in self._half_ways:
-                self._end_of_way(body.exchange, _pair(node, body.peer), now_s)
+                self._end_of_way(body.exchange, pair_of(node, body.peer), now_s)
             case RoundFinished():
                 self._rounds[node] = {"rounds": body.round, "iterations": body.iterations}
             case Scores():
@@ -188,7 +200,7 @@ class _Story:
             fields: dict[str, Any] = msgspec.structs.asdict(row)
             del fields["node"]
             fields |= self._rounds.get(row.node, {})
-            if scores := self._latest.current.get(row.node):
+            if scores := self.history.latest.current.get(row.node):
                 fields |= {"fid": scores.fid, "ms": scores.ms}
             totals[row.node] = _known(worded(fields, self._scorer))
         return totals
@@ -197,7 +209,7 @@ class _Story:
         """Returns the totals of each edge, summed over both directions."""
         both: defaultdict[Pair, list[Edge]] = defaultdict(list)
         for edge in self.tally.edges():
-            both[_pair(edge.sender, edge.receiver)].append(edge)
+            both[pair_of(edge.sender, edge.receiver)].append(edge)
         return {pair: _edge_totals(edges) for pair, edges in both.items()}
 
     def node_times(self, node: str) -> dict[str, Any]:
@@ -256,8 +268,4 @@ def _known(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _ends(row: Mapping[str, Any]) -> Pair:
-    return _pair(row["source"], row["target"])
-
-
-def _pair(one: str, other: str) -> Pair:
-    return (one, other) if one <= other else (other, one)
+    return pair_of(row["source"], row["target"])

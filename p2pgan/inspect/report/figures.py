@@ -328,6 +328,8 @@ EVENTS: Mapping[EventKind, str] = {
     "failed": "reported a failure",
 }
 
+_LINKS: Final = {"dead": "dead or one-way link", "poor": "slow, lossy or indirect link"}
+
 LANES_MAX = 40
 """The most lanes in the timeline. The nodes with the most incidents are shown."""
 
@@ -362,13 +364,22 @@ def nodes_map(
     `vectors` counts the transfers of network weights. `spokes` counts the other messages between
     coordinator and workers, by (sender, receiver). Returns `None` for fewer than two nodes.
     """
-    carried = Counter({(edge.sender, edge.receiver): edge.sent for edge in vectors.edges()})
+    carried = Counter(
+        {
+            # A vector for a node without a log has arrived unless its sender says otherwise.
+            (edge.sender, edge.receiver): edge.received
+            if edge.receiver in vectors.writers
+            else edge.sent - edge.dropped
+            for edge in vectors.edges()
+        }
+    )
     carried.update(spokes)
     overlay = overlay_of(log, [node.node for node in summary.nodes], carried)
     if overlay is None or len(overlay.nodes) < 2:
         return None
     by_name = {node.node: node for node in summary.nodes}
     scored = {node.node: node.fid for node in summary.nodes if node.fid is not None}
+    scored = {} if summary.verdict.unranked else scored
     levels = Levels.of(scored.values())
     extremes = (
         {min(scored, key=scored.__getitem__), max(scored, key=scored.__getitem__)}
@@ -401,8 +412,12 @@ def nodes_map(
         shapes.append(
             (swatch(element("path", d="M-11 0H11", class_="edge aside")), "between workers")
         )
+    troubled = summary.diagnosis.troubled_links()
+    for look in sorted({*troubled.values()}):
+        line = element("line", x1=-11, x2=11, class_=f"edge {look}")
+        shapes.append((swatch(line), _LINKS[look]))
     return ReportFigure(
-        svg=overlay_map(overlay, marks, carried, caption),
+        svg=overlay_map(overlay, marks, carried, caption, troubled),
         told=caption,
         levels=levels.texts(figure_text) + ([(LEVELS, "diverged")] if diverged else []),
         shapes=shapes,

@@ -163,6 +163,8 @@ def _scores(summary: RunSummary) -> Iterator[str]:
     if (of_all := summary.scores.get("fid_all")) is not None:
         whose = f"{of_all['images']:,} test images of {of_all['nodes']} nodes"
         yield f"{'FID (all)':<10}{_spread(summary, 'fid_all')} (against {whose})"
+    if summary.verdict.unranked and samples:
+        yield from _labeled("unranked", summary.verdict.unranked)
     if summary.scores and summary.hostile:
         yield f"{'hostile':<10}{names_text(summary.hostile)}, left out of the means"
     if summary.scores and samples and summary.scorer:
@@ -183,12 +185,21 @@ def _spread(summary: RunSummary, name: str) -> str:
         return "not finite"
     if not spread["std"]:
         return f"{figure_text(spread['mean'])} of each node"
+    if not _is_ranked(summary, name):
+        return f"{figure_text(spread['mean'])} ± {figure_text(spread['std'])}"
     (least, one), (most, other) = _ends(summary.counted, column)
     one, other = (_site_names(summary).get(node, node) for node in (one, other))
     return (
         f"{figure_text(spread['mean'])} ± {figure_text(spread['std'])}, "
         f"{figure_text(least)} (`{printable(one)}`) to {figure_text(most)} (`{printable(other)}`)"
     )
+
+
+def _is_ranked(summary: RunSummary, field: str) -> bool:
+    """Returns whether the nodes with the lowest and highest value of a column may be named."""
+    if field == "fid_all":
+        return summary.ranks_by_all
+    return field not in ("fid", "ms") or not summary.verdict.unranked
 
 
 def _site_names(summary: RunSummary) -> dict[str, str]:
@@ -291,7 +302,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
     if summary.is_timed:
         columns[0] = Column("iterations", "iterations")
     if len(nodes) > NODES_MAX and not every_node:
-        return _spreads(nodes, columns)
+        return _spreads(summary, columns)
     sites = _site_names(summary)
     rows = [
         [
@@ -304,13 +315,14 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
     return table(["node", *(column.title for column in columns), "end"], rows)
 
 
-def _spreads(nodes: Sequence[NodeSummary], columns: Sequence[Column]) -> str:
+def _spreads(summary: RunSummary, columns: Sequence[Column]) -> str:
     """Returns a table with each metric's minimum, median and maximum over the nodes."""
-    rows = []
+    nodes, rows = summary.nodes, []
     for column in columns:
         (least, one), (most, other) = _ends(nodes, column)
         known = [value for node in nodes if (value := column.of(node)) is not None]
-        whose = ("", "") if least == most else (f"`{one}`", f"`{other}`")
+        is_named = least != most and _is_ranked(summary, column.field)
+        whose = (f"`{one}`", f"`{other}`") if is_named else ("", "")
         middle = _cell(statistics.median_low(known))
         rows.append([column.title, _cell(least), whose[0], middle, _cell(most), whose[1]])
     return table(["each node", "least", "", "median", "most", ""], rows)

@@ -13,6 +13,7 @@ from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.inspect._named import site_names
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.attacks import attackers
+from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import skimmed
 from p2pgan.record.schema import Scores
 from p2pgan.record.scores import LatestScores
@@ -41,13 +42,15 @@ class ChosenNode:
     """The iterations of the node's best checkpoint, if that checkpoint is used."""
     _site: str | None = None
     """The name of the node's site."""
+    _unranked: str = ""
+    """Why the lowest score does not make it the best node."""
 
     def __str__(self) -> str:
         who = f"node {printable(self.node)}"
         if self._site is not None:
             who += f" at `{printable(self._site)}`"
         if self.among > 1:
-            who += f", the best of {self.among}"
+            who += f", {'one' if self._unranked else 'the best'} of {self.among}"
         if self.best_at is not None:
             who += f", best checkpoint after {self.best_at:,} iterations"
         if self.fid is None:
@@ -60,7 +63,8 @@ class ChosenNode:
             if samples_of(self.scorer) == "samples"
             else "test examples"
         )
-        return f"{who} ({titles_of(self.scorer)['fid']} {fid} on {self.samples:,} {on})"
+        caveat = f"; {self._unranked}" if self._unranked else ""
+        return f"{who} ({titles_of(self.scorer)['fid']} {fid} on {self.samples:,} {on}{caveat})"
 
 
 def taken(run: Run, node: str | None) -> ChosenNode:
@@ -85,7 +89,8 @@ def taken(run: Run, node: str | None) -> ChosenNode:
     if len(saved) > 1 and has_secrets(run.config) and run.config.revision >= 5:
         saved = [max(saved, key=lambda each: run.checkpoint(each).iterations)]
     best_at = {each: run.checkpoint(each).iterations for each in saved if run.kept == "best"}
-    known = _scores_at(run, best_at) if best_at else _scores(run, saved)
+    history = RunHistory.of(run.directory) if run.directory.event_files() else RunHistory()
+    known = _scores_at(run, best_at) if best_at else _scores(history.latest, saved)
     finite = {each: score for each, score in known.items() if score.fid is not None}
     if len(saved) > 1 and not finite:
         raise _without_best(run, has_scores=bool(known))
@@ -104,7 +109,8 @@ def taken(run: Run, node: str | None) -> ChosenNode:
     if (score := known.get(best)) is None:
         return ChosenNode(best, among, None, None, 0, scorer, best_at=at, _site=site)
     fid, fid_all = score.fid, score.fid_all
-    return ChosenNode(best, among, fid, score.ms, score.samples, scorer, fid_all, at, site)
+    why = history.comparability.obstacle(finite, of_all=True)
+    return ChosenNode(best, among, fid, score.ms, score.samples, scorer, fid_all, at, site, why)
 
 
 def _collapsed(run: Run) -> set[str]:
@@ -167,12 +173,8 @@ def _rank(score: Scores) -> list[float]:
     return [math.inf if fid is None else fid for fid in (score.fid_all, score.fid)]
 
 
-def _scores(run: Run, nodes: Sequence[str]) -> dict[str, Scores]:
+def _scores(latest: LatestScores, nodes: Sequence[str]) -> dict[str, Scores]:
     """Returns each node's last scores that were logged no later than its saved checkpoint."""
-    latest = LatestScores()
-    if run.directory.event_files():
-        for record in skimmed(run.directory):
-            latest.add(record)
     return {node: scores for node in nodes if (scores := latest.of_checkpoint(node)) is not None}
 
 

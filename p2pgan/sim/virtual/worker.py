@@ -11,21 +11,18 @@ from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, Protocol
+from typing import Protocol
 
 import msgspec
 from torch import Tensor
 
+from p2pgan.config.virtual import SPLIT_SHARE as SPLIT_SHARE
 from p2pgan.gan.cohort import Trainees
 from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.sim.virtual.timeline import Action, Due, Timeline
-
-SPLIT_SHARE: Final = 0.5
-"""The part of an iteration that a step of MD-GAN takes: workers and coordinator each do about half
-of the work (thesis, section 5.2.3)."""
 
 LossPair = tuple[float | None, float | None]
 """The generator's and the discriminator's loss."""

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import expect
 
-from p2pgan.record.schema import NodeStarted, PeerLost
+from p2pgan.record.schema import NodeStarted, PeerLost, RoundFinished
 from tests.dashboard.page.conftest import Open
 from tools.page_server import dashboard
 
@@ -26,6 +26,21 @@ def test_a_death_in_the_log_shows(show: Open, run: Any) -> None:
         run.write("a", PeerLost(peer="b", reason="silent"), 5.0)
         expect(page.get_by_test_id("legend")).to_contain_text("1 dead")
         expect(page.get_by_test_id("said")).to_have_text("Node b is dead.")
+
+
+def test_the_diagnosis_follows_a_live_log(show: Open, run: Any) -> None:
+    for node in ("a", "b"):
+        run.write(node, NodeStarted(), 0.0)
+    with dashboard(run.directory.path) as url:
+        page = show(url)
+        expect(page.get_by_test_id("legend")).to_contain_text("2 up")
+        expect(page.get_by_test_id("diagnosis")).to_be_hidden()
+        for number in range(1, 5):
+            for node, train_s in (("a", 1.0), ("b", 5.0)):
+                body = RoundFinished(round=number, iterations=number, train_s=train_s)
+                run.write(node, body, 5.0 * number)
+        expect(page.get_by_test_id("diagnosis")).to_contain_text("Node b is 5.0 times slower")
+        expect(page.get_by_test_id("sites")).to_contain_text("20.0 s")
 
 
 BELOW_A_PATH = """

@@ -1,0 +1,51 @@
+/** What holds the run back, which opens the page, and the table of each site's time. */
+
+import { asking, renew } from "./asking.js";
+import { byId, calm, element, td, th } from "./dom.js";
+
+const ASK_MS = 2000;
+
+export class Diagnosis {
+  constructor(host, page) {
+    this.host = host;
+    this.page = page;
+    const ask = asking((answer) => this._draw(answer));
+    this.ask = () => ask([this.run.run, "diagnosis"], {}, this.run.end_s);
+    this.askCalmly = calm(this.ask, ASK_MS);
+  }
+
+  show(run) {
+    const isOther = run.run !== this.run?.run;
+    this.run = run;
+    if (!isOther) return this.askCalmly();
+    this._draw(null);
+    this.ask();
+  }
+
+  _draw(answer) {
+    const { findings = [], note = "", table = [], links = [] } = answer ?? {};
+    const [head = [], ...rows] = table;
+    this.host.hidden = !findings.length;
+    renew(this.host.querySelector("ul"), ...findings.map(item));
+    this.host.querySelector("ul").saved = () => (
+      { kind: "table", head: ["Finding", "Cost", "Remedy"], rows: findings.map(({ what, cost, remedy }) => [what, cost, remedy]) }
+    );
+    const sites = byId("sites");
+    sites.hidden = !rows.length;
+    renew(sites.querySelector("p"), ...(note ? sentence(note) : []));
+    renew(sites.querySelector("thead"), element("tr", {}, ...head.map((name) => element("th", { scope: "col" }, name))));
+    renew(sites.querySelector("tbody"), ...rows.map(row));
+    this.page.map.markLinks(links);
+  }
+}
+
+const row = ([site, ...cells]) => element("tr", {}, th(site), ...cells.map((cell) => td(cell)));
+
+const item = ({ what, cost, remedy }) =>
+  element("li", {}, element("b", {}, ...sentence(what)), ...sentence(` Cost: ${cost}`), ...sentence(` Remedy: ${remedy}`));
+
+/** The parts of a sentence, with its backtick spans as code. */
+function sentence(text) {
+  const parts = `${text.charAt(0).toUpperCase()}${text.slice(1)}.`.split("`");
+  return parts.map((part, i) => (i % 2 ? element("code", {}, part) : part));
+}

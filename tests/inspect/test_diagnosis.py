@@ -1,0 +1,227 @@
+"""The diagnosis names what was planted, in every view, and whatever the clocks say."""
+
+import json
+import math
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import networkx as nx
+import numpy as np
+import pytest
+
+from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.inspect.exports.graph import graph_of
+from p2pgan.inspect.report.page import report
+from p2pgan.inspect.summary import summarise
+from p2pgan.inspect.terminal.overview import summary_text
+from p2pgan.inspect.vectors.mixing import mixing_of
+from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.sim.virtual.faults import Outage
+from tools.reliability.diagnoses import CAUSES, MEGABITS, Scene, mistake, play
+
+pytestmark = pytest.mark.slow
+
+START = datetime(2031, 1, 1, tzinfo=UTC)
+PUSHES = {"exchange": {"draw": "auto"}, "final": "none"}
+Row = dict[str, Any]
+
+
+def scene(edges: str = "ab bc cd da", **settings: Any) -> Scene:
+    graph = nx.Graph()
+    graph.add_edges_from(map(tuple, edges.split()), bandwidth_mbps=20.0, latency_s=0.02)
+    usual = {"iterations": 160, "membership": {"preset": "off"}}
+    return Scene(graph, dict.fromkeys(graph, 0.25), usual | settings)
+
+
+@pytest.fixture(scope="module")
+def troubled(tmp_path_factory: pytest.TempPathFactory) -> RunDirectory:
+    """A ring on which `a` is five times slower, and a vector from `c` to `d` takes 3 s."""
+    ring = scene()
+    ring.iteration_s["a"] *= 5
+    ring.graph["c"]["d"]["bandwidth_mbps"] = MEGABITS / 3
+    return play(ring, tmp_path_factory.mktemp("troubled"))
+
+
+def rows_of(run: RunDirectory) -> list[Row]:
+    return [*map(json.loads, run.events.read_text().splitlines())]
+
+
+def as_daemons(rows: list[Row], folder: Path, ahead_s: dict[str, float]) -> RunDirectory:
+    """Writes the logs that some nodes would have written as daemons with these clocks."""
+    run = RunDirectory.create(folder / "daemons", name="daemons")
+    for node, shift_s in ahead_s.items():
+        own = [rows[0] | {"time": None}, *(row for row in rows[1:] if row["node"] == node)]
+        run.node_events(node).parent.mkdir(parents=True)
+        with run.node_events(node).open("w") as file:
+            for seq, row in enumerate(own):
+                wall = (START + timedelta(seconds=row["time_s"] + shift_s)).isoformat()
+                envelope = {"schema": "1.0", "run": "r", "node": node, "seq": seq, "wall": wall}
+                print(json.dumps({"clock": 0} | row | envelope), file=file)
+    return run
+
+
+def found(log: Log) -> list[tuple[str, Any]]:
+    return [(one.kind, one.nodes or one.links) for one in summarise(log).diagnosis.findings]
+
+
+@pytest.mark.parametrize(("seed", "cause"), [*enumerate([*CAUSES, "healthy", "healthy"], 27)])
+def test_a_planted_cause_is_named_first(seed: int, cause: str, tmp_path: Path) -> None:
+    assert mistake(seed, cause, tmp_path) == ""
+
+
+def test_all_views_open_with_the_same_diagnosis(troubled: RunDirectory) -> None:
+    summary, watched = summarise(troubled), WatchedRun("run", troubled)
+    list(watched.look())
+    assert watched.diagnosed.current() == summary.diagnosis
+    assert summary_text(summary).split("\n\n")[1].startswith("held back node `a` is 5.0 times")
+    page = report(troubled, START, {})
+    assert page.index("<code>a</code> is 5.0 times") < page.index("Main figures")
+    assert 'class="edge poor"' in page
+    assert "no failures" not in page
+    assert "longer" not in summary.diagnosis.advice("train longer, with more `--iterations`")
+    slow, fast, *_ = summary.diagnosis.sites
+    assert (slow.training_s, fast.training_s) == pytest.approx((200, 40))
+    assert fast.waiting_s == pytest.approx(160, rel=0.1)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_clocks_need_not_agree(troubled: RunDirectory, tmp_path: Path, seed: int) -> None:
+    rng = np.random.default_rng(seed)
+    run = as_daemons(rows_of(troubled), tmp_path, {one: rng.uniform(-500, 500) for one in "abcd"})
+    assert found(run) == found(troubled) == [("slow_node", ["a"]), ("slow_link", [("c", "d")])]
+    link = graph_of(run, "json").graph["c"]["d"]
+    assert link["bandwidth_mbps"] == pytest.approx(MEGABITS / 3, rel=0.05)
+
+
+def test_one_log_tells_of_its_neighbors(troubled: RunDirectory, tmp_path: Path) -> None:
+    log = as_daemons(rows_of(troubled), tmp_path, {"d": 0}).node_events("d")
+    assert found(log) == found(troubled)
+    assert "no log of `a` and `c`" in summarise(log).diagnosis.note
+
+
+def test_a_healthy_run_raises_no_alarm_while_it_runs(tmp_path: Path) -> None:
+    rows = rows_of(play(scene(), tmp_path))
+    for end in range(1, len(rows), 23):
+        assert found(as_daemons(rows[:end], tmp_path / str(end), dict.fromkeys("abcd", 0))) == []
+
+
+def test_the_export_simulates_the_same_run(troubled: RunDirectory, tmp_path: Path) -> None:
+    graph = graph_of(troubled, "json").graph
+    assert graph["a"]["b"]["latency_s"] == pytest.approx(0.02, rel=0.1)
+    again = play(Scene(graph, dict(graph.nodes(data="iteration_s")), scene().settings), tmp_path)
+    assert summarise(again).virtual_s == pytest.approx(summarise(troubled).virtual_s, rel=0.05)
+
+
+def test_a_dead_bridge_splits_the_overlay(tmp_path: Path) -> None:
+    line = scene("ab bc cd", **PUSHES)
+    line.blocked = {("b", "c"), ("c", "b")}
+    run = play(line, tmp_path)
+    assert found(run) == [("dead_link", [("b", "c")]), ("split", ["a", "b"])]
+    assert graph_of(run, "json").graph["b"]["c"]["loss"] == 1
+    assert 'class="edge dead"' in report(run, START, {})
+
+
+def test_rare_exchanges_leave_parts_unmixed(tmp_path: Path) -> None:
+    rare = {"draw": "auto", "probability": 0.03}
+    line = scene("ab bc cd de ef", exchange=rare, final="none", iterations=240)
+    assert [kind for kind, _ in found(play(line, tmp_path))] == ["split"]
+
+
+def test_a_restart_without_a_checkpoint_discards_work(tmp_path: Path) -> None:
+    ring = scene(**PUSHES)
+    ring.outages = [Outage(kind="crash", nodes=frozenset("b"), from_s=15, to_s=30)]
+    assert found(play(ring, tmp_path)) == [("absent_node", ["b"]), ("discarded", ["b"])]
+
+
+def test_the_shares_are_near_those_of_the_replayed_mixing(tmp_path: Path) -> None:
+    run = play(scene("ab ac ad de", **PUSHES), tmp_path)
+    shares = [site.share for site in summarise(run).diagnosis.sites]
+    assert shares == pytest.approx(mixing_of(run)[0].influence_NN.mean(0).tolist(), abs=0.05)
+
+
+@pytest.mark.parametrize(
+    ("period_s", "lost_s", "expected"),
+    [(2, math.inf, []), (8, math.inf, [("slow_node", ["c"])]), (2, 11, [("absent_node", ["c"])])],
+)
+def test_a_site_of_a_study_judges_the_others(
+    tmp_path: Path, period_s: float, lost_s: float, expected: list[Any]
+) -> None:
+    rows: list[Row] = []
+
+    def log(time_s: float, kind: str, **fields: Any) -> None:
+        rows.append({"node": "a", "time_s": time_s, "kind": kind, **fields})
+
+    log(0, "run_started", config={"algorithm": "gossip-sites"}, versions={}, study="s")
+    log(0, "node_started")
+    made = dict.fromkeys("abc", 20)
+    for number in range(1, 21):
+        log(2 * number, "round_finished", round=number, iterations=number, train_s=2)
+    for site, each_s, end_s in (("b", 2, math.inf), ("c", period_s, lost_s)):
+        log(0, "peer_joined", peer=site)
+        made[site] = int(min(20, end_s / each_s))
+        for number in range(1, made[site] + 1):
+            vector = {"round": number, "nets": ["G"], "exchange": f"{site}.0.{number}", "bytes": 9}
+            for kind in ("vector_received", "vector_mixed"):
+                log(each_s * number, kind, peer=site, origin=site, **vector)
+    if lost_s < math.inf:
+        log(lost_s, "peer_lost", peer="c", reason="silent")
+    run = as_daemons(sorted(rows, key=lambda row: row["time_s"]), tmp_path, {"a": 0})
+    members = [{"name": site, "iterations": count} for site, count in made.items()]
+    run.study_status.parent.mkdir()
+    run.study_status.write_text(json.dumps({"members": members}))
+    assert found(run) == expected
+    assert summarise(run).diagnosis.sites[2].share == made["c"] / sum(made.values())
+
+
+@pytest.mark.parametrize(
+    ("config", "is_averaged", "why"),
+    [
+        ({"dataset": "digits"}, False, ""),
+        ({"dataset": "digits"}, True, "same generator"),
+        ({"dataset": "own", "score": {"all_sites": True}}, False, "own test images"),
+        ({"dataset": "sites:x"}, False, "own test images"),
+        ({"dataset": "sites:x", "score": {"all_sites": True}}, False, ""),
+    ],
+)
+def test_only_comparable_scores_are_ranked(
+    tmp_path: Path, config: Row, is_averaged: bool, why: str
+) -> None:
+    rows: list[Row] = [{"kind": "run_started", "config": config, "versions": {}}]
+    for node, fid in (("a", 170), ("b", 375)):
+        scores = {"kind": "scores", "node": node, "round": 1, "iterations": 8, "samples": 64}
+        rows.append({"kind": "averaged", "node": node, "origin": "a", "nodes": 2})
+        rows.append(scores | {"fid": fid, "after": "average" if is_averaged else None})
+    run = as_daemons([row | {"time_s": 0} for row in rows], tmp_path, {"a": 0, "b": 0})
+    summary = summarise(run)
+    assert why in summary_text(summary)
+    assert ("375 (`b`)" in summary_text(summary)) == bool(summary.verdict.worst) == (not why)
+    assert ("better to worse" in report(run, START, {})) == (not why)
+
+
+def test_a_sender_that_drops_its_vector_does_not_halt_a_watched_log(tmp_path: Path) -> None:
+    rows: list[Row] = [{"kind": "run_started", "config": {}, "versions": {}, "time_s": 0}]
+    for number in range(1, 4):
+        vector = {"round": number, "nets": ["G"], "exchange": f"a.0.{number}", "bytes": 9}
+        for node, peer, kind in (("a", "b", "sent"), ("b", "a", "dropped"), ("a", "b", "dropped")):
+            event = {"kind": f"vector_{kind}", "time_s": len(rows), "reason": "late"}
+            rows.append(vector | event | {"node": node, "peer": peer})
+    watched = WatchedRun("run", as_daemons(rows, tmp_path, {"a": 0, "b": 0}))
+    list(watched.look())
+    assert watched.timeline.count == len(rows) + 1
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_gaps_and_absurd_numbers_break_nothing(
+    troubled: RunDirectory, tmp_path: Path, seed: int
+) -> None:
+    rng, (first, *rest) = np.random.default_rng(seed), rows_of(troubled)
+    kept, spoiled = rng.choice([0.02, 0.3, 0.9]), rng.choice([0.05, 1])
+    rows = [row for row in rest if rng.random() < kept]
+    for row in rows:
+        for key in ("time_s", "train_s", "exchange_s", "bytes", "iterations", "round", "weight"):
+            if key in row and rng.random() < spoiled:
+                row[key] = int(rng.choice([0, 0, -1, 1, 10**9]))
+    run = as_daemons([first, *rows], tmp_path, dict.fromkeys("abcd"[: 1 + seed % 4], 0))
+    assert summary_text(summarise(run))
+    assert graph_of(run, "json")
