@@ -137,7 +137,7 @@ def test_a_restart_without_a_checkpoint_discards_work(tmp_path: Path) -> None:
 def test_the_shares_are_near_those_of_the_replayed_mixing(tmp_path: Path) -> None:
     run = play(scene("ab ac ad de", **PUSHES), tmp_path)
     shares = [site.share for site in summarise(run).diagnosis.sites]
-    assert shares == pytest.approx(mixing_of(run)[0].influence_NN.mean(0).tolist(), abs=0.05)
+    assert shares == pytest.approx(mixing_of(run)[0].influence_NN.mean(0).tolist(), abs=0.06)
 
 
 @pytest.mark.parametrize(

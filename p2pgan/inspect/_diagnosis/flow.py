@@ -67,7 +67,7 @@ def shares(run: Evidence) -> dict[str, float]:
     """
     amounts: dict[str, float] = {**run.contributions}
     if not amounts and all(absent_s(run, name) >= run.duration_s for name in run.unlogged):
-        kept_N = np.ones(len(run.nodes))
+        kept_N: npt.NDArray[np.floating] = np.ones(len(run.nodes))
         if (weights_NN := _weights(run)) is not None:
             if COORDINATOR in run.nodes:
                 kept_N = np.array([float(name == COORDINATOR) for name in run.nodes])

@@ -59,6 +59,7 @@ def test_named_sites_go_by_their_names(show, tmp_path, say):
     run.directory.events.unlink()
     shards = {node: schema.Shard(images=9, classes=[7, 2]) for node in "01"}
     config = {"algorithm": "gossip", "dataset": "sites:/data/north|/data/<b>|"}
+    config["score"] = {"all_sites": True}
     run.write("", schema.RunStarted(config=config, versions={}, shards=shards), 0)
     for node, fid in ("0", 50), ("1", 150):
         run.write(node, schema.NodeStarted(), 0)

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import expect
 
-from p2pgan.record.schema import NodeStarted, PeerLost, RoundFinished
+from p2pgan.record.schema import NodeStarted, PeerLost, RoundFinished, RunStarted
 from tests.dashboard.page.conftest import Open
 from tools.page_server import dashboard
 
@@ -29,6 +29,7 @@ def test_a_death_in_the_log_shows(show: Open, run: Any) -> None:
 
 
 def test_the_diagnosis_follows_a_live_log(show: Open, run: Any) -> None:
+    run.write("", RunStarted(config={}, versions={}, time="virtual"), 0.0)
     for node in ("a", "b"):
         run.write(node, NodeStarted(), 0.0)
     with dashboard(run.directory.path) as url:
