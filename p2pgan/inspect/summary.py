@@ -1,9 +1,10 @@
 """The summary of a run, from its log alone."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import islice
 from typing import Any, Protocol
 
 import msgspec
@@ -59,6 +60,8 @@ from p2pgan.types import COORDINATOR
 
 SILENT_AFTER_S = 120.0
 """An unfinished run counts as running while its last record is younger than this."""
+
+_BATCH = 500
 
 SETTINGS = ("algorithm", "dataset", "partition", "seed", "minutes")
 """Keys of the configuration that a summary repeats."""
@@ -251,7 +254,7 @@ def read_summary(
     """Like `summarise`, but also returns the `RunHistory` that was built from the log."""
     vectors = vectors or VectorTally(ids=ids_in(log))
     collected, timings = _Collected(vectors), Timings()
-    for records in filter(None, map(list, skimmed_gulps(log))):
+    for records in _batches(log):
         collected.add(records)
         timings.add_all(records)
         for reader in others:
@@ -275,6 +278,13 @@ def read_summary(
             site = msgspec.json.decode(log.study_status.read_bytes(), type=StudySite)
             summary = msgspec.structs.replace(summary, study=site)
     return summary, collected.history
+
+
+def _batches(log: Log) -> Iterator[list[Record]]:
+    """Yields the records in batches that stay in the processor's cache for all passes over them."""
+    for gulp in map(iter, skimmed_gulps(log)):
+        while batch := list(islice(gulp, _BATCH)):
+            yield batch
 
 
 def result_of(log: Log) -> dict[str, Any]:

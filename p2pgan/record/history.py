@@ -86,7 +86,7 @@ class RunHistory:
         match body := record.body:
             case schema.RoundFinished():
                 self._used_s[node] = body.used_s or 0.0
-                if any(math.isfinite(x) for x in (body.loss_d, body.loss_g) if x is not None):
+                if _is_finite(body.loss_d) or _is_finite(body.loss_g):
                     self._had_losses.add(node)
                 elif node in self._had_losses and node != COORDINATOR:
                     self.diverged.add(node)
@@ -294,6 +294,10 @@ class RunHistory:
             common = math.inf
         ranked = (Ranked(node, self._up_to(node, common)[-1][1]) for node in living)
         return sorted(ranked, key=lambda one: one.fid)
+
+
+def _is_finite(value: float | None) -> bool:
+    return value is not None and math.isfinite(value)
 
 
 def figure_in(tables: object, *keys: str) -> float:

@@ -67,7 +67,7 @@ def _slow_machines(run: Evidence) -> Iterator[Finding]:
     node = run.nodes[name]
     usual = typical(one.trained for other, one in run.trainers.items() if other not in slow)
     if run.is_timed or run.is_study or node.trained * _SLOW < usual:
-        cost = f"{quoted(name)} made {node.trained:,} iterations and others {usual:,.0f}"
+        cost = f"node {quoted(name)} made {node.trained:,} iterations and others {usual:,.0f}"
         cost += ", so its images count less" if node.trained < usual else ""
         remedy, severity = _FASTER, (1 - 1 / factor) * len(slow) / len(run.trainers)
     else:
@@ -100,7 +100,7 @@ def _awaited_peers(run: Evidence) -> Iterator[Finding]:
             kind="slow_node",
             nodes=[peer],
             what=f"node {quoted(peer)} comes late to meetings: it is slow, or waits for others",
-            cost=f"{quoted(name)} waited {duration_text(waited_s)} for it",
+            cost=f"node {quoted(name)} waited {duration_text(waited_s)} for it",
             remedy="see its own log, or use `--minutes`, with which no one waits for a slow node",
             severity=run.share_of(waited_s),
         )
