@@ -83,7 +83,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     iteration count start afresh."""
     withdrawn_slots: Annotated[tuple[int, ...], LATER] = ()
     """The generator's slots of sites that have withdrawn from an earlier run, which no node takes
-    while others are free. `--from` sets it. In a study, slots follow from the sites' keys."""
+    while others are free. `--from` sets it."""
     iterations: Annotated[int, SOME] = 3000
     """Generator steps per node. With `fl.fraction`, only a worker that is chosen in every round
     takes that many."""

@@ -596,7 +596,8 @@ def _by_content(
 def _spared(found: FittedImages, groups: list[str], is_test: np.ndarray) -> np.ndarray:
     if (rules := RULES.get()).least == 1:
         return is_test
-    split = Split([file.label for file in found.files], groups, found.digests)
+    labels = [file.label if rules.spares_classes else "" for file in found.files]
+    split = Split(labels, groups, found.digests)
     return split.spared(is_test, rules.least, keeps_small=rules.keeps_small)
 
 

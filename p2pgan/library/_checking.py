@@ -30,7 +30,7 @@ from p2pgan.run._min_patients import (
     warnings_of,
     whole_shards,
 )
-from p2pgan.run._reading import read_sites, wanted_shape
+from p2pgan.run._reading import check_labeled, read_sites, wanted_shape
 from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import Say
@@ -61,6 +61,7 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
             wanted = replace(wanted, is_shared=True, shows_skipped=True)
             only = absolute(paths[0]) if len(paths) == 1 else None
             sites, plan = read_sites(config, wanted, said.append, only)
+            check_labeled(config, sites)
             census = _census(config, sites, said.append)
     finally:
         lines = [line for line in said if is_of_plan(line)]

@@ -737,7 +737,7 @@ class Settings(TypedDict, total=False):
     iteration count start afresh."""
     withdrawn_slots: tuple[int, ...]
     """The generator's slots of sites that have withdrawn from an earlier run, which no node takes
-    while others are free. `--from` sets it. In a study, slots follow from the sites' keys."""
+    while others are free. `--from` sets it."""
     iterations: int
     """Generator steps per node. With `fl.fraction`, only a worker that is chosen in every round
     takes that many."""

@@ -158,6 +158,7 @@ def found(
         limit_s=limit_s,
         guarantee=_guarantee.promised(plan, site.name),
         first_age=study_family(plan).first_age(),
+        withdrawn_slots=config.withdrawn_slots,
         continues=bool(config.start_from) and kind.traits.starts_by_site,
         rotates=rotates,
         is_paced=kind.traits.is_paced and not given.keys() & {"exchange_every", "exchange_epochs"},

@@ -4,6 +4,7 @@ A smaller class is left out of that site's shard, whatever the model is. A site 
 classes keeps them, and its training step waits until all sites together have enough patients.
 """
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -143,7 +144,11 @@ def warnings_of(census: Census) -> list[str]:
         if census.is_complete and (lacking := census.lacking()):
             line += f"; the generator will lack {names_text(lacking, 20)}"
         lines.append(line)
-        if not census.pools and any(replace(census, pools=True).having("pooled").values()):
+        # A pool may be larger than these counts, because it gives up no test images.
+        holders = Counter(name for own in census.patients.values() for name in own)
+        small = (name for own in census.having("left out").values() for name in own)
+        could_pool = not census.is_complete or any(holders[name] > 1 for name in small)
+        if could_pool and not census.pools:
             lines.append(_POOLING)
     if listed := classes_text(census.having("pooled")):
         lines.append(
@@ -163,7 +168,7 @@ def trained_classes(config: RunConfig, data: Dataset, names: Sequence[str]) -> t
 def small_sites(config: RunConfig) -> list[bool]:
     """Reads this process's sites, and tells for each whether none of its groups reaches the limit.
 
-    Such a site has no say in the run's size, color and use of classes. The list is empty if the run
+    Such a site has no say in the reading plan and the use of classes. The list is empty if the run
     has no sites or no limit, or if the images cannot be read, which starting the run reports.
     """
     if config.revision < 7 or patient_limit(config) == 1 or not has_own(config):
@@ -212,7 +217,8 @@ def without_unlisted(
         return None
     data = with_enough_tests(_of_first_classes(own.dataset, len(config.classes)), lines.append)
     fewer = f"fewer than {patients_text(data, config.site.min_patients)}"
-    for line in (*lines, _left_out_text(fewer, classes_text({"": unlisted}))):
+    lines += census_of(config, whole_shards(sites), names).table()
+    for line in (*lines, _left_out_text(fewer, classes_text({"": unlisted})), _POOLING):
         say(line)
     return {site: optional.own_images.OwnImages(data, config.classes)}, plan
 

@@ -1,7 +1,7 @@
 """Reads a run's images by its settings, and words those that all sites must share."""
 
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -16,7 +16,7 @@ from p2pgan.config.toml import value_of
 from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
 from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
-from p2pgan.errors import DataError
+from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import task_of
 from p2pgan.user_code import is_own
 
@@ -94,6 +94,7 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         skip=site.skip,
         together=site.together,
         counts_patients=config.revision > 6,
+        spares_classes=config.uses_labels,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
@@ -200,3 +201,17 @@ def wanted_shape(config: RunConfig, shape: tuple[int, int, int]) -> "optional.ow
         together=config.site.together,
         test_share=config.site.test_share,
     )
+
+
+def check_labeled(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> None:
+    """Raises `ConfigError` if the run is conditional, and a site's images have no classes."""
+    bare = [site for site, own in sites.items() if not own.classes]
+    if config.train.conditional and bare:
+        labels = "`data=(images, labels)`" if held_images(config) else "a subfolder for each class"
+        labels += "" if held_images(config) else " or a table of labels"
+        whose = f" of `{bare[0]}`" if len(bare) < len(sites) else ""
+        raise ConfigError(
+            message=f"`train.conditional=true` needs labels, but the images{whose} have no classes",
+            hint=f"provide {labels}, or use `--set train.conditional=false`",
+            at="--data" if config.data is not None else "--dataset",
+        )

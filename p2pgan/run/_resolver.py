@@ -26,14 +26,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run._min_patients import NoLargeClassError, small_sites
 from p2pgan.run._reading import patient_limit
-from p2pgan.run._situation import (
-    SMALL_SIDE,
-    Situation,
-    Way,
-    check_folders,
-    has_own_images,
-    surveys_of,
-)
+from p2pgan.run._situation import SMALL_SIDE, Situation, check_folders, has_own_images, surveys_of
 from p2pgan.run.components import Clock
 from p2pgan.run.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
 from p2pgan.run.prepare import check_images, prepare_all
@@ -160,12 +153,14 @@ def best_settings(
 
 def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     resolved = Resolved(replace(run, given=_settled_keys(run.config, run.given)))
-    resolved.take(_of_start(run.config, run.way), "the checkpoint of `--from` has it")
+    resolved.take(_of_start(run.config), "the checkpoint of `--from` has it")
     if run.config.defaults == "plain":
         _keep_limit(resolved)
         return resolved
     if not run.sites and run.config.virtual.train == "networks":
         resolved.run = replace(resolved.run, sites=surveys_of(run.config, run.data_dir))
+    if run.small and (plan := run.plan_of_large_sites()):
+        resolved.take({"site.plan": plan}, "small sites follow the others")
     is_settled = run.config.classes or not resolved.open({"train.conditional": True})
     if not (is_settled or is_single(run.config.model)):
         check_folders(run.config, resolved.run.sites, run.data_dir)
@@ -438,7 +433,7 @@ def _held_back(run: Situation) -> set[str]:
     return held
 
 
-def _of_start(config: RunConfig, way: Way) -> dict[str, Any]:
+def _of_start(config: RunConfig) -> dict[str, Any]:
     """Returns the `model`, class settings and withdrawn slots of the checkpoint `start_from`.
 
     The class settings come from the `run.toml` of the run that saved the checkpoint, or else are
@@ -465,6 +460,6 @@ def _of_start(config: RunConfig, way: Way) -> dict[str, Any]:
     elif not pair.classes:
         values["train.conditional"] = False
     # Only weights that all sites share remember a slot that was erased.
-    if withdrawn and not pair.kind.slots and config.revision > 6 and way != "study":
+    if withdrawn and not pair.kind.slots and config.revision > 6:
         values["withdrawn_slots"] = sorted(withdrawn)
     return values

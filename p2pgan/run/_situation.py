@@ -9,6 +9,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from p2pgan import optional
 from p2pgan.config._model_kind import TRAITS, Family, ModelKind, model_kind
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
@@ -19,7 +20,7 @@ from p2pgan.data.examples import Examples
 from p2pgan.data.folder import class_names
 from p2pgan.data.images import sources
 from p2pgan.data.images._classes import check_not_patients, with_classes
-from p2pgan.data.images._plan import Place, why_no_classes
+from p2pgan.data.images._plan import Place, planned, why_no_classes
 from p2pgan.data.images._words import may_be_patients
 from p2pgan.data.images.sources import Survey
 from p2pgan.data.images.tree import ImageTree
@@ -225,10 +226,18 @@ class Situation:
     def led_by_large_sites(self, are_small: Sequence[bool]) -> "Situation":
         """Returns this run with the image shape that it would have without its small sites."""
         small = [place for place, is_small in enumerate(are_small) if is_small]
-        large = [one for n, one in enumerate(_places(self.config, self.data_dir)) if n not in small]
         with reading_rules(self.config):
-            shape = sources.survey_sites(large)[0].shape
+            shape = sources.survey_sites(self._places_without(small))[0].shape
         return replace(self, sites=[site._replace(shape=shape) for site in self.sites], small=small)
+
+    def plan_of_large_sites(self) -> str:
+        """Returns the `site.plan` that the run would have without its small sites."""
+        large, store = self._places_without(self.small), optional.image_cache.usual_store()
+        with reading_rules(self.config), planned(large, store, self.sites[0].shape) as reading:
+            return str(reading.plan)
+
+    def _places_without(self, small: Collection[int]) -> list[Place]:
+        return [one for n, one in enumerate(_places(self.config, self.data_dir)) if n not in small]
 
     def model_name(self, family: Family) -> str:
         """Returns the name of the family's model for the run's images and sites.

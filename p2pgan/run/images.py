@@ -35,10 +35,10 @@ from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import task_of
 from p2pgan.overlay.graph import composed
 from p2pgan.run._reading import Say as Say
+from p2pgan.run._reading import check_labeled, read_sites, reading_rules, wanted_shape
 from p2pgan.run._reading import has_secrets as has_secrets
 from p2pgan.run._reading import held_images as held_images
 from p2pgan.run._reading import picture_shape as picture_shape
-from p2pgan.run._reading import read_sites, reading_rules, wanted_shape
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import SITE_SEPARATOR
 
@@ -222,7 +222,7 @@ def with_plan(config: RunConfig, images: RunImages) -> RunConfig:
 
 def _alone(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> RunImages:
     (own,) = sites.values()
-    _check_classes(config, own)
+    check_labeled(config, {"": own})
     return RunImages(own.dataset, own.dataset, own.classes)
 
 
@@ -230,8 +230,7 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
     """Joins the data sets of all sites into one, and records which indices belong to each site."""
     owns = list(sites.values())
     classes = max((own.classes for own in owns), key=len)
-    for site, own in sites.items():
-        _check_classes(config, own, site if classes else "")
+    check_labeled(config, sites)
     data = [own.dataset for own in owns]
     forms = {
         f"inputs {d.images.shape[1:]} with targets {d.training_targets.shape[1:]} of "
@@ -392,18 +391,6 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
         say(
             f"warning: {len(shard)} images{whose} to train on, fewer than a batch{size}: "
             "batches will repeat images, so a smaller `--batch-size` is cheaper"
-        )
-
-
-def _check_classes(config: RunConfig, own: "optional.own_images.OwnImages", site: str = "") -> None:
-    if config.train.conditional and not own.classes:
-        labels = "`data=(images, labels)`" if held_images(config) else "a subfolder for each class"
-        labels += "" if held_images(config) else " or a table of labels"
-        whose = f" of `{site}`" if site else ""
-        raise ConfigError(
-            message=f"`train.conditional=true` needs labels, but the images{whose} have no classes",
-            hint=f"provide {labels}",
-            at="--data" if config.data is not None else "--dataset",
         )
 
 

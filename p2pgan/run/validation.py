@@ -55,6 +55,17 @@ def check_settings(
     check_together(config, chosen, pair)
     check_secure(config, chosen, len(overlay.nodes))
     check_exchange(config, chosen, overlay)
+    _check_withdrawn(config, pair)
+
+
+def _check_withdrawn(config: RunConfig, pair: Model) -> None:
+    count = pair.sites[1] if pair.sites else 0
+    if wrong := [slot for slot in config.withdrawn_slots if not 0 <= slot < count]:
+        raise ConfigError(
+            message=f"the model `{pair.name}` has no slot {wrong[0]}",
+            at="withdrawn_slots",
+            hint="leave it out; `--from` sets it",
+        )
 
 
 def check_exchange(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> None:

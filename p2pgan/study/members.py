@@ -55,6 +55,8 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The differential privacy that every site must give at least."""
     first_age: Count | None = None
     """The iterations that the generator had before the study; `None` if that is not known."""
+    withdrawn_slots: tuple[Count, ...] = ()
+    """The setting of that name: the slots that no site takes while others are free."""
     continues: bool = False
     """Whether the founder began from an earlier generator with a part for each site."""
     rotates: bool = False
@@ -240,7 +242,8 @@ class Members:
             name: name if self.protocol == 1 else one.key.hex()
             for name, one in [*self.admitted.items()][: self.room]
         }
-        slots = SizeTable.of(shape, ids.values(), is_trusting=True).slots
+        withdrawn = self.terms.withdrawn_slots
+        slots = SizeTable.of(shape, ids.values(), is_trusting=True, _withdrawn=withdrawn).slots
         return SizeTable(shape, {name: slots[one] for name, one in ids.items()}, is_trusting=True)
 
     def _slots_of(self, sites: Iterable[str], shape: tuple[int, ...]) -> list[int]:

@@ -44,6 +44,16 @@ def test_it_warns_if_there_are_more_sites_than_slots(sites, slots, is_warned):
     assert any("2 sites share" in line for line in Forecast(plan, 0.1).lines()) == is_warned
 
 
+@pytest.mark.parametrize(
+    ("model", "is_secure", "is_warned"),
+    [("joint-17-gray", True, True), ("joint-17-gray", False, False), ("mlp-digits", True, False)],
+)
+def test_it_warns_that_secure_sums_show_each_sites_classes(sites, model, is_secure, is_warned):
+    plan = plan_of(sites, algorithm="fl-gan", fl__secure=is_secure, model=model)
+    lines = Forecast(plan, 0.1).lines()
+    assert any("`fl.secure` does not hide" in line for line in lines) == is_warned
+
+
 def test_a_run_directory_as_the_start_is_answered_with_its_checkpoint(sites, tmp_path):
     (path := tmp_path / "nodes" / "west" / "checkpoint.safetensors").parent.mkdir(parents=True)
     path.touch()

@@ -16,6 +16,7 @@ from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.results import _erasure
 from p2pgan.run.results.saved import Run
+from p2pgan.study.folder import StudyFolder
 from tests.docs import terminal
 from tests.docs.terminal import done
 from tests.sites import write_shaded
@@ -163,3 +164,14 @@ def test_no_site_of_a_later_run_inherits_the_slot_of_one_that_has_withdrawn(path
         assert first != gone
         assert slots == (before - gone) | first
         start = later / "nodes/1/checkpoint.safetensors"
+
+
+@pytest.mark.slow
+def test_no_site_of_a_later_study_inherits_a_withdrawn_slot(path, stored, tmp_path):
+    (gone,) = slots_in(path)[1]
+    p2pgan.open(path).withdraw("north", force=True)
+    start, images = path / "nodes/1/checkpoint.safetensors", stored.parent / "south"
+    options = f"--data {images} --address 127.0.0.1:5550 --from {start} {QUICK}"
+    done(f"study new {tmp_path / 'study'} {options}")
+    members = StudyFolder(tmp_path / "study").members()
+    assert members.terms.withdrawn_slots == (gone,)

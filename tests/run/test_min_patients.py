@@ -229,6 +229,10 @@ def test_no_layout_model_fallback_or_way_trains_on_a_small_group(tmp_path, monke
         "site.min_patients=16 privacy.epsilon=5",
         "site.small_groups=pool train.augment=true",
         "site.small_groups=pool algorithm=md-gan",
+        "site.small_groups=pool revision=6",
+        "withdrawn_slots=-1",
+        "withdrawn_slots=999",
+        "withdrawn_slots=1 model=mlp-digits",
         "site.small_groups=pool robust.generator=median",
     ],
 )
@@ -320,6 +324,45 @@ def test_a_small_site_has_no_say_in_size_color_and_classes(site, tmp_path):
     np.savez(paths[1], x=images[:6])
     with pytest.raises(P2PGanError, match="few"):
         started(sources("site.small_groups=pool").with_sites(paths), tmp_path)
+    with pytest.raises(ConfigError, match=r"few.* have no classes"):
+        checked(sources("site.small_groups=pool"), paths, tmp_path / "sheet.png", print)
+
+
+def test_a_small_site_has_no_say_in_the_gray_window(tmp_path):
+    rng, paths = np.random.default_rng(0), [tmp_path / "a.npy", tmp_path / "few.npy"]
+    np.save(paths[0], rng.integers(4096, size=(40, 24, 24), dtype="u2"))
+    np.save(paths[1], rng.integers(16384, size=(8, 24, 24), dtype="u2"))
+    given = sources("site.small_groups=pool")
+    alone, both = (started(given.with_sites(some), tmp_path)[0] for some in (paths[:1], paths))
+    report = checked(given, paths, tmp_path / "sheet.png", print)
+    assert both.config.site.plan == alone.config.site.plan == report["settings"]["site.plan"]
+
+
+def test_the_rare_classes_of_a_small_site_do_not_cost_the_others_theirs(site, tmp_path):
+    paths = [site("a", {0: 15, 1: 15}), site("b", {0: 15, 1: 16})]
+    paths.append(site("few", dict.fromkeys(range(6), 1)))
+    plan, _ = started(sources("site.small_groups=pool").with_sites(paths), tmp_path)
+    assert plan.config.train.conditional
+
+
+def test_classes_that_a_run_does_not_use_cost_it_no_test_images(site, tmp_path):
+    given = sources("train.conditional=false").with_sites([site("a", {0: 10, 1: 10})])
+    assert not any("scores use training images" in line for line in started(given, tmp_path)[1])
+
+
+def test_pooling_is_advised_if_only_the_test_images_are_missing_from_a_pool(site, tmp_path):
+    paths = [site("a", {0: 60, 1: 5}), site("b", {0: 61, 1: 5})]
+    plan, said = started(sources("site.test_share=0.4").with_sites(paths), tmp_path)
+    assert 1 in plan.dataset.test_labels
+    assert any("small_groups=pool" in line for line in said)
+
+
+def test_a_site_that_keeps_a_small_class_to_itself_sees_the_table_and_the_option(site, tmp_path):
+    values = {"data": str(site("a", {0: 30, 1: 30, 2: 5})), "classes": ["0", "1"], "nodes": 1}
+    config, said = with_settings(sources("model=pixel-24-gray").config(), values), []
+    prepare(with_settings(config, {"train.conditional": True}), tmp_path, said.append)
+    assert any(line.startswith("2 ") and "left out" in line for line in said)
+    assert any("small_groups=pool" in line for line in said)
 
 
 @pytest.mark.slow

@@ -22,12 +22,13 @@ from p2pgan.run.prepare import prepare
 from p2pgan.run.results._gaps import shortness
 from p2pgan.run.results.saved import Run
 from p2pgan.study import _classes, _pace
-from p2pgan.study._families import first_contribution
+from p2pgan.study._families import first_contribution, study_family
 from p2pgan.study.replica import Replica
 from p2pgan.study.training import Means, SiteTrainer, codec_of
 from tests.daemon.forked import Forked
 from tests.docs import terminal
 from tests.docs.terminal import done
+from tests.gan.sites.plans import plan_of
 from tests.sites import write_shaded
 from tests.study.processes import free_address, run_both, status
 from tests.study.world import CODEC, VALUES, Site, call, founded, member, sent, signer
@@ -305,3 +306,10 @@ def test_a_class_that_comes_too_late_for_a_part_is_reported(tmp_path, monkeypatc
     sampled = terminal.p2pgan("sample b --count 1 --out samples")
     for output in (founder.output, other.output, sampled.output):
         assert "no images of `light`" in output
+
+
+@pytest.mark.usefixtures("pretrained")
+@pytest.mark.parametrize(("revision", "age"), [(6, None), (7, 0)])
+def test_a_study_that_earlier_releases_can_join_counts_its_age_as_they_do(tmp_path, revision, age):
+    write_shaded(tmp_path / "a", "dark", side=17)
+    assert study_family(plan_of(f"sites:{tmp_path}", revision=revision)).first_age() == age

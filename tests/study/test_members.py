@@ -244,3 +244,10 @@ def test_a_signature_of_another_key_is_no_statement_of_the_founder():
         members.merge([forged], "b")
     with pytest.raises(RemoteProtocolError, match="signature"):
         type(members)(msgspec.structs.replace(members.founding, key=signer("b").key))
+
+
+@pytest.mark.parametrize("slot", range(4))
+def test_no_site_takes_a_withdrawn_slot_while_others_are_free(slot):
+    members = founded("abc")
+    members.terms = msgspec.structs.replace(members.terms, withdrawn_slots=(slot,))
+    assert {*members.size_table((1, 4, 1)).slots.values()} == {0, 1, 2, 3} - {slot}

@@ -24,26 +24,43 @@ _COMMON: Final = """
     meier meyer miller moore mueller muller nguyen novak patel perez rodriguez rossi sanchez santos
     sato schmidt schneider schulz sharma silva singh smith tanaka taylor thompson wagner wang weber
     williams wilson yang yilmaz zhang zhao
-
-    frau herr mme mrs
 """
-"""Frequent given names, surnames and titles, without those that are also things, such as `rose`."""
+"""Frequent given names and surnames, without those that are also things, such as `rose`."""
 
 _WORDS: Final = frozenset(_COMMON.split())
 
-_FORM: Final = re.compile(r"\w+\^\w.*|[A-Z][a-z]+, ?[A-Z][a-z.]*")
-"""Matches a name as DICOM or a register writes it, such as `DOE^JO` or `Doe, Jo`."""
+_TITLES: Final = frozenset(("frau", "herr", "mme", "mrs"))
+
+_FORM: Final = re.compile(r"[A-Za-z]\w*(?=\^\w)|[A-Z][a-z]+(?=, ?[A-Z][a-z.]*$)")
+"""Matches the surname in a name as DICOM or a register writes it, such as `DOE^JO` or `Doe, Jo`."""
+
+_NAMED_THING: Final = re.compile(
+    r"(class|type|grade|stage|level|disease|syndrome|fracture|lesion|tumou?r|cyst|cell|sign)s?"
+)
+"""Matches the words that make a name an eponym, as in `Jones_fracture`."""
+
+_GRADES_MAX: Final = 6
+"""How many classes may share one eponym, as `Clark_I` to `Clark_V` do."""
 
 
 def are_people(names: Collection[str]) -> bool:
     """Returns whether some folders seem to be named after people.
 
-    No list has all names, so a fifth of the folders is enough. A single one may be an eponym.
+    No list has all names, so a fifth of the folders is enough. A single name may be an eponym.
     """
-    return sum(map(_is_person, names)) >= max(2, len(names) / 5)
+    people = [person for person in map(_person, names) if person]
+    are_several = len({*people}) > 1 or len(people) > _GRADES_MAX
+    return are_several and len(people) >= len(names) / 5
 
 
-def _is_person(name: str) -> bool:
+def _person(name: str) -> tuple[str, ...]:
+    """Returns the words of a folder's name that name a person."""
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()
-    words = re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", plain)
-    return bool(_FORM.fullmatch(plain)) or any(word.lower() in _WORDS for word in words)
+    words = [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", plain)]
+    if not _TITLES.isdisjoint(words):
+        return tuple(words)
+    known = [word for word in words if word in _WORDS]
+    if surname := _FORM.match(plain):
+        known.append(surname.group())
+    is_eponym = len(known) == 1 and any(map(_NAMED_THING.fullmatch, words))
+    return () if is_eponym else tuple(known)

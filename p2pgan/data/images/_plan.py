@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
@@ -120,7 +121,7 @@ def _derived(found: Findings, at: str) -> Plan:
 def why_no_classes(sites: Mapping[str, Counter[str]], *, by_site: bool) -> str:
     """Returns why a run does not use these sites' classes unasked, or "" if it does.
 
-    With `by_site`, it is enough that one site's classes are large, whatever the others add.
+    With `by_site`, it is enough that the best sites' classes are large, whatever the others add.
     """
     labels = sum(sites.values(), Counter[str]())
     if not labels:
@@ -131,7 +132,8 @@ def why_no_classes(sites: Mapping[str, Counter[str]], *, by_site: bool) -> str:
         return "there is only one"
     if len(labels) > CLASSES_MAX:
         return f"there are more than {CLASSES_MAX}"
-    judged = [labels, *(own for own in sites.values() if by_site and len(own) > 1)]
+    best = sorted(sites.values(), key=lambda own: own.total() / len(own), reverse=True)
+    judged = [own for own in (*best, *accumulate(best)) if len(own) > 1] if by_site else [labels]
     if all(own.total() < CLASS_IMAGES_MIN * len(own) for own in judged):
         return f"they have fewer than {CLASS_IMAGES_MIN} images on average"
     return ""

@@ -66,6 +66,8 @@ class Rules(NamedTuple):
     """The patients that the choice of test images leaves to a site or class that has as many."""
     keeps_small: bool = False
     """Whether that choice also spares the smaller ones, because they are pooled."""
+    spares_classes: bool = True
+    """Whether the limit holds for each class, and not only for the whole site."""
 
     @property
     def is_planned(self) -> bool:

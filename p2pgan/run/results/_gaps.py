@@ -12,7 +12,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import Model
 from p2pgan.gan.sampler import lacks_text, unknown_classes
 from p2pgan.record._young import ITERATIONS_MIN
-from p2pgan.text.wording import names_text
+from p2pgan.text.wording import count_text, names_text
 
 
 class Gaps(NamedTuple):
@@ -63,6 +63,6 @@ def shortness(model: Model, vector_V: Tensor) -> str:
     if age >= ITERATIONS_MIN:
         return ""
     return (
-        f"the training was too short: {what} has had only {age:,} iterations, and images need "
-        f"about {ITERATIONS_MIN} to become recognizable; train for longer"
+        f"the training was too short: {what} has had only {count_text(int(age), 'iteration')}, "
+        f"and images need about {ITERATIONS_MIN} to become recognizable; train for longer"
     )

@@ -81,7 +81,9 @@ class JointStudy(SummedStudy):
     def first_contribution(self, node: str) -> Tensor:
         return as_contribution(self._plan.first_vectors, self._plan, node)
 
-    def first_age(self) -> int:
+    def first_age(self) -> int | None:
+        if self._plan.config.revision < 7:  # sites of earlier releases must get the same generator
+            return None
         return SiteTable.of(self._plan.first_vectors["G"], self._plan.model.sites).iterations()
 
     def followed(self) -> int:
