@@ -192,6 +192,8 @@ class OwnImages:
     """The number of files or slices that are not trained on, by kind."""
     examples: Mapping[str, ImagesU8] = field(default_factory=dict)
     """A few skipped images of each kind."""
+    _repeats: int = 0
+    """How many of the last test images are training images, because too few could be spared."""
 
 
 class _Parts(msgspec.Struct):
@@ -309,9 +311,10 @@ def _parted(
         say(line)
     ordered = [groups.names[n] for n in np.argsort(is_test, kind="stable")]
     dataset = with_enough_tests(dataset, say)
-    ordered += ordered[: len(dataset.test_images) - cut]
+    repeats = len(dataset.test_images) - cut
+    ordered += ordered[:repeats]
     choices = {"patients": groups.text, "tests": origin}
-    return OwnImages(dataset, names, ordered, choices, found.left_out, found.examples)
+    return OwnImages(dataset, names, ordered, choices, found.left_out, found.examples, repeats)
 
 
 def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:

@@ -122,6 +122,7 @@ def _rows(site: str, own: OwnImages, left_out: Collection[str]) -> list[_Row]:
     """Returns the rows of a site's images, without the training images of classes `left_out`."""
     data, unused = own.dataset, {k for k, name in enumerate(own.classes) if name in left_out}
     labels = [*data.labels.tolist(), *data.test_labels.tolist()]
+    labels = labels[: len(labels) - own._repeats]
     groups = own.groups or [""] * len(labels)
     rows = [(label, n >= len(data.labels), (site, groups[n])) for n, label in enumerate(labels)]
     return [row for row in rows if row[1] or row[0] not in unused]

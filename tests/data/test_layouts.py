@@ -96,8 +96,8 @@ def test_a_private_run_reads_every_layout_alike_or_names_a_setting(root, rng, la
 def test_classes_may_be_named_like_splits_and_masks(root, rng, names, form):
     folders = [one.format(name) for name in names.split() for one in form.split()]
     for settings in (CONDITIONAL, {"classes": names.split()}):
-        read = Read(fill(root, rng, *folders, count=4), **settings)
-        assert ({*read.classes}, sum(read.counts)) == ({*names.split()}, 4 * len(folders))
+        read = Read(fill(root, rng, *folders, count=5), **settings)
+        assert ({*read.classes}, sum(read.counts)) == ({*names.split()}, 5 * len(folders))
         assert " " not in form or read.counts[0] == read.counts[1]
 
 

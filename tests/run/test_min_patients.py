@@ -308,6 +308,7 @@ def test_single_images_that_just_reach_the_limit_are_all_accepted(site, tmp_path
     assert plan.scoring.can_score
     report = checked(given, paths, tmp_path / "sheet.png", print)
     assert report["all"]["training"] == len(plan.shards["0"])
+    assert report["all"]["training"] + report["all"]["tests"] == sum(counts.values())
 
 
 def test_the_test_split_takes_no_patient_from_a_pool(site, tmp_path):
