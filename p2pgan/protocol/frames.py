@@ -26,7 +26,7 @@ from p2pgan.protocol.messages import (
 from p2pgan.protocol.structs import Value
 
 MAX_HEADER_BYTES: Final = 8_192
-"""The longest legal header (all texts full, four bytes a character) needs about 3 KiB."""
+"""Enough for a `Hello` that outlines a user's networks and lists every shared setting."""
 
 MAX_FRAMES: Final = 2
 """Header and payload."""

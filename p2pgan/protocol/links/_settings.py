@@ -72,7 +72,7 @@ def _plain() -> dict[str, str]:
 def _text(value: object) -> str:
     """Spells a value as `--set` takes it. A long one ends in a checksum of the whole."""
     if isinstance(value, list | tuple):
-        value = ",".join(value)
+        value = ",".join(map(str, value))
     if value is None or value == "":
         return "unset"
     text = printable(value if isinstance(value, str) else json.dumps(value))

@@ -257,6 +257,8 @@ def _causes(refusal: Refusal, hello: Hello, us: Identity) -> Differences:
             return unlike or {"--run": (us.run, hello.run)}
         case "images":
             return {"image shape": (us.images, hello.images or "")} | unlike
+        case "classes" if "classes" not in unlike:  # the names come from the images
+            return {key: unlike[key] for key in ("model", "train.conditional") if key in unlike}
         case "scorer":
             return {"score.scorer": (us.scorer, hello.scorer or "")}
     if refusal.text.startswith(OTHER_VIEWS):

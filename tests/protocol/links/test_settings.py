@@ -10,9 +10,10 @@ from p2pgan.config.reference import settings
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, config_from, nested
 from p2pgan.errors import ConfigError
+from p2pgan.protocol.frames import encode
 from p2pgan.protocol.links._settings import listed
 from p2pgan.protocol.links.handshake import Identity, disagreement
-from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, Text
+from p2pgan.protocol.messages import MAX_OUTLINE_BYTES, PROTOCOL_VERSION, Hello, Text
 
 US = Identity(node="a", run="run", architecture="x", boot="1", settings=listed(RunConfig(), {}))
 SHARED = [one for one in settings() if one.key.split(".")[0] not in LOCAL_KEYS]
@@ -66,3 +67,19 @@ def test_any_list_gives_a_valid_refusal_without_paths():
     assert refusal(RunConfig(), run="two", settings=many).endswith(" more")
     odd = RunConfig(dataset="folder:/secret", partition="\x1b\u202e" * 300)
     assert "secret" not in refusal(odd, run="two")
+
+
+def test_a_list_of_numbers_is_named():
+    assert "and `3,5` at node `b`" in refusal(RunConfig(withdrawn_slots=(3, 5)), run="two")
+
+
+def test_other_classes_are_not_blamed_on_a_harmless_setting():
+    text = refusal(RunConfig(iterations=5), replace(US, classes="x"), classes="y")
+    assert text.startswith("the names of the classes differ")
+
+
+def test_all_settings_fit_into_a_hello():
+    facts = {one.key: 1 / 3 for one in SHARED} | {"classes": ["🫁" * 50] * 50}
+    names = dict.fromkeys(("run", "node", "architecture", "boot"), "x" * 128)
+    lists = {"settings": listed(RunConfig(), facts), "outline": bytes(MAX_OUTLINE_BYTES)}
+    assert encode(Hello(clock=0, protocol=PROTOCOL_VERSION, **names, **lists))
