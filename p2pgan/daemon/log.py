@@ -88,7 +88,8 @@ class Log:
     def tell_lasting(self, waits: Waits) -> None:
         """Prints for whom the node waits, and the repeated troubles that have not passed."""
         if waits.duration_s >= _LONG_WAIT_S:
-            trouble = f"{waits.peers} {waits.purpose}"
+            # All groups count as one, since a coordinator awaits other ones in every round.
+            trouble = f"{waits.peers if len(waits.peers) == 1 else 'several'} {waits.purpose}"
             self._repeats.begin("wait", trouble, f"this node {waits.current_text()}")
         else:
             self._repeats.end("wait")

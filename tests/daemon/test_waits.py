@@ -1,9 +1,12 @@
 """A node names the one that holds it back."""
 
+import random
+
 import networkx as nx
 import pytest
 
-from p2pgan.daemon._waits import WaitMeter
+from p2pgan.daemon._waits import WaitMeter, Waits
+from p2pgan.daemon.log import Log
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config
 from p2pgan.overlay import files
@@ -51,3 +54,16 @@ def test_a_wait_goes_on_when_some_have_come():
     meter.observe(Phase.GATHERING, 0, ("2",), 3.0)
     text = meter.waits(9.0).renamed({"2": "north"}).current_text()
     assert text == "has been waiting 8.0 s for `north` to connect"
+
+
+def test_workers_that_answer_in_any_order_do_not_fill_the_console(monkeypatch):
+    rng, said = random.Random(0), []
+    with monkeypatch.context() as patch:
+        patch.setattr("time.monotonic", lambda: 0.0)
+        log = Log(None, None, said.append)
+    for _ in range(50):
+        order = rng.sample("abcdefgh", 8)
+        for done in range(8):
+            log.tell_lasting(Waits(peers=tuple(sorted(order[done:])), duration_s=9.0))
+        log.tell_lasting(Waits())
+    assert len(said) == 1 + 8
