@@ -11,9 +11,9 @@ import msgspec
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, all_settings, flat, merge, nested, read_settings
-from p2pgan.daemon._lock import is_locked
 from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
+from p2pgan.run.images import Say
 from p2pgan.run.resume import stored_config
 
 _KEPT: Final = {*LOCAL_KEYS, "dataset", "train.precision"} - {"overlay", "start_from", "data"}
@@ -50,28 +50,22 @@ def node_settings(directory: RunDirectory, node: str | None) -> dict[str, Any]:
     return merge(read_settings(directory.run_toml), *own)
 
 
-def keep_local(
-    directory: RunDirectory,
-    node: str,
-    config: RunConfig,
-    address: str | None,
-    advertised: str | None,
-) -> None:
-    """Stores what a node starts with, unless it is running already.
-
-    Raises:
-        OSError, RecordError: if the file cannot be written.
-    """
+def unshared(config: RunConfig, directory: RunDirectory) -> dict[str, Any]:
+    """Returns the local settings in which `config` differs from the directory's `run.toml`."""
     shared = flat(all_settings(stored_config(directory)))
-    settings = {
+    return {
         key: value
         for key, value in flat(all_settings(config)).items()
         if _KEPT & {key, key.partition(".")[0]} and value != shared[key]
     }
-    if not is_locked(directory, node):
-        path = _path(directory, node)
-        path.parent.mkdir(parents=True, exist_ok=True)
-        write_text_atomic(path, msgspec.json.encode(Local(settings, address, advertised)).decode())
+
+
+def keep_local(directory: RunDirectory, node: str, local: Local, say: Say) -> None:
+    """Stores what a node has started with. A failed write only causes a warning."""
+    try:
+        write_text_atomic(_path(directory, node), msgspec.json.encode(local).decode())
+    except (OSError, RecordError) as error:
+        say(f"`--resume` will need this node's options again: {error}")
 
 
 def _path(directory: RunDirectory, node: str) -> Path:

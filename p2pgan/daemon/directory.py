@@ -23,7 +23,7 @@ from p2pgan.config.toml import (
     read_tables,
     to_toml,
 )
-from p2pgan.daemon._local import node_settings
+from p2pgan.daemon._local import local_of, node_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.checkpoint import save
 from p2pgan.gan.models import as_stored
@@ -359,8 +359,9 @@ def resumed_config(
     if was.md.logarithm != wanted.md.logarithm:
         unlike.append("md.logarithm")
     # A different split would put training images into the test set. Nodes that share a directory
-    # may each have their own split.
-    if was.site != wanted.site and (has_its_overlay or len(directory.event_files()) == 1):
+    # may each have their own split, which is known only if they have stored it.
+    is_known = has_its_overlay or len(directory.event_files()) == 1 or local_of(directory, node)
+    if was.site != wanted.site and is_known:
         unlike.append("site")
     if has_its_overlay and was.overlay != wanted.overlay:
         unlike.insert(0, "overlay")

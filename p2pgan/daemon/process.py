@@ -17,6 +17,7 @@ from typing import Final, NoReturn, TypeVar
 import torch
 
 from p2pgan import optional
+from p2pgan.daemon._local import keep_local
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
 from p2pgan.daemon.log import Log, had_met
@@ -147,6 +148,8 @@ def _run_locked(
             tape,
             closing(_log_server(plan, directory, transport)) as log_server,
         ):
+            if plan.local is not None:
+                keep_local(directory, plan.node, plan.local, say)
             writer.part_at(plan.config.log.part_bytes)
             log = Log(writer, directory, say)
             log.expect(parts.neighbors, plan, experiment)

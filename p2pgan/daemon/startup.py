@@ -13,6 +13,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     told_settings,
 )
+from p2pgan.daemon._local import Local
 from p2pgan.daemon.joining import Newcomer
 from p2pgan.daemon.network.keys import Keyring, check_exposure, folder_of
 from p2pgan.daemon.network.names import is_wildcard, look_up, places_of
@@ -71,6 +72,8 @@ class NodePlan:
     """Environment variables, for systemd's notifications."""
     resume: bool = False
     """Whether the node continues its log, and its checkpoint if it has one."""
+    local: Local | None = None
+    """What a node that is started by hand stores for `--resume`, once its start has succeeded."""
 
 
 def check_addresses(

@@ -11,7 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining
-from p2pgan.daemon._local import keep_local, local_of
+from p2pgan.daemon._local import Local, local_of, unshared
 from p2pgan.daemon.directory import find_run, join_directory, resumed_config
 from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
 from p2pgan.daemon.network.keys import Keyring, folder_of
@@ -20,7 +20,7 @@ from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import DATASETS, FOLDER, kind_of
 from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
-from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
+from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.models import model, task_of
 from p2pgan.library._other_sites import check_classes, other_sites
 from p2pgan.library._resolving import is_stored, resolved
@@ -118,7 +118,6 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     name = options.run or _usual_name(experiment, plain, best)
     path = options.out or Path("runs") / name
     directory = directories.share_directory(experiment, path, name, node, resume=options.resume)
-    _keep_local(directory, node, experiment.config, options, say)
     if data is not None:
         _remember(directory.path, node, data, say)
     plan = NodePlan(
@@ -133,6 +132,7 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
         is_insecure=options.insecure,
         environment=dict(sources.environment),
         resume=options.resume,
+        local=Local(unshared(experiment.config, directory), options.address, options.advertised),
     )
     return plan, experiment
 
@@ -173,16 +173,6 @@ def _remember(run: Path, node: str, data: str, say: Say) -> None:
         remember(run, node, data)
     except DataError as error:
         say(f"`--resume`, `score` and `export` will need `--data`: {error}")
-
-
-def _keep_local(
-    directory: RunDirectory, node: str, config: RunConfig, options: NodeOptions, say: Say
-) -> None:
-    """Stores a node's own settings and addresses. A failed write only causes a warning."""
-    try:
-        keep_local(directory, node, config, options.address, options.advertised)
-    except (OSError, RecordError) as error:
-        say(f"`--resume` will need this node's options again: {error}")
 
 
 def _with_known_addresses(
@@ -297,7 +287,6 @@ def _joining(
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
     join_directory(experiment, directory, charter.run, new.node, resume=options.resume)
-    _keep_local(directory, new.node, experiment.config, options, say)
     if config.data is not None:
         _remember(directory.path, new.node, config.data, say)
     plan = NodePlan(
@@ -314,6 +303,7 @@ def _joining(
         is_insecure=options.insecure,
         environment=dict(sources.environment),
         resume=options.resume,
+        local=Local(unshared(experiment.config, directory), options.address, options.advertised),
     )
     return plan, experiment
 

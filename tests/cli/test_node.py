@@ -84,6 +84,7 @@ def test_two_terminals_share_a_run(two: Path, terminal: Any, tmp_path: Path) -> 
     nodes = {node["node"]: node for node in json.loads(told.stdout)["nodes"]}
     assert set(nodes) == {"A", "B"}
     assert nodes["A"]["pid"] == a.pid
+    assert (out / "nodes/A/local.json").is_file()
     assert nodes["A"]["phase"] in {"training", "swapping", "mixing"}
     assert nodes["A"]["run"] == nodes["B"]["run"] != "run", "a name made of the settings"
     table = p2pgan("status", "--run", str(out))

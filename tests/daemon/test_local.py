@@ -5,7 +5,8 @@ import random
 import networkx as nx
 import pytest
 
-from p2pgan.errors import RecordError
+from p2pgan.daemon._local import keep_local
+from p2pgan.errors import ConfigError, RecordError
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
 from p2pgan.library.sources import Sources
@@ -21,12 +22,16 @@ def start(tmp_path):
     addresses = {node: f"tcp://127.0.0.1:555{node}" for node in "01"}  # nothing listens
     files.write(Overlay("two", nx.path_graph(2)).with_addresses(addresses), tmp_path / "two.json")
 
-    def planned(node, typed=(), address=None, *, resume=False):
+    def planned(node, typed=(), address=None, *, resume=False, succeeds=True):
         sources = Sources({} if resume else {"overlay": str(tmp_path / "two.json")}, None, typed)
         out = tmp_path / "run"
         options = NodeOptions(node, Role.auto, address, None, None, out, resume, None, False)
         plan, _ = plan_node(sources, options, None, lambda line: None)
-        RunDirectory(out).node_events(node).touch()
+        if succeeds:
+            log = RunDirectory(out).node_events(node)
+            log.parent.mkdir(parents=True, exist_ok=True)
+            log.touch()
+            keep_local(RunDirectory(out), node, plan.local, pytest.fail)
         return plan.address, plan.config.daemon, plan.config.score, plan.config.engine
 
     return planned
@@ -41,6 +46,9 @@ def test_each_node_resumes_as_it_began(start, seed):
         began[node] = start(node, typed, rng.choice([None, f"tcp://127.0.0.1:666{node}"]))
     began["0"] = start("0", ["daemon.http=9000"], resume=True)
     assert began["0"][1].http == "9000"
+    start("1", ["daemon.http=9000"], "tcp://127.0.0.1:7777", resume=True, succeeds=False)
+    with pytest.raises(ConfigError, match="cannot change `site`"):
+        start("1", ["site.test_share=0.3"], resume=True)
     assert {node: start(node, resume=True) for node in "01"} == began
 
 
