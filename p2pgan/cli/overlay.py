@@ -211,9 +211,12 @@ def stats(
     Example: p2pgan overlay stats ring star complete --nodes 8
     """
     from p2pgan.cli._overlay_stats import LEGEND, SCHEDULE_LEGEND, cells, figures
+    from p2pgan.overlay.resolve import is_family
 
     specs = [spec, *(others or ())]
-    overlays = [_resolve(one, nodes, seed) for one in specs]
+    files = {one: _resolve(one, nodes, seed) for one in specs if not is_family(one)}
+    nodes = next((len(overlay.nodes) for overlay in files.values()), nodes)
+    overlays = [files[one] if one in files else _resolve(one, nodes, seed) for one in specs]
     measured = [figures(overlay, seed) for overlay in overlays]
     if as_json:
         print_json(measured if others else measured[0])

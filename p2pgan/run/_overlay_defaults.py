@@ -41,6 +41,11 @@ def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say)
     system = system_of(config)
     listed = system.overlay()
     stated = _settings_of(system.with_hubs(listed), unset)
+    if "virtual.speeds" in unset and "virtual.iteration_s" not in unset and iteration_times(listed):
+        say(
+            "`virtual.iteration_s` replaces the overlay's times at every node; "
+            "`--set virtual.speeds=overlay` keeps those that it states"
+        )
     if config.revision < 7:
         taken, why = {}, f"`revision={config.revision}` does not read them unasked"
     elif system.hubs:

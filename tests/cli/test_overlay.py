@@ -246,3 +246,9 @@ def test_several_overlays_stand_side_by_side() -> None:
     assert (alone[0]["messages_per_round"], alone[0]["busiest_transfers"]) == (7, 2)
     assert alone[1]["split_by_nodes"] == [["0"]]
     assert "exchange pairs pairs schedule" in " ".join(done("stats", *specs).split())
+
+
+def test_a_family_is_compared_at_the_size_of_a_file(tmp_path: Path) -> None:
+    file = str(tmp_path / "mine.json")
+    done("new", "star", "--nodes", "5", "--out", file)
+    assert [one["nodes"] for one in json.loads(done("stats", "ring", file, "--json"))] == [5, 5]

@@ -89,3 +89,10 @@ def test_a_run_says_what_it_leaves_out(measured: str, setting: str) -> None:
 def test_a_bad_value_names_its_edge(loss: object, tmp_path: Path) -> None:
     with pytest.raises(OverlayError, match=r"from 0 to 1 as `loss`.* edge `a` - `b`"):
         settings(written(nx.Graph([("a", "b", {"loss": loss})]), tmp_path / "net.json"))
+
+
+def test_a_run_says_that_one_time_replaces_the_measured_ones(measured: str) -> None:
+    assert "virtual.speeds=overlay" in settings(measured, "virtual.iteration_s=2")[1]
+    assert (
+        "replaces" not in settings(measured, "virtual.iteration_s=2", "virtual.speeds=overlay")[1]
+    )
