@@ -100,6 +100,55 @@ def test_one_log_tells_of_its_neighbors(troubled: RunDirectory, tmp_path: Path) 
     assert "no log of `a` and `c`" in summarise(log).diagnosis.note
 
 
+@pytest.mark.parametrize("edges", ["ab", "ab bc cd da", "ab bc ca"])
+@pytest.mark.parametrize("factor", [1.4, 2])
+def test_one_log_calls_slow_what_all_logs_do(tmp_path: Path, edges: str, factor: float) -> None:
+    mild = scene(edges)
+    mild.iteration_s["a"] *= factor
+    run = play(mild, tmp_path)
+    for node in mild.graph.nodes - {"a"}:
+        log = as_daemons(rows_of(run), tmp_path / node, {node: 0})
+        assert [kind for kind, _ in found(log)] == [kind for kind, _ in found(run)]
+
+
+def test_the_slow_nodes_own_log_claims_no_more_than_it_knows(
+    troubled: RunDirectory, tmp_path: Path
+) -> None:
+    summary = summarise(as_daemons(rows_of(troubled), tmp_path, {"a": 0}))
+    assert summary.diagnosis.note.startswith("node `a` hardly waited")
+    assert "(2 without a log)" in summary_text(summary)
+    assert summary_text(summary).splitlines()[-1].startswith("a ")
+
+
+def test_a_run_without_records_has_no_diagnosis(troubled: RunDirectory, tmp_path: Path) -> None:
+    run = as_daemons(rows_of(troubled)[:1], tmp_path, {"a": 0})
+    run.overlay_json.write_bytes(troubled.overlay_json.read_bytes())
+    assert not summarise(run).diagnosis.note
+
+
+@pytest.mark.parametrize(
+    ("factor", "transfer_s", "first"), [(3, 7, "slow_link"), (6, 2, "slow_node")]
+)
+def test_what_a_coordinator_awaits_longest_comes_first(
+    tmp_path: Path, factor: float, transfer_s: float, first: str
+) -> None:
+    star = scene("ha hb hc", algorithm="fl-gan")
+    star.graph["h"]["c"]["bandwidth_mbps"] = MEGABITS / transfer_s
+    star.graph = nx.relabel_nodes(star.graph, {"h": "coordinator"})
+    star.iteration_s = dict.fromkeys(star.graph, 0.25) | {"a": 0.25 * factor}
+    (kind, _), _ = found(play(star, tmp_path))
+    assert kind == first
+
+
+def test_only_a_listed_node_can_be_waited_for(tmp_path: Path) -> None:
+    trio = scene("ab bc ca")
+    trio.outages = [Outage(kind="late", nodes=frozenset("c"), from_s=0, to_s=50)]
+    run = play(trio, tmp_path)
+    assert "wait_s" in summarise(run).diagnosis.findings[0].remedy
+    run.overlay_json.write_text(json.dumps(nx.node_link_data(scene("ab").graph, edges="edges")))
+    assert "joined late" in summarise(run).diagnosis.findings[0].what
+
+
 def test_a_healthy_run_raises_no_alarm_while_it_runs(tmp_path: Path) -> None:
     rows = rows_of(play(scene(), tmp_path))
     for end in range(1, len(rows), 23):
@@ -171,6 +220,9 @@ def test_a_site_of_a_study_judges_the_others(
     run.study_status.parent.mkdir()
     run.study_status.write_text(json.dumps({"members": members}))
     assert found(run) == expected
+    for finding in summarise(run).diagnosis.findings:
+        is_slow = finding.kind == "slow_node"
+        assert ("at least" in finding.what) == ("`a` waited 2 min" in finding.cost) == is_slow
     assert summarise(run).diagnosis.sites[2].share == made["c"] / sum(made.values())
 
 

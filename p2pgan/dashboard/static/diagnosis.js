@@ -36,6 +36,7 @@ export class Diagnosis {
     renew(sites.querySelector("thead"), element("tr", {}, ...head.map((name) => element("th", { scope: "col" }, name))));
     renew(sites.querySelector("tbody"), ...rows.map(row));
     this.page.map.markLinks(links);
+    this.page.legend.show(this.run);
   }
 }
 

@@ -34,9 +34,10 @@ export class Film {
     if (run.run !== this.run?.run) [this.film, this.isAsked] = [null, run.count > 0];
     if (run.run !== this.run?.run) this.real.parentElement.hidden = true;
     this.run = run;
+    const before = this.median;
     this.median = ranked.length > 2 && run.nodes.fid[median] !== null ? run.nodes.ids[median] : null;
     if (run.count) this.ask(run, index >= 0 ? index : (this.usual ?? 0));
-    if (!this.film) this._draw();
+    if (!this.film || this.median !== before) this._draw();
   }
 
   _draw() {

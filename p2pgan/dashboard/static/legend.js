@@ -7,6 +7,7 @@ import { FATES, STATES, bytes, count, many, number } from "./words.js";
 
 /** The networks that an algorithm's vectors carry, if not all of G, D and both. */
 const CARRIED = { "md-gan": ["D"] };
+const MARKS = { dead: "red dots: dead link", poor: "dashes: poor link" };
 
 export class Legend {
   constructor(map) {
@@ -35,13 +36,14 @@ export class Legend {
     const [states, span] = [run.states(), this.map.span()];
     const kinds = [...Object.keys(run.messages ?? {}), ...(CARRIED[run.settings.algorithm] ?? ["G", "D", "GD"]), "lost"];
     this.range.replaceChildren(...scale(span));
-    const shown = JSON.stringify([[...states], run.finished?.size, this.map.by, kinds]);
+    const marks = [...new Set(this.map.troubled?.map(([, , look]) => MARKS[look]))];
+    const shown = JSON.stringify([[...states], run.finished?.size, this.map.by, kinds, marks]);
     if (shown === this.shown) return;
     this.shown = shown;
     const nets = kinds.map((kind) => NETS[kind]).map((net) => entry(net.shape, color(net.color), net.name));
     byId("legend").replaceChildren(
       element("div", {}, ...this._entries(states)),
-      element("div", {}, "Exchanges: ", ...nets),
+      element("div", {}, "Exchanges: ", ...nets, ...marks.map((mark) => element("span", {}, mark))),
     );
   }
 

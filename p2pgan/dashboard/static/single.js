@@ -41,7 +41,7 @@ const matrix = new Matrix();
 const legend = new Legend(map);
 const timeline = new Timeline(player, (at, isStep) => keep({ ...here(), at }, isStep));
 const page = {
-  seek, choose: chooseByName, map, curves, matrix, cards: {},
+  seek, choose: chooseByName, map, legend, curves, matrix, cards: {},
   get run() { return run; },
   get index() { return index; },
 };

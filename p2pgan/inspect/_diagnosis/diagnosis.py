@@ -3,11 +3,10 @@
 from collections.abc import Iterator
 
 from p2pgan.inspect._diagnosis.evidence import Evidence
-from p2pgan.inspect._diagnosis.findings import NAMED_MAX, Diagnosis, SiteTime
+from p2pgan.inspect._diagnosis.findings import NAMED_MAX, Diagnosis, SiteTime, nodes_text
 from p2pgan.inspect._diagnosis.flow import discard_findings, shares, split_findings
 from p2pgan.inspect._diagnosis.links import link_findings, measured_links
-from p2pgan.inspect._diagnosis.nodes import absent_s, node_findings
-from p2pgan.inspect._diagnosis.spans import length_s
+from p2pgan.inspect._diagnosis.nodes import absent_s, node_findings, unwaiting
 from p2pgan.text.wording import names_text
 
 _EVEN = 1.1
@@ -16,17 +15,23 @@ _EVEN = 1.1
 
 def diagnose(run: Evidence) -> Diagnosis:
     """Returns what holds a run back. Discarded work comes last, since it has the other causes."""
+    if not run.nodes:
+        return Diagnosis()
     findings = [*node_findings(run), *link_findings(run, measured_links(run))]
     findings += [*split_findings(run, findings)]
     findings.sort(key=lambda finding: -finding.severity)
     findings += discard_findings(run)
     notes = []
-    if not findings and run.round_s and not run.is_lockstep:
+    if last := unwaiting(run):
+        notes.append(f"{nodes_text(last)} hardly waited for partners, and so may set their pace")
+    elif not findings and run.round_s and not run.is_lockstep:
         notes.append(f"nothing {'in this log ' if run.unlogged else ''}holds the run back")
     if run.unlogged:
         names = names_text(run.unlogged, NAMED_MAX)
         notes.append(f"there is no log of {names} here, which could tell more")
-    return Diagnosis(findings=findings, sites=[*_sites(run)], note="; ".join(notes))
+    return Diagnosis(
+        findings=findings, sites=[*_sites(run)], note="; ".join(notes), unlogged=run.unlogged
+    )
 
 
 def _sites(run: Evidence) -> Iterator[SiteTime]:
@@ -37,13 +42,11 @@ def _sites(run: Evidence) -> Iterator[SiteTime]:
         node, share = run.nodes.get(name), of_result.get(name)
         away_s = None if run.is_lockstep else absent_s(run, name) or None
         if node is not None and not run.is_lockstep:
-            stalled_s = min(node.train_s, length_s(node.stalls))
-            running_s = length_s(node.lives) - length_s(run.stalls[name])
             yield SiteTime(
                 node=name,
                 iteration_s=node.iteration_s or None,
-                training_s=node.train_s - stalled_s,
-                waiting_s=max(0.0, running_s - (node.train_s - stalled_s) - node.score_s),
+                training_s=run.trained_s(name),
+                waiting_s=run.waiting_s(name),
                 scoring_s=node.score_s,
                 absent_s=away_s,
                 share=share,

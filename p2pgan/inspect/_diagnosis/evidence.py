@@ -228,6 +228,17 @@ class Evidence:
                     stalls[name].append(wait)
         return stalls
 
+    def trained_s(self, name: str) -> float:
+        """Returns for how long a node has trained without standing still."""
+        node = self.nodes[name]
+        return max(0.0, node.train_s - length_s(node.stalls))
+
+    def waiting_s(self, name: str) -> float:
+        """Returns for how long a node has run without training or scoring."""
+        node = self.nodes[name]
+        running_s = length_s(node.lives) - length_s(self.stalls[name])
+        return max(0.0, running_s - self.trained_s(name) - node.score_s)
+
     def together(self, pair: Pair) -> list[Span]:
         """Returns when both ends of a link were training."""
         spans = without(self.training, self.away[pair[0]] + self.away[pair[1]])

@@ -58,6 +58,8 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     sites: list[SiteTime] = []
     note: str = ""
     """That nothing was found, or what the log cannot tell."""
+    unlogged: list[str] = []
+    """The nodes of which only the logs of others tell."""
 
     def advice(self, remedy: str) -> str:
         """Returns a verdict's remedy, unless it asks for more of a run that is held back."""

@@ -18,6 +18,7 @@ from p2pgan.inspect._diagnosis.findings import (
 from p2pgan.inspect._diagnosis.nodes import absent_s
 from p2pgan.inspect._diagnosis.spans import Span, common, length_s
 from p2pgan.text.wording import count_text, duration_text, figure_text, printable
+from p2pgan.types import COORDINATOR
 
 LOST: Final = frozenset(
     {"unacknowledged", "unanswered", "peer_lost", "incomplete", "order", "digest"}
@@ -296,14 +297,19 @@ def _slow(run: Evidence, links: Sequence[Link]) -> Finding:
     limit = f"{figure_text(worst.mbps)} Mbit/s"
     if worst.latency_s > worst.transfer_s / 2:
         limit = f"a latency of {seconds_text(worst.latency_s)}"
+    cost = f"that is the training of {rounds:.1f} rounds, so nodes wait or merge old networks"
+    severity = rounds / (1 + rounds) * _reach(run, links) / 2
+    if COORDINATOR in worst.ends and not run.is_timed:  # every round waits for both ways
+        severity = run.share_of(worst.transfer_s * sum(worst.arrived))
+        cost = f"its transfers take {percent_text(severity)} of the run, and rounds wait for them"
     return Finding(
         kind="slow_link",
         links=[link.ends for link in links],
         what=f"{_named(run, links)} {verb} slow: a vector takes {seconds_text(worst.transfer_s)}, "
         f"at {limit}",
-        cost=f"that is the training of {rounds:.1f} rounds, so nodes wait or merge old networks",
+        cost=cost,
         remedy="raise `--exchange-every`, compress with `codec.format`, or use another link",
-        severity=rounds / (1 + rounds) * _reach(run, links) / 2,
+        severity=severity,
     )
 
 

@@ -22,6 +22,9 @@ _SLOW: Final = 1.75
 _FAR_SLOWER: Final = 3.0
 """If most nodes are slow, they take so many times as long as the fastest quarter."""
 
+_BRIEF: Final = 0.1
+"""A node has hardly waited if its waits are below this share of its training."""
+
 _ABSENT_SHARE: Final = 0.05
 _ROUNDS_MIN: Final = 3
 """A shorter absence, or a speed over fewer rounds, says nothing."""
@@ -71,8 +74,8 @@ def _slow_machines(run: Evidence) -> Iterator[Finding]:
         cost += ", so its images count less" if node.trained < usual else ""
         remedy, severity = _FASTER, (1 - 1 / factor) * len(slow) / len(run.trainers)
     else:
-        cost = f"about {duration_text(lost_s[name])} of the run's {duration_text(run.duration_s)}"
-        remedy = f"{_FASTER}, or use `--minutes`, with which all end together"
+        cost = f"up to {duration_text(lost_s[name])} of the run's {duration_text(run.duration_s)}"
+        remedy = f"{_FASTER}, or use `--minutes`, with which no one waits for it"
         severity = run.share_of(lost_s[name])
     yield Finding(
         kind="slow_node",
@@ -85,15 +88,36 @@ def _slow_machines(run: Evidence) -> Iterator[Finding]:
     )
 
 
-def _awaited_peers(run: Evidence) -> Iterator[Finding]:
-    """Yields the partner without a log that was awaited longest, if that was long."""
-    waits = [
-        (contact.waited_s, peer, name)
-        for peer in run.unlogged
-        for name in run.neighbors[peer]
-        if (contact := run.contact(name, peer)).sends >= _ROUNDS_MIN
-        and contact.waited_s > max(run.noise_s, contact.sends * run.training_s)
+def _waits_s(run: Evidence, node: str) -> dict[str, float]:
+    """Returns for how long a node has waited for each regular partner whose log is missing."""
+    return {
+        peer: contact.waited_s
+        for peer, contact in run.nodes[node].contacts.items()
+        if peer not in run.nodes and contact.sends >= _ROUNDS_MIN
+    }
+
+
+def unwaiting(run: Evidence) -> list[str]:
+    """Returns the node of a single log if it comes last to its meetings.
+
+    Its log cannot tell whether the others are as fast or far faster.
+    """
+    if not run.is_paired or run.is_timed or len(run.nodes) > 1:
+        return []
+    return [
+        name
+        for name, node in run.nodes.items()
+        if (waits_s := _waits_s(run, name)) and sum(waits_s.values()) < _BRIEF * node.train_s
     ]
+
+
+def _awaited_peers(run: Evidence) -> Iterator[Finding]:
+    """Yields the unlogged partner awaited longest, if a node has waited as for a slow machine."""
+    waits = []
+    for name, node in run.nodes.items():
+        waits_s = _waits_s(run, name)
+        if sum(waits_s.values()) > max(run.noise_s, (_SLOW - 1) * node.train_s):
+            waits += [(waited_s, peer, name) for peer, waited_s in waits_s.items()]
     if waits:
         waited_s, peer, name = max(waits)
         yield Finding(
@@ -146,12 +170,21 @@ def _slow_peers(run: Evidence) -> Iterator[Finding]:
     compared = run.trainers if len(run.trainers) > 1 else {}
     if slow := {name: times for name, times in _slower(paces).items() if name not in compared}:
         factor = max(slow.values())
+        how = f"{_are(slow)} {factor:.1f} times slower than the others"
+        cost = f"in the same time, it adds {percent_text(1 / factor)} of another site's training"
+        if run.is_study:  # its sites wait for one that is far behind, which hides their speed
+            verb, least = "are" if len(slow) > 1 else "is", min(slow.values())
+            how = f"{nodes_text(slow)} {verb} at least {least:.1f} times slower than the others"
+            for name in sorted(run.nodes.keys() - slow.keys()):
+                if (waited_s := run.waiting_s(name)) > run.nodes[name].train_s:
+                    cost += f", and {quoted(name)} waited {duration_text(waited_s)}"
+        clue = "its waiting time" if slow.keys() <= run.nodes.keys() else "its own log"
         yield Finding(
             kind="slow_node",
             nodes=[*slow],
-            what=f"{_are(slow)} {factor:.1f} times slower than the others, to judge by {source}",
-            cost=f"in the same time, it adds {percent_text(1 / factor)} of another site's training",
-            remedy=f"{_FASTER}, or a faster link; its own log tells which",
+            what=f"{how}, to judge by {source}",
+            cost=cost,
+            remedy=f"{_FASTER}, or a faster link; {clue} tells which",
             severity=(1 - 1 / factor) * len(slow) / len(paces),
         )
 
@@ -179,6 +212,8 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
         how = "stopped early" if run.history.ends.get(name) else "fell silent"
         return "died" if name in run.gone else how, "start it again with `--resume`"
     if is_late and len(spans) == 1:
+        if run.planned and not any(name in pair for pair in run.planned):  # no one awaits it
+            return "joined late", "list it in the overlay of the next run"
         return "started late", "start all nodes together, or raise `daemon.wait_s`"
     return "was down until its restart", "see why it ended, with `p2pgan logs node`"
 

@@ -82,6 +82,8 @@ def _head(summary: RunSummary) -> Iterator[str]:
     nodes = [node for node in summary.nodes if node.node != COORDINATOR]
     trained = sum(node.iterations > 0 for node in nodes)
     part = "" if trained in (0, len(nodes)) else f" ({trained} trained)"
+    if unlogged := {node.node for node in nodes}.intersection(summary.diagnosis.unlogged):
+        part = f" ({len(unlogged)} without a log)"
     part += " and a coordinator" if len(nodes) < len(summary.nodes) else ""
     run = f"run {summary.run}: " if summary.run else ""
     took = duration_text(summary.wall_s)
@@ -284,8 +286,14 @@ def _others(summary: RunSummary) -> Iterator[str]:
         yield f"{'faults':<10}{summary.faults} injected"
 
 
+def _logged(summary: RunSummary) -> list[NodeSummary]:
+    """Returns the nodes with a log, since the counts of the others are unknown rather than 0."""
+    unlogged = set(summary.diagnosis.unlogged)
+    return [node for node in summary.nodes if node.node not in unlogged or node.stopped]
+
+
 def _nodes(summary: RunSummary, *, every_node: bool) -> str:
-    nodes = summary.nodes
+    nodes = _logged(summary)
     if not nodes:
         return ""
     titles = titles_of(summary.scorer)
@@ -317,7 +325,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
 
 def _spreads(summary: RunSummary, columns: Sequence[Column]) -> str:
     """Returns a table with each metric's minimum, median and maximum over the nodes."""
-    nodes, rows = summary.nodes, []
+    nodes, rows = _logged(summary), []
     for column in columns:
         (least, one), (most, other) = _ends(nodes, column)
         known = [value for node in nodes if (value := column.of(node)) is not None]

@@ -341,6 +341,8 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             return f"slow disk: {count_text(sum(fields['kinds'].values()), 'record')} not logged"
         case "averaged":
             took = f"adopted the mean of {count_text(fields['nodes'], 'node')}"
+            if fields["nodes"] == 1:
+                took = "ended without a mean, with the networks of a single node"
             others = ", ".join(map(node_name, fields.get("unconfirmed") or ()))
             return f"warning: {took}, which {others} did not confirm" if others else took
         case "agreed":

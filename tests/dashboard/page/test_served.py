@@ -44,6 +44,21 @@ def test_the_diagnosis_follows_a_live_log(show: Open, run: Any) -> None:
         expect(page.get_by_test_id("sites")).to_contain_text("20.0 s")
 
 
+def test_the_legend_explains_marked_links(show: Open, run: Any) -> None:
+    for node in ("a", "b"):
+        run.write(node, NodeStarted(), 0.0)
+    with dashboard(run.directory.path) as url:
+        page = show(url)
+        expect(page.get_by_test_id("legend")).not_to_contain_text("link")
+        answer = {"links": [["a", "b", "poor"]]}
+        page.route(
+            lambda asked: urlsplit(asked).path.endswith("/diagnosis"),
+            lambda route: route.fulfill(json=answer),
+        )
+        page.reload()
+        expect(page.get_by_test_id("legend")).to_contain_text("dashes: poor link")
+
+
 BELOW_A_PATH = """
 import sys
 from pathlib import Path

@@ -199,6 +199,11 @@ def test_details_have_words_for_who_reads_them_all(
     assert words(kind, fields) == told
 
 
+def test_a_lone_node_adopts_no_mean() -> None:
+    assert "without a mean" in words("averaged", {"origin": "a", "nodes": 1})
+    assert words("averaged", {"origin": "a", "nodes": 2}) == "adopted the mean of 2 nodes"
+
+
 def test_every_reason_of_a_refusal_has_words() -> None:
     assert set(REFUSALS) == set(get_args(RefusalCode)) - {"leaving"} | {"no_connection"}
 
