@@ -18,6 +18,7 @@ from p2pgan.inspect.terminal.overview import summary_text
 from p2pgan.inspect.vectors.mixing import mixing_of
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.sim.virtual.faults import Outage
+from tests.docs.terminal import done
 from tools.reliability.diagnoses import CAUSES, MEGABITS, Scene, mistake, play
 
 pytestmark = pytest.mark.slow
@@ -126,17 +127,19 @@ def test_a_run_without_records_has_no_diagnosis(troubled: RunDirectory, tmp_path
     assert not summarise(run).diagnosis.note
 
 
-@pytest.mark.parametrize(
-    ("factor", "transfer_s", "first"), [(3, 7, "slow_link"), (6, 2, "slow_node")]
-)
+@pytest.mark.parametrize(("factor", "mbps", "first"), [(3, 0.5, "slow_link"), (6, 2, "slow_node")])
 def test_what_a_coordinator_awaits_longest_comes_first(
-    tmp_path: Path, factor: float, transfer_s: float, first: str
+    tmp_path: Path, factor: float, mbps: float, first: str
 ) -> None:
-    star = scene("ha hb hc", algorithm="fl-gan")
-    star.graph["h"]["c"]["bandwidth_mbps"] = MEGABITS / transfer_s
-    star.graph = nx.relabel_nodes(star.graph, {"h": "coordinator"})
-    star.iteration_s = dict.fromkeys(star.graph, 0.25) | {"a": 0.25 * factor}
-    (kind, _), _ = found(play(star, tmp_path))
+    star, overlay = nx.star_graph(["coordinator", *"abc"]), tmp_path / "star.json"
+    star["coordinator"]["c"]["bandwidth_mbps"] = mbps
+    nx.set_node_attributes(star, {"a": factor, "b": 1, "c": 1}, "iteration_s")
+    overlay.write_text(json.dumps(nx.node_link_data(star, edges="edges")))
+    done(
+        f"simulate --clock virtual --algorithm fl-gan --overlay {overlay} -i 6 --exchange-every 1 "
+        f"--no-pictures --set virtual.score_every_s=0 --set score.times=1 --out {tmp_path / 'run'}"
+    )
+    (kind, _), _ = found(RunDirectory.open(tmp_path / "run"))
     assert kind == first
 
 

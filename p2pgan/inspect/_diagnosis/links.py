@@ -226,7 +226,7 @@ def link_findings(run: Evidence, links: Sequence[Link]) -> Iterator[Finding]:
 def _named(run: Evidence, links: Sequence[Link]) -> str:
     """Names links, and the node that they have in common, since its connection is then at fault."""
     text = links_text([link.ends for link in links])
-    if len(links) == len(run.pairs) > 1:
+    if len(links) == len(run.pairs) > 1 and not run.unlogged:
         return f"all {len(links):,} links"
     shared = set(links[0].ends).intersection(*(link.ends for link in links))
     return f"{text} (all at {quoted(*shared)})" if len(shared) == 1 else text
