@@ -23,6 +23,8 @@ Kind = Literal[
 NAMED_MAX: Final = 3
 """The most nodes or links that a sentence names."""
 
+MEND_REFUSAL: Final = "mend what the warning about the refusal names, such as a setting or a key"
+
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
     """One thing that holds a run back."""

@@ -112,7 +112,7 @@ def split_findings(run: Evidence, causes: Sequence[Finding]) -> Iterator[Finding
             kind="split",
             nodes=parts[0],
             what=f"{why}the overlay splits into parts that do not mix: {groups}",
-            cost="each part learns only its own sites' images",
+            cost="while they are apart, each learns only its own sites' images",
             remedy="add a link between the parts",
             severity=min((cause.severity for cause in causes), default=1) if lacking else 1.0,
         )

@@ -9,6 +9,7 @@ from typing import Final
 
 from p2pgan.inspect._diagnosis.evidence import Evidence, Pair, typical
 from p2pgan.inspect._diagnosis.findings import (
+    MEND_REFUSAL,
     Finding,
     links_text,
     percent_text,
@@ -239,14 +240,16 @@ def _reach(run: Evidence, links: Sequence[Link]) -> float:
 
 def _dead(run: Evidence, links: Sequence[Link]) -> Finding:
     lost = sum(sum(link.lost) for link in links)
-    is_refused = any(run.contact(*link.ends).is_refused for link in links)
+    is_refused = any(
+        run.contact(*way).is_refused for link in links for way in (link.ends, link.ends[::-1])
+    )
     cost = "its ends learn nothing from each other directly"
     return Finding(
         kind="dead_link",
         links=[link.ends for link in links],
         what=f"{_named(run, links)} delivered nothing",
         cost=f"{count_text(lost, 'vector')} lost, and {cost}" if lost else cost,
-        remedy="give all nodes the same settings, as the warning says" if is_refused else _CHECK,
+        remedy=MEND_REFUSAL if is_refused else _CHECK,
         severity=_reach(run, links),
     )
 

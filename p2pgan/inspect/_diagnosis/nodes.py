@@ -6,6 +6,7 @@ from typing import Final
 
 from p2pgan.inspect._diagnosis.evidence import Evidence, typical
 from p2pgan.inspect._diagnosis.findings import (
+    MEND_REFUSAL,
     Finding,
     nodes_text,
     percent_text,
@@ -202,7 +203,7 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
     spans = run.away[name]
     is_late, is_gone = spans[0][0] <= run.training[0][0], spans[-1][1] >= run.training[-1][1]
     if any(run.contact(peer, name).is_refused for peer in run.neighbors[name]):
-        return "was refused", "give it the settings of the others, as the warning says"
+        return "was refused", MEND_REFUSAL
     if name not in run.nodes:
         how = "never came" if length_s(spans) >= run.duration_s else "was out of reach"
         return how, "check that it runs, and that its address can be reached"

@@ -23,8 +23,12 @@ def length_s(spans: Iterable[Span]) -> float:
 
 def common(some: Iterable[Span], others: Iterable[Span]) -> list[Span]:
     """Returns the time that lies in both."""
-    others = united(others)
-    return united((max(a, c), min(b, d)) for a, b in united(some) for c, d in others)
+    ours, theirs, shared = united(some), united(others), []
+    while ours and theirs:
+        one, other = ours[-1], theirs[-1]
+        shared.append((max(one[0], other[0]), min(one[1], other[1])))
+        (ours if one > other else theirs).pop()  # the later one overlaps nothing else
+    return united(shared)
 
 
 def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:

@@ -76,6 +76,9 @@ def graph_of(log: Log, format: str) -> Overlay:
         | links.get(pair_of(one, other), {})
         for one, other, stated in plan.graph.edges(data=True)
     ]
+    for row in rows:
+        if "latency_s" in row:  # it wins, so an edit of the other would be ignored
+            row.pop("latency_ms", None)
     if format == "gexf":
         ways = story.ways()
         nodes = {node: totals | story.node_times(node) for node, totals in nodes.items()}
