@@ -1,9 +1,11 @@
-"""Writes what is generated from the code: five reference pages and `p2pgan/cli/built_in.json`.
+"""Writes what is generated from the code: six reference pages and `p2pgan/cli/built_in.json`.
 
 python tools/make_reference.py          writes them
 python tools/make_reference.py --check  names those that are out of date, and fails if one is
 """
 
+import ast
+import inspect
 import json
 import re
 import sys
@@ -17,6 +19,7 @@ from typing import Any
 
 import typer
 
+import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.cli.completion import BUILT_IN, built_in
 from p2pgan.cli.config import described_settings
@@ -84,7 +87,8 @@ A command exits with one of these statuses:
   diverged, and in `train` or a study one that has collapsed.
 - 2: A command, option or argument is unknown or missing.
 - 3: `node start` finished without ever meeting a neighbor. A node with its own images also exits
-  with 3 if one of its neighbors never came or left early, and `audit --fail-on` on that verdict.
+  with 3 if one of its neighbors never came or left early, or if a restarted site has trained too
+  little. `audit --fail-on` does so on that verdict.
 - 130: `train`, `simulate`, `compare` or `up` saved and stopped after SIGTERM or Ctrl-C, or a second
   Ctrl-C ended `node start` without saving.
 """
@@ -99,7 +103,8 @@ why. Use it to plan an experiment. It leaves out limits that depend on sizes, ne
 ## Features by algorithm
 
 In lockstep, **yes** means that the feature works, **no** that it is refused, and **idle** that it
-is accepted but has no effect.
+is accepted but has no effect. On your own images, `gossip-swap` takes
+[a `parts-` model](older.md#the-rotation).
 """
 
 PROPERTIES_HEAD = """
@@ -142,7 +147,8 @@ FEATURES = {
     "classes": {"train.conditional": True},
     "augment": {"train.augment": True},
     "last average": {"final": "average"},
-    "site model": {"model": "projected-64"},
+    "`joint-` model": {"model": "joint-64"},
+    "`projected-` model": {"model": "projected-64"},
 }
 """The columns of the first table."""
 
@@ -223,8 +229,9 @@ def commands_page() -> str:
         own_lines = {_line(parameter): parameter for parameter in command.params}
         takes = []
         if run_lines[-1] in own_lines:
-            lacks = [_name(p) for p in of_runs if own_lines.pop(_line(p), None) is None]
-            takes = ["the run options" + (f" (not {', '.join(lacks)})" if lacks else "")]
+            takes = [_name(p) for p in of_runs if own_lines.pop(_line(p), None) is not None]
+            if len(takes) == len(of_runs):
+                takes = ["the run options"]
         common = [line for line in own_lines if line in shared]
         takes += [_name(own_lines.pop(line)) for line in common]
         about = " ".join(command.help.partition("Example:")[0].split())
@@ -371,6 +378,10 @@ A new run takes these tuned values for the keys that you leave unset, and stores
 it shows the batch of a long run even where [a time limit](../methods/generator.md#the-batch) will
 lead to the small one.
 
+A run on your own images usually gets [the `joint-` model](../methods/generator.md) and
+[gossip in pairs](../methods/pairs.md), and ends with the mean of all sites' networks. The rows that
+begin with *joint* have its other settings.
+
 `--set defaults=plain` selects the untuned values of the [configuration page](configuration.md)
 instead. All recipes except `quickstart` use those. DP-SGD takes only a model that fits the images,
 and so does asynchronous MD-GAN, unless that is a `joint-` model.
@@ -397,31 +408,41 @@ DEFAULTS_FOOT = """
 - *Slow mixing* means that peers send both networks on an overlay whose spectral gap is below 0.15,
   such as a ring of ten nodes.
 - *Many nodes* means more than 20.
+- *May pair* means that nodes need not [push](../methods/pairs.md#when-nodes-push-instead), and
+  *pairs* that they meet in pairs.
+- *Averaging coordinator* means `fl-gan`, `asgd` or `adacomp`.
+- *Period in passes* means that you set `exchange_epochs`, *own samples* that you change
+  `[samples]`, and *score gate* that you set `robust.score_gate` and name no algorithm.
 - *Other draw* means a permutation or a schedule.
 - *Joins* means that you set `membership.joins=true`.
 - *All nodes* means `train`, `simulate`, `up` or `compare`, *daemon* means `node start`, and *study*
   means `study new`.
 
-## Under `node start`
+## Losses and optimizers
 
-Daemons with their own images [tell each other](../guides/daemons.md#sites-with-their-own-images)
-their size, color and class names, and so get the defaults of a simulation of the same folders.
-Those of [an earlier revision](older.md#revisions-and-versions) do not.
+The columns are keys of `[train]`.
 """
+
+OPTIMIZER_KEYS = ("loss", "learning_rate_g", "learning_rate_d", "beta1", "beta2")
 
 
 def defaults_page() -> str:
-    lines = ["| runs | except | values | why |", "| --- | --- | --- | --- |"]
+    """The table of defaults, with the rows that tune an optimizer in a table of their own."""
+    lines = [_row("runs", "except", "values", "why"), _row(*["---"] * 4)]
+    optimizers = [_row("runs", *OPTIMIZER_KEYS), _row("---", *["---"] * len(OPTIMIZER_KEYS))]
     for row in defaults.TABLE:
+        runs = ", ".join(row.when)
+        if [*row.values] == [f"train.{key}" for key in OPTIMIZER_KEYS] and not row.unless:
+            optimizers.append(_row(runs, *map(str, row.values.values())))
+            continue
         values = (
             f"`{key}`: {value.text}"
             if isinstance(value, defaults.Found)
             else f"`{key}={value if isinstance(value, str) else json.dumps(value)}`"
             for key, value in row.values.items()
         )
-        cells = (", ".join(row.when), ", ".join(row.unless), ", ".join(values), row.why)
-        lines.append(f"| {' | '.join(cells)} |")
-    return "\n".join([DEFAULTS_HEAD, *lines, DEFAULTS_FOOT, GENERATED, ""])
+        lines.append(_row(runs, ", ".join(row.unless), ", ".join(values), row.why))
+    return "\n".join([DEFAULTS_HEAD, *lines, DEFAULTS_FOOT, *optimizers, "", GENERATED, ""])
 
 
 STATES_HEAD = """\
@@ -459,7 +480,65 @@ def _reasons(meanings: Mapping[str, str]) -> list[str]:
     return [_row("reason", "meaning"), _row("---", "---"), *rows]
 
 
+PYTHON_HEAD = """\
+# Python names
+
+These are the names that `import p2pgan` offers, and [the guide](../guides/python.md) shows them in
+use. `help(p2pgan.train)` prints a name's whole documentation, with the types of its arguments.
+"""
+
+
+def python_page() -> str:
+    """A section for each top-level function and class, and a list of the errors."""
+    lines, errors = [PYTHON_HEAD], ["## Errors\n"]
+    for name in sorted([*p2pgan.__all__, "open"], key=str.swapcase):
+        value = getattr(p2pgan, name)
+        node = ast.parse(inspect.getsource(value)).body[0]
+        if isinstance(node, ast.FunctionDef):
+            lines += [f"## `{name}`\n", f"`{_signature(node)}`\n", f"{_summary(node)}\n"]
+        elif issubclass(value, Exception):
+            errors.append(f"- `{name}`: {_summary(node)}")
+        else:
+            members = [] if name == "Settings" else _members(node)  # they have their own page
+            section = "\n".join([f"## `{name}`\n", f"{_summary(node)}\n", *members])
+            lines.append(section.rstrip() + "\n")
+    return "\n".join([*lines, *errors, "", GENERATED, ""])
+
+
+def _members(owner: Any) -> Iterator[str]:
+    """A line for the constructor of a class, and for each public method and field."""
+    for node, following in zip(owner.body, [*owner.body[1:], None], strict=True):
+        if isinstance(node, ast.FunctionDef):
+            name, about = _signature(node).replace("__init__", owner.name), _summary(node)
+        elif isinstance(node, ast.AnnAssign):
+            name = ast.unparse(node.target)
+            if isinstance(node.value, ast.Constant | ast.Tuple):
+                name += f"={ast.unparse(node.value)}"
+            about = _summary(ast.Module([following], []))
+        else:
+            continue
+        if not name.startswith("_"):
+            yield f"- `{name}`" + (f": {about}" if about else "")
+
+
+def _signature(function: ast.FunctionDef) -> str:
+    """How a function is called or a property is read. This strips the types from `function`."""
+    if any(ast.unparse(one).endswith("property") for one in function.decorator_list):
+        return function.name
+    for node in ast.walk(function.args):
+        if isinstance(node, ast.arg):
+            node.annotation = None
+    arguments = re.sub(r"^(self|cls)\b(, )?", "", ast.unparse(function.args))
+    return f"{function.name}({arguments})"
+
+
+def _summary(node: Any) -> str:
+    """The first paragraph of a docstring, on one line."""
+    return " ".join((ast.get_docstring(node) or "").partition("\n\n")[0].split())
+
+
 PAGES = {
+    "python.md": python_page,
     "states.md": states_page,
     "defaults.md": defaults_page,
     "configuration.md": configuration_page,

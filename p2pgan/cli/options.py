@@ -78,7 +78,7 @@ RUN_OPTIONS: dict[str, Any] = {
     "final": _option(
         Literal["none", "agree", "average"],
         "After training, all nodes adopt the best networks (agree) or average theirs.",
-        default="none; average for your images",
+        default="average in most gossip runs",
     ),
     "seed": _option(int, "Seed of all random draws.", default="0"),
     "device": _named("device", "Where to train: {} or cuda:N.", "auto"),

@@ -114,7 +114,11 @@ def invite(
     name: SiteName,
     days: Annotated[float, typer.Option(help="How long the ticket is valid.")] = 7,
     steward: Annotated[
-        bool, typer.Option("--steward", help="Let the new site invite and remove others.")
+        bool,
+        typer.Option(
+            "--steward",
+            help="Let the new site invite and remove others, and start, extend and end the study.",
+        ),
     ] = False,
 ) -> None:
     """Print a single-use ticket with which another institution can join.
@@ -162,7 +166,8 @@ def join(
 
     Your machine needs only outgoing connections. Without --address, it also accepts connections
     from other members, on port 5550 if that is free, so that the study does not depend on the
-    machine that created it. With --from, this site goes on from its part in an earlier study.
+    machine that created it. --from is only for a `parts-` model, and continues this site's part
+    of an earlier study.
 
     Example: p2pgan study join chest TICKET --data scans
     """

@@ -29,7 +29,7 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
     """Size in bytes of the chunks in which weights are sent. Lower it on slow links, where large
     chunks delay heartbeats until the connection is dropped."""
     threads: Annotated[int, SOME] = 1
-    """CPU threads for training. A new run of a large model uses all of the machine's cores."""
+    """CPU threads for training."""
     checkpoint_every: Annotated[int, COUNT] = 0
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: Annotated[float, AMOUNT] = 60.0

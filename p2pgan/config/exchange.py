@@ -50,9 +50,7 @@ class CodecConfig(Table, frozen=True, kw_only=True):
     format: Literal["float32", "bfloat16", "int8"] = "float32"
     """Number format of the weights and moments that are sent. `float32`: 4 bytes, exact.
     `bfloat16`: 2 bytes, within 0.8%. `int8`: 1.03 bytes, within 0.8% of the largest of 128 adjacent
-    values; batch-norm statistics stay exact. New runs of `gossip-sites`, and most of a `joint-`
-    model, default to `int8`.
-    """
+    values; batch-norm statistics stay exact."""
     factored: bool = False
     """Send only the row and column means of Adam's second moments, which takes almost no
     traffic."""
@@ -98,28 +96,24 @@ class GateConfig(Table, frozen=True, kw_only=True):
     norm: Annotated[float, _FACTOR] = 10.0
     """Reject received weights if the norm of a layer exceeds this multiple of its usual norm, which
     the receiver learns from the weights that it has accepted; 0: off. With `fl.secure`, the mean is
-    checked and a rejected round is repeated. Lockstep simulations ignore it. New runs of your own
-    single network default to 0."""
+    checked and a rejected round is repeated. Lockstep simulations ignore it."""
 
 
 class ExchangeConfig(Table, frozen=True, kw_only=True):
     """How nodes choose partners and weight the networks that they receive."""
 
     draw: Literal["auto", "pairs", "permutation", "push", "schedule"] = "auto"
-    """How partners are chosen. `pairs`: two neighbors wait for each other and average, which is the
-    default of new `gossip` and `gossip-ind` runs whose other settings allow it.
-    `permutation`: each node sends to one node and receives from one.
-    `push`: each node sends to `fanout` random neighbors. `auto`: the overlay's `schedule` if it has
-    one. Otherwise it is `permutation` in lockstep, and `push` in daemons, in algorithms that send
-    mixing weights, or with `probability` below 1. `ad-psgd` always draws pairs. New `gossip-sites`
-    runs default to `push`.
-    """
+    """How partners are chosen. `pairs`: two neighbors wait for each other and average.
+    `permutation`: each node sends to one node and receives from one. `push`: each node sends to
+    `fanout` random neighbors. `auto`: the overlay's `schedule` if it has one. Otherwise it is
+    `permutation` in lockstep, and `push` in daemons, in algorithms that send mixing weights, or
+    with `probability` below 1. `ad-psgd` always draws pairs."""
     fixed_points: bool = True
     """With `exchange.draw=permutation`, allow a node to be drawn as its own partner, as in the
     thesis."""
     fanout: Annotated[int, SOME] = 1
     """Number of neighbors that a node pushes to. More neighbors mix faster, and traffic grows in
-    proportion. New `gossip-sites` runs default to 2."""
+    proportion."""
     probability: Annotated[float, UP_TO_ONE] = 1.0
     """Probability that a node pushes, or asks for a partner, after a round (p in GoSGD)."""
     staleness: str = "none"

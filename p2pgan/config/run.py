@@ -45,8 +45,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
 
     algorithm: str = "gossip"
     """The algorithm by which nodes train together. On the command line it may also be your own,
-    `FILE.py:NAME`. New runs of a `parts-`, `projected-` or `pixel-` model default to
-    `gossip-sites`. A `parts-` model that is not `-deep` gets `gossip-swap` if sites are alike."""
+    `FILE.py:NAME`."""
     nodes: Annotated[int | None, SOME] = None
     """Number of nodes; `None`: as many as the overlay file has, or else 10."""
     overlay: Annotated[str, LOCAL] = "complete"
@@ -64,7 +63,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     never learn the path. `None`: the daemon's shard of `dataset`."""
     classes: Annotated[tuple[str, ...], LATER] = ()
     """The class names of your own images, in order; a node may lack some classes. Empty: those of
-    the overlay file or the first node. New conditional runs read them from the data."""
+    the overlay file or the first node."""
     images: Annotated[int | None, SOME] = None
     """Total number of training images, chosen at random; `None`: all. With fewer images, the
     effects of long training appear sooner."""
@@ -73,8 +72,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     or `quantity:ALPHA`."""
     model: str | None = None
     """The networks to train. On the command line it may also be your own, `FILE.py:FUNCTION`.
-    `None`: chosen to fit the data; new runs on your own images over 16 pixels get `joint-SIDE`.
-    """
+    `None`: chosen to fit the data."""
     size: Annotated[int | None, between(8, 256), LOCAL, LATER] = None
     """Image side in pixels, 8 to 256, of the model that a new run chooses for your own images.
     `None`: the size of the images, up to 128."""
@@ -92,18 +90,15 @@ class RunConfig(Table, frozen=True, kw_only=True):
     machine can, and all end together. With `--clock virtual`, the minutes are virtual."""
     exchange_every: Annotated[int | None, SOME] = None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
-    `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
-    nodes on built-in data default to 5. Site models have their own, which `p2pgan config` shows."""
+    `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`)."""
     exchange_epochs: Annotated[float | None, POSITIVE] = None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: Annotated[int | None, SOME] = None
-    """Images per training step; `None`: the model's default. New runs of site models take 6,
-    and `joint-` models 24 in a long run and in most runs on a GPU. A `parts-` model doubles the
-    batch once its pairs have ended."""
+    """Images per training step; `None`: the model's default. A `parts-` model doubles the batch
+    once its pairs have ended."""
     final: Literal["none", "agree", "average"] = "none"
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
-    `average` theirs until all are nearly equal. New runs of `gossip-sites` default to `average`,
-    and so do peers that exchange a `joint-` or `parts-` model."""
+    `average` theirs."""
     seed: int = 0
     """The seed of all random numbers in the run."""
     device: Annotated[str, _DEVICE, LOCAL] = "auto"

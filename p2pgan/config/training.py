@@ -188,8 +188,7 @@ class SamplesConfig(Table, frozen=True, kw_only=True):
     images: Annotated[int, between(0, SAMPLED_MAX)] = 8
     """Images per file; 0: none."""
     nodes: Annotated[int, COUNT] = 10
-    """Maximum number of nodes that save samples; they are evenly spaced among all nodes. New runs
-    of `simulate` and `up` default to 32."""
+    """Maximum number of nodes that save samples; they are evenly spaced among all nodes."""
 
 
 RELATIVE = 0.8
@@ -240,48 +239,38 @@ _SAMPLES_OR_NONE = Range(
 
 
 class TrainConfig(Table, frozen=True, kw_only=True):
-    """Local training between exchanges. New runs of most built-in GANs get a tuned loss, learning
-    rates and betas instead of the listed defaults; `p2pgan config` shows them."""
+    """Local training between exchanges."""
 
     loss: str = "nonsaturating"
     """The GAN loss: `minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp` or `relativistic`
-    (paired images, with R1 and R2 penalties). With `--set` it may also be your own, `FILE.py:NAME`.
-    New runs default to `hinge` for most `mlp-` and all site models, and to `relativistic`
-    for `res-` models.
-    """
+    (paired images, with R1 and R2 penalties). With `--set` it may also be your own,
+    `FILE.py:NAME`."""
     discriminator_steps: Annotated[int, SOME] = 1
     """Discriminator steps per generator step (L in the thesis)."""
     learning_rate: Annotated[float | None, POSITIVE, LATER] = None
     """The learning rate of a single network, or of both networks of a GAN; `None`: the model's
     default."""
     learning_rate_g: Annotated[float | None, POSITIVE] = None
-    """The generator's learning rate; `None`: `train.learning_rate`. If both are unset, new runs of
-    most built-in GANs get a tuned rate."""
+    """The generator's learning rate; `None`: `train.learning_rate`."""
     learning_rate_d: Annotated[float | None, POSITIVE] = None
-    """The discriminator's learning rate; `None`: `train.learning_rate`. If both are unset, new runs
-    of most built-in GANs get a tuned rate."""
+    """The discriminator's learning rate; `None`: `train.learning_rate`."""
     optimizer: Annotated[Literal["adam", "sgd"], LATER] = "adam"
     """`adam`, or `sgd` for plain gradient descent without momentum."""
     beta1: Annotated[float, BELOW_ONE] = 0.5
-    """Adam's first-moment decay; GANs need less than 0.9. New runs default to 0 for most built-in
-    GANs, and to 0.9 for a single network."""
+    """Adam's first-moment decay; GANs need less than 0.9."""
     beta2: Annotated[float, BELOW_ONE] = 0.999
-    """Adam's second-moment decay. New runs of most built-in GANs default to 0.99."""
+    """Adam's second-moment decay."""
     gradient_penalty: Annotated[float, AMOUNT] = 10.0
-    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`. New `relativistic` runs
-    of a built-in GAN default to 0.1 up to 28 x 28 pixels, and more for larger images."""
+    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`."""
     init: Literal["he", "glorot"] = "he"
     """Weight initialization: `he` (2015, leaky-ReLU gain) or `glorot` (2010)."""
     conditional: bool = False
-    """Train a class-conditional GAN (ACGAN): the label is part of the latent, and the discriminator
-    also classifies. New runs turn it on for built-in data if every discriminator sees all classes,
-    and for site models if the images have classes.
-    """
+    """Train a class-conditional GAN, whose generator takes a label. The discriminator of a `joint-`
+    model takes it too. That of an `mlp-`, `cnn-` or `res-` model classifies (ACGAN), unless
+    `train.projection` is set."""
     ema: Annotated[float, BELOW_ONE] = 0.0
     """Decay per iteration of a local moving average of the generator, which is scored and sampled
-    in its place and follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off. New
-    runs of a built-in GAN default to 0.997, except in `asgd` and `adacomp`.
-    """
+    in its place and follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off."""
     tracking: bool = False
     """Gradient tracking: each node corrects its steps by the other nodes' updates. It doubles the
     traffic, but nodes with different data need far fewer exchanges."""
@@ -296,13 +285,10 @@ class TrainConfig(Table, frozen=True, kw_only=True):
     projection: Annotated[bool, LATER] = False
     """With `train.conditional`, use a projection discriminator, which judges an image given its
     class instead of classifying it. The images then vary more. It needs a built-in model and a loss
-    without gradient penalty. New conditional runs on built-in data turn it on.
-    """
+    without gradient penalty."""
     precision: Annotated[Literal["float32", "bfloat16"], LATER] = "float32"
     """Precision of matrix products and convolutions; weights stay float32. `bfloat16` falls back to
-    float32 on hardware without it, and nodes may differ in this key. New runs of built-in
-    convolutional GANs default to `bfloat16`.
-    """
+    float32 on hardware without it, and nodes may differ in this key."""
 
 
 class ScoreConfig(Table, frozen=True, kw_only=True):
@@ -311,25 +297,18 @@ class ScoreConfig(Table, frozen=True, kw_only=True):
     every: Annotated[int | None, COUNT] = None
     """Rounds between scores; 0: only at the end; `None`: derived from `score.times`."""
     times: Annotated[int, SOME] = 10
-    """Approximate number of scores per run. New GAN runs on your own images over 16 pixels default
-    to 4, unless they stop early."""
+    """Approximate number of scores per run."""
     samples: Annotated[int, _SAMPLES] = 500
     """Generated images per score (500 in the thesis). FIDs are comparable only at equal sample
-    sizes. For a single network, the maximum number of test examples. New runs default to 10,000 for
-    a single network, and to 256 for your own images over 16 pixels.
-    """
+    sizes. For a single network, the maximum number of test examples."""
     scorer: str | None = None
     """The network whose features are scored. `None`: the data set's classifier, or else `random`,
-    which is untrained and shows only large differences. New runs on your own images over 16 pixels
-    default to `dinov2`. `dinov2` and `resnet18` are downloaded once from huggingface.co;
-    `inception` needs `p2pgan[inception]`.
-    """
+    which is untrained and shows only large differences. `dinov2` and `resnet18` are downloaded once
+    from huggingface.co; `inception` needs `p2pgan[inception]`."""
     all_sites: Annotated[bool, LATER] = False
     """Score so that a generator gains nothing by forgetting other sites. A simulation scores it
     against the test images of all sites. A daemon scores the images that it generates for its own
-    site, and picks the best checkpoint by the shared score if there is one. New GAN runs on your
-    own images turn it on.
-    """
+    site, and picks the best checkpoint by the shared score if there is one."""
     final_samples: Annotated[int, _SAMPLES_OR_NONE] = 0
     """Images per generator for the final quality metrics (FID, MS, precision, recall, classes,
     nearest training images); 0: off."""
@@ -349,9 +328,10 @@ class ScoreConfig(Table, frozen=True, kw_only=True):
 
 
 class EngineConfig(Table, frozen=True, kw_only=True):
-    """How a run uses the machine's threads, GPU and disk. These keys affect results only through
-    rounding, but over a long run that acts like another seed. A run repeats exactly with the same
-    `engine.threads`, `engine.block_nodes` and number of processes."""
+    """How a run uses the machine's threads, GPU and disk. These keys change the rounding, which
+    over a long run acts like another seed. With several threads and a small batch, a `joint-` model
+    also computes two iterations from the same weights, which makes each worth less. A run repeats
+    exactly with the same `engine.threads`, `engine.block_nodes` and number of processes."""
 
     threads: Annotated[int | None, SOME] = None
     """CPU threads of a simulation; `None`: all available. Daemons use `daemon.threads`."""

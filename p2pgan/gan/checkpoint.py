@@ -1,6 +1,6 @@
 """Saves and loads a node's networks, with their metadata, as one safetensors file.
 
-The file holds `G` and `D`, and `G_ema` if the generator has a running mean. In MD-GAN the
+The file holds `G` and `D`, and `G_ema` if the generator has a moving average. In MD-GAN the
 coordinator has no `D`, and workers have no `G`. A resumable checkpoint also holds named tensors,
 such as Adam's moments, and a state in bytes.
 """
@@ -30,7 +30,7 @@ from p2pgan.user_code import one_line
 METADATA_KEY: Final = "p2pgan"
 
 EMA: Final = "G_ema"
-"""Name of the running mean in the file."""
+"""Name of the moving average in the file."""
 
 KEPT: Final = "kept."
 """The name prefix of all other tensors in the file."""
@@ -57,7 +57,7 @@ class Checkpoint:
     node: str
     iterations: int
     ema: Tensor | None = None
-    """The generator's running mean, if it has one."""
+    """The generator's moving average, if it has one."""
     kept: Mapping[str, Tensor] = field(default_factory=dict)
     """Further named tensors that resuming needs."""
     state: bytes = b""
@@ -288,7 +288,7 @@ class Memory(msgspec.Struct, frozen=True, kw_only=True):
     steps: Mapping[Net, int] = {}
     """Adam's step count of each network."""
     followed: int = 0
-    """The number of updates of the generator's running mean."""
+    """The number of updates of the generator's moving average."""
     streams: tuple[str, ...] = ()
     """Positions of the latent streams."""
     batches: str = ""

@@ -193,7 +193,7 @@ class StepCounts:
     steps: Tensor
     """Adam's steps, a float32 scalar on the network's device."""
     followed: int = 0
-    """The number of updates of the running mean."""
+    """The number of updates of the moving average."""
 
 
 class Player:

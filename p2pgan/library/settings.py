@@ -10,48 +10,38 @@ from p2pgan.library.paths import PathLike
 
 
 class TrainSettings(TypedDict, total=False):
-    """Local training between exchanges. New runs of most built-in GANs get a tuned loss, learning
-    rates and betas instead of the listed defaults; `p2pgan config` shows them."""
+    """Local training between exchanges."""
 
     loss: LossLike
     """The GAN loss: `minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp` or `relativistic`
-    (paired images, with R1 and R2 penalties). With `--set` it may also be your own, `FILE.py:NAME`.
-    New runs default to `hinge` for most `mlp-` and all site models, and to `relativistic`
-    for `res-` models.
-    """
+    (paired images, with R1 and R2 penalties). With `--set` it may also be your own,
+    `FILE.py:NAME`."""
     discriminator_steps: int
     """Discriminator steps per generator step (L in the thesis)."""
     learning_rate: float | None
     """The learning rate of a single network, or of both networks of a GAN; `None`: the model's
     default."""
     learning_rate_g: float | None
-    """The generator's learning rate; `None`: `train.learning_rate`. If both are unset, new runs of
-    most built-in GANs get a tuned rate."""
+    """The generator's learning rate; `None`: `train.learning_rate`."""
     learning_rate_d: float | None
-    """The discriminator's learning rate; `None`: `train.learning_rate`. If both are unset, new runs
-    of most built-in GANs get a tuned rate."""
+    """The discriminator's learning rate; `None`: `train.learning_rate`."""
     optimizer: Literal["adam", "sgd"]
     """`adam`, or `sgd` for plain gradient descent without momentum."""
     beta1: float
-    """Adam's first-moment decay; GANs need less than 0.9. New runs default to 0 for most built-in
-    GANs, and to 0.9 for a single network."""
+    """Adam's first-moment decay; GANs need less than 0.9."""
     beta2: float
-    """Adam's second-moment decay. New runs of most built-in GANs default to 0.99."""
+    """Adam's second-moment decay."""
     gradient_penalty: float
-    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`. New `relativistic` runs
-    of a built-in GAN default to 0.1 up to 28 x 28 pixels, and more for larger images."""
+    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`."""
     init: Literal["he", "glorot"]
     """Weight initialization: `he` (2015, leaky-ReLU gain) or `glorot` (2010)."""
     conditional: bool
-    """Train a class-conditional GAN (ACGAN): the label is part of the latent, and the discriminator
-    also classifies. New runs turn it on for built-in data if every discriminator sees all classes,
-    and for site models if the images have classes.
-    """
+    """Train a class-conditional GAN, whose generator takes a label. The discriminator of a `joint-`
+    model takes it too. That of an `mlp-`, `cnn-` or `res-` model classifies (ACGAN), unless
+    `train.projection` is set."""
     ema: float
     """Decay per iteration of a local moving average of the generator, which is scored and sampled
-    in its place and follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off. New
-    runs of a built-in GAN default to 0.997, except in `asgd` and `adacomp`.
-    """
+    in its place and follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off."""
     tracking: bool
     """Gradient tracking: each node corrects its steps by the other nodes' updates. It doubles the
     traffic, but nodes with different data need far fewer exchanges."""
@@ -66,33 +56,27 @@ class TrainSettings(TypedDict, total=False):
     projection: bool
     """With `train.conditional`, use a projection discriminator, which judges an image given its
     class instead of classifying it. The images then vary more. It needs a built-in model and a loss
-    without gradient penalty. New conditional runs on built-in data turn it on.
-    """
+    without gradient penalty."""
     precision: Literal["float32", "bfloat16"]
     """Precision of matrix products and convolutions; weights stay float32. `bfloat16` falls back to
-    float32 on hardware without it, and nodes may differ in this key. New runs of built-in
-    convolutional GANs default to `bfloat16`.
-    """
+    float32 on hardware without it, and nodes may differ in this key."""
 
 
 class ExchangeSettings(TypedDict, total=False):
     """How nodes choose partners and weight the networks that they receive."""
 
     draw: Literal["auto", "pairs", "permutation", "push", "schedule"]
-    """How partners are chosen. `pairs`: two neighbors wait for each other and average, which is the
-    default of new `gossip` and `gossip-ind` runs whose other settings allow it.
-    `permutation`: each node sends to one node and receives from one.
-    `push`: each node sends to `fanout` random neighbors. `auto`: the overlay's `schedule` if it has
-    one. Otherwise it is `permutation` in lockstep, and `push` in daemons, in algorithms that send
-    mixing weights, or with `probability` below 1. `ad-psgd` always draws pairs. New `gossip-sites`
-    runs default to `push`.
-    """
+    """How partners are chosen. `pairs`: two neighbors wait for each other and average.
+    `permutation`: each node sends to one node and receives from one. `push`: each node sends to
+    `fanout` random neighbors. `auto`: the overlay's `schedule` if it has one. Otherwise it is
+    `permutation` in lockstep, and `push` in daemons, in algorithms that send mixing weights, or
+    with `probability` below 1. `ad-psgd` always draws pairs."""
     fixed_points: bool
     """With `exchange.draw=permutation`, allow a node to be drawn as its own partner, as in the
     thesis."""
     fanout: int
     """Number of neighbors that a node pushes to. More neighbors mix faster, and traffic grows in
-    proportion. New `gossip-sites` runs default to 2."""
+    proportion."""
     probability: float
     """Probability that a node pushes, or asks for a partner, after a round (p in GoSGD)."""
     staleness: str
@@ -140,9 +124,7 @@ class CodecSettings(TypedDict, total=False):
     format: Literal["float32", "bfloat16", "int8"]
     """Number format of the weights and moments that are sent. `float32`: 4 bytes, exact.
     `bfloat16`: 2 bytes, within 0.8%. `int8`: 1.03 bytes, within 0.8% of the largest of 128 adjacent
-    values; batch-norm statistics stay exact. New runs of `gossip-sites`, and most of a `joint-`
-    model, default to `int8`.
-    """
+    values; batch-norm statistics stay exact."""
     factored: bool
     """Send only the row and column means of Adam's second moments, which takes almost no
     traffic."""
@@ -209,25 +191,18 @@ class ScoreSettings(TypedDict, total=False):
     every: int | None
     """Rounds between scores; 0: only at the end; `None`: derived from `score.times`."""
     times: int
-    """Approximate number of scores per run. New GAN runs on your own images over 16 pixels default
-    to 4, unless they stop early."""
+    """Approximate number of scores per run."""
     samples: int
     """Generated images per score (500 in the thesis). FIDs are comparable only at equal sample
-    sizes. For a single network, the maximum number of test examples. New runs default to 10,000 for
-    a single network, and to 256 for your own images over 16 pixels.
-    """
+    sizes. For a single network, the maximum number of test examples."""
     scorer: str | None
     """The network whose features are scored. `None`: the data set's classifier, or else `random`,
-    which is untrained and shows only large differences. New runs on your own images over 16 pixels
-    default to `dinov2`. `dinov2` and `resnet18` are downloaded once from huggingface.co;
-    `inception` needs `p2pgan[inception]`.
-    """
+    which is untrained and shows only large differences. `dinov2` and `resnet18` are downloaded once
+    from huggingface.co; `inception` needs `p2pgan[inception]`."""
     all_sites: bool
     """Score so that a generator gains nothing by forgetting other sites. A simulation scores it
     against the test images of all sites. A daemon scores the images that it generates for its own
-    site, and picks the best checkpoint by the shared score if there is one. New GAN runs on your
-    own images turn it on.
-    """
+    site, and picks the best checkpoint by the shared score if there is one."""
     final_samples: int
     """Images per generator for the final quality metrics (FID, MS, precision, recall, classes,
     nearest training images); 0: off."""
@@ -253,8 +228,7 @@ class SamplesSettings(TypedDict, total=False):
     images: int
     """Images per file; 0: none."""
     nodes: int
-    """Maximum number of nodes that save samples; they are evenly spaced among all nodes. New runs
-    of `simulate` and `up` default to 32."""
+    """Maximum number of nodes that save samples; they are evenly spaced among all nodes."""
 
 
 class SiteSettings(TypedDict, total=False):
@@ -572,7 +546,7 @@ class DaemonSettings(TypedDict, total=False):
     """Size in bytes of the chunks in which weights are sent. Lower it on slow links, where large
     chunks delay heartbeats until the connection is dropped."""
     threads: int
-    """CPU threads for training. A new run of a large model uses all of the machine's cores."""
+    """CPU threads for training."""
     checkpoint_every: int
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: float
@@ -637,14 +611,14 @@ class GateSettings(TypedDict, total=False):
     norm: float
     """Reject received weights if the norm of a layer exceeds this multiple of its usual norm, which
     the receiver learns from the weights that it has accepted; 0: off. With `fl.secure`, the mean is
-    checked and a rejected round is repeated. Lockstep simulations ignore it. New runs of your own
-    single network default to 0."""
+    checked and a rejected round is repeated. Lockstep simulations ignore it."""
 
 
 class EngineSettings(TypedDict, total=False):
-    """How a run uses the machine's threads, GPU and disk. These keys affect results only through
-    rounding, but over a long run that acts like another seed. A run repeats exactly with the same
-    `engine.threads`, `engine.block_nodes` and number of processes."""
+    """How a run uses the machine's threads, GPU and disk. These keys change the rounding, which
+    over a long run acts like another seed. With several threads and a small batch, a `joint-` model
+    also computes two iterations from the same weights, which makes each worth less. A run repeats
+    exactly with the same `engine.threads`, `engine.block_nodes` and number of processes."""
 
     threads: int | None
     """CPU threads of a simulation; `None`: all available. Daemons use `daemon.threads`."""
@@ -722,7 +696,7 @@ class Settings(TypedDict, total=False):
     """
     classes: list[str] | tuple[str, ...]
     """The class names of your own images, in order; a node may lack some classes. Empty: those of
-    the overlay file or the first node. New conditional runs read them from the data."""
+    the overlay file or the first node."""
     images: int | None
     """Total number of training images, chosen at random; `None`: all. With fewer images, the
     effects of long training appear sooner."""
@@ -743,18 +717,15 @@ class Settings(TypedDict, total=False):
     takes that many."""
     exchange_every: int | None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
-    `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). New `gossip` runs of more than 20
-    nodes on built-in data default to 5. Site models have their own, which `p2pgan config` shows."""
+    `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`)."""
     exchange_epochs: float | None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: int | None
-    """Images per training step; `None`: the model's default. New runs of site models take 6,
-    and `joint-` models 24 in a long run and in most runs on a GPU. A `parts-` model doubles the
-    batch once its pairs have ended."""
+    """Images per training step; `None`: the model's default. A `parts-` model doubles the batch
+    once its pairs have ended."""
     final: Literal["none", "agree", "average"]
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
-    `average` theirs until all are nearly equal. New runs of `gossip-sites` default to `average`,
-    and so do peers that exchange a `joint-` or `parts-` model."""
+    `average` theirs."""
     seed: int
     """The seed of all random numbers in the run."""
     device: str

@@ -22,10 +22,14 @@ This page is generated from `p2pgan/record/schema.py` by `python -m p2pgan.recor
 """
 
 
+_VECTOR = schema.VectorBody.__name__
+
+
 def records_page() -> str:
     """Returns the Markdown text of `docs/reference/records.md`, which describes the log format."""
     classes = {node.name: node for node in _tree().body if isinstance(node, ast.ClassDef)}
     parts = ["## Every record\n\n" + _section(classes, "Envelope")]
+    parts += ["## Every vector record\n\n" + _section(classes, _VECTOR)]
     parts += [
         f"## `{kind}`\n\n" + _section(classes, body.__name__) for kind, body in schema.KINDS.items()
     ]
@@ -44,17 +48,22 @@ def _section(classes: dict[str, ast.ClassDef], name: str) -> str:
         for field, kind, text in _fields(classes, name)
     }
     about = _one_line(ast.get_docstring(classes[name]) or "")
+    if getattr(schema, name).__base__ is schema.VectorBody:
+        about += " It has [the fields of every vector record](#every-vector-record)."
+    if not rows:
+        return f"{about}\n"
     return f"{about}\n\n| field | type | meaning |\n| --- | --- | --- |\n" + "".join(rows.values())
 
 
 def _fields(classes: dict[str, ast.ClassDef], name: str) -> Iterator[tuple[str, str, str]]:
     """Yields the name, type and docstring of each field of the class `name`, inherited ones first.
 
-    `classes` maps class names to their syntax trees.
+    `classes` maps class names to their syntax trees. The fields that all vector records share are
+    left to their own section.
     """
     node = classes[name]
     for base in node.bases:
-        if isinstance(base, ast.Name) and base.id in classes:
+        if isinstance(base, ast.Name) and base.id in classes.keys() - {_VECTOR}:
             yield from _fields(classes, base.id)
     for field, text in zip(node.body, node.body[1:], strict=False):
         if isinstance(field, ast.AnnAssign) and isinstance(field.target, ast.Name):

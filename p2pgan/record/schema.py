@@ -130,9 +130,9 @@ Way = Literal["direct", "reverse", "relayed", "none"]
 
 
 class LinkChanged(Body, frozen=True, kw_only=True):
-    """The way in which messages travel between this node and a peer has changed: directly, over the
-    other side's connection, through a relay, or not at all. Without such a record, both directions
-    are direct."""
+    """The way in which messages travel between this node and a peer has changed: `direct`, over the
+    other side's connection (`reverse`), `relayed`, or not at all (`none`). Without such a record,
+    both directions are direct."""
 
     peer: str
     """Id of the peer."""

@@ -1,4 +1,4 @@
-"""Trains a study's shared networks at one site, and keeps their running mean."""
+"""Trains a study's shared networks at one site, and keeps their moving average."""
 
 from collections.abc import Collection, Mapping
 

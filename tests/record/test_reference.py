@@ -19,6 +19,8 @@ def test_the_page_is_up_to_date() -> None:
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_field_has_a_row_with_a_meaning(kind: str) -> None:
     section = records_page().split(f"## `{kind}`\n")[1].split("\n## ")[0]
+    if "(#every-vector-record)" in section:
+        section += records_page().split("## Every vector record")[1].split("\n## ")[0]
     rows = [line.split(" | ") for line in section.splitlines() if line.startswith("| `")]
     assert len(rows) == len(KINDS[kind].__struct_fields__)
     assert {row[0] for row in rows} == {

@@ -91,7 +91,7 @@ class OwnMixer:
 
 
 _REPLACED: Final = 0.95
-"""A partner with a greater share replaces an old generator, whose running mean then restarts."""
+"""A partner with a greater share replaces an old generator, whose moving average then restarts."""
 
 STORE: Final = "store"
 """The checkpoint key of a node's store of generated images."""
@@ -342,7 +342,7 @@ class CohortWork(ScoredWork):
                 tracking.begin()
             self._iterations = 0 if self._experiment.config.minutes else arrival.number
             self._cohort.align(self._index, self._played)
-            # Restart the running mean from the received generator.
+            # Restart the moving average from the received generator.
             if self._experiment.config.train.ema:
                 self._scored.copy_(self._cohort.vectors["G"][self._index])
         self._follow()
@@ -374,9 +374,9 @@ class CohortWork(ScoredWork):
         return self._experiment.sums(self._node)
 
     def score(self) -> NodeScores:
-        """Scores the generator, using the running mean of its weights if the run keeps one.
+        """Scores the generator, using the moving average of its weights if the run keeps one.
 
-        If training is over and a final step (`--final`) follows, the running mean first replaces
+        If training is over and a final step (`--final`) follows, the moving average first replaces
         the trained weights, so that the nodes exchange the generator that was scored.
         """
         config = self._experiment.config
@@ -391,7 +391,7 @@ class CohortWork(ScoredWork):
         return replace(scores, recognition=known)
 
     def _follow(self) -> None:
-        """Copies the generator's weights into their running mean, during the final step only.
+        """Copies the generator's weights into their moving average, during the final step only.
 
         Scores then reflect the weights that the nodes average or agree on after training.
         """
@@ -495,7 +495,7 @@ class CohortWork(ScoredWork):
 
     @property
     def _scored(self) -> torch.Tensor:
-        """The flat generator weights used for scores and samples: the running mean, if enabled."""
+        """The flat generator weights for scores and samples: the moving average, if enabled."""
         return self._cohort.scored[self._index].detach()
 
     @property

@@ -131,7 +131,7 @@ class GeneratorWork(CoordinatorWork):
         return self._score_model({"G": self._scored}, self._iterations)
 
     def save(self, state: bytes) -> Path:
-        """Saves the generator, its running mean, Adam's moments and the random stream positions."""
+        """Saves the generator, its moving average, Adam's moments and the random streams."""
         config, player = self._parties.config, self._source.player
         size = self._parties.experiment.model.generator.size
         row_E = self._row_1E[0]
@@ -167,7 +167,7 @@ class GeneratorWork(CoordinatorWork):
 
     @property
     def _scored(self) -> torch.Tensor:
-        """The flat generator weights used for scores and samples: the running mean, if enabled."""
+        """The flat generator weights for scores and samples: the moving average, if enabled."""
         size = self._parties.experiment.model.generator.size
         return self._row_1E[0, -size:] if self._parties.config.train.ema else self._row_1E[0, :size]
 

@@ -36,7 +36,7 @@ _PAIRED_PASSES: Final = 80
 """The passes over a site's images in which the share of paired images falls to 0."""
 
 _MEAN_DECAY, _MEAN_EVERY = 0.9995, 4
-"""The highest decay per iteration of the running mean, and the iterations between updates."""
+"""The highest decay per iteration of the moving average, and the iterations between updates."""
 
 _LOOKED_AT: Final = 1024
 """The most images of a class in which backgrounds are sought."""
@@ -66,7 +66,7 @@ def paired_iterations(images: int, batch: int, *, is_deep: bool = False) -> int:
 
 
 class Site:
-    """One site's groups, the weights that it trains, their optimizers and their running mean."""
+    """One site's groups, the weights that it trains, their optimizers and their moving average."""
 
     STATE = (
         "held",
@@ -216,7 +216,7 @@ class Site:
         self.makers_G[(plan_G == self.held) | is_stray_G] = self.held
 
     def publish(self, parts: Parts) -> None:
-        """Writes the held part's running mean, and the site's routes and groups, into `parts`."""
+        """Writes the held part's moving average, and the site's routes and groups, into `parts`."""
         parts.weights_SP[self.held] = self.mean_P
         parts.ages_S[self.held] = self.iterations / AGE_UNIT
         parts.editions_S[self.slot] += 1 / AGE_UNIT
@@ -276,7 +276,7 @@ class Site:
         return math.ceil(batch * (1 - passes / _PAIRED_PASSES))
 
     def descend(self, gradients: Sequence[Sequence[Tensor]], rate: float, lanes: Lanes) -> None:
-        """Takes an optimizer step with each of the `gradients`, and updates the running mean."""
+        """Takes an optimizer step with each of the `gradients`, and updates the moving average."""
 
         @torch.no_grad()
         def step(some: slice) -> None:

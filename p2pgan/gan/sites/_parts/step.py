@@ -6,7 +6,7 @@ part minimizes the sum of the losses in `WEIGHTS`, and pairing goes on for a shr
 batch. In the long run it would teach the part its images by heart, so *twins* then take its place:
 every image of a batch gets a second one of its group, and the losses are those in `TWIN_WEIGHTS`.
 
-The weights that a site trains stay in its `Site`. The shared generator holds their running mean.
+The weights that a site trains stay in its `Site`. The shared generator holds their moving average.
 
 Shape letters: B batch, C H W image, A axes of a cluster, Z latent.
 """
