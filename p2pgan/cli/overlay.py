@@ -211,10 +211,13 @@ def stats(
     Example: p2pgan overlay stats ring star complete --nodes 8
     """
     from p2pgan.cli._overlay_stats import LEGEND, SCHEDULE_LEGEND, cells, figures
+    from p2pgan.overlay._properties import review_properties
     from p2pgan.overlay.resolve import is_family
 
     specs = [spec, *(others or ())]
     files = {one: _resolve(one, nodes, seed) for one in specs if not is_family(one)}
+    for overlay in files.values():
+        review_properties(overlay)
     nodes = next((len(overlay.nodes) for overlay in files.values()), nodes)
     overlays = [files[one] if one in files else _resolve(one, nodes, seed) for one in specs]
     measured = [figures(overlay, seed) for overlay in overlays]

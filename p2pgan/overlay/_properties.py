@@ -5,6 +5,7 @@ Any edge may have `latency_s` or `latency_ms`, `bandwidth_mbps` and `loss`, and 
 """
 
 import math
+import sys
 from collections.abc import Callable, Mapping
 from functools import cached_property
 from itertools import pairwise
@@ -14,6 +15,8 @@ import networkx as nx
 
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Attributes, Overlay, json_text
+from p2pgan.text.notes import note
+from p2pgan.text.numbers import Notation
 
 Ends = tuple[str, str]
 
@@ -85,13 +88,40 @@ def iteration_times(overlay: Overlay) -> dict[str, float]:
     return {node: time_s for node, time_s in times.items() if time_s is not None}
 
 
+def is_stated(overlay: Overlay, name: str) -> bool:
+    """Returns whether the overlay's values of a property make a difference to a simulation.
+
+    Raises:
+        OverlayError: if a value is no number or out of range.
+    """
+    if name in IDEAL_LINK:
+        return bool({*link_values(overlay, name).values()} - {IDEAL_LINK[name]})
+    return bool(iteration_times(overlay))
+
+
+def review_properties(overlay: Overlay) -> set[str]:
+    """Returns the stated properties, and warns of the invalid ones, for callers that use none."""
+    names = set()
+    for name in (*IDEAL_LINK, "iteration_s"):
+        try:
+            if is_stated(overlay, name):
+                names.add(name)
+        except OverlayError as error:
+            note(f"cannot be simulated: expected {error.expected}, got {error.got}", error.at)
+    return names
+
+
 def _number(attributes: Attributes, name: str, at: str) -> float | None:
     value = attributes.get(name)
     if value is None or value == "":
         return None
     expected, holds = _RANGES[name]
-    if isinstance(value, bool) or not isinstance(value, int | float) or not holds(value):
+    number = value
+    if isinstance(value, str):
+        number = Notation((), " ").number(value.strip(), f"{at}: `{name}`", OverlayError)
+    is_whole = type(number) is int and number <= sys.float_info.max
+    if not ((is_whole or isinstance(number, float)) and holds(number)):
         raise OverlayError(
             expected=f"a number {expected} as `{name}`", got=f"`{json_text(value)}`", at=at
         )
-    return float(value)
+    return float(number)

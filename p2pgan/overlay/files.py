@@ -7,14 +7,14 @@ import zlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pgan import optional
 from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.formats.nodelink import to_node_link
-from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, RawNode, assemble, composed
+from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, assemble, composed
 from p2pgan.text.decoding import unicode_encoding
 from p2pgan.text.numbers import Notation
 
@@ -136,22 +136,17 @@ def _normalised(parts: RawGraph) -> RawGraph:
         for node in parts.nodes
     ]
     about = {k: composed(v) if isinstance(v, str) else v for k, v in parts.attributes.items()}
-    nodes = [_with_numbers(node, {"iteration_s"}) for node in nodes]
-    edges = (_with_numbers(edge, {*NUMERIC, "loss"}) for edge in parts.edges)
-    return replace(parts, nodes=nodes, edges=edges, attributes=about)
+    return replace(parts, nodes=nodes, edges=map(_with_numbers, parts.edges), attributes=about)
 
 
-_Part = TypeVar("_Part", RawNode, RawEdge)
-
-
-def _with_numbers(part: _Part, names: set[str]) -> _Part:
+def _with_numbers(edge: RawEdge) -> RawEdge:
     numbers = {
         name: number
-        for name, text in part.attributes.items()
-        if name in names and isinstance(text, str)
-        if (number := Notation((), " ").number(text.strip(), part.at, OverlayError)) is not None
+        for name, text in edge.attributes.items()
+        if name in NUMERIC and isinstance(text, str)
+        if (number := Notation((), " ").number(text.strip(), edge.at, OverlayError)) is not None
     }
-    return replace(part, attributes={**part.attributes, **numbers}) if numbers else part
+    return replace(edge, attributes={**edge.attributes, **numbers}) if numbers else edge
 
 
 def write(overlay: Overlay, path: str | os.PathLike[str], format: str | None = None) -> None:

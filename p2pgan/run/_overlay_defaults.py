@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import value_of
-from p2pgan.overlay._properties import IDEAL_LINK, iteration_times, link_values
+from p2pgan.overlay._properties import IDEAL_LINK, is_stated, iteration_times, review_properties
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run.defaults import with_settings
@@ -32,7 +32,7 @@ def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say)
     `say` is told of the properties that the run leaves out although no setting replaces them.
 
     Raises:
-        OverlayError: if the overlay cannot be read, or a property is invalid.
+        OverlayError: if the overlay cannot be read, or a property that the run uses is invalid.
     """
     if is_family(config.overlay):
         return config
@@ -40,20 +40,25 @@ def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say)
     unset -= {*given, *_SET_BY_PRESET[config.virtual.preset]}
     system = system_of(config)
     listed = system.overlay()
-    stated = _settings_of(system.with_hubs(listed), unset)
-    if "virtual.speeds" in unset and "virtual.iteration_s" not in unset and iteration_times(listed):
-        say(
-            "`virtual.iteration_s` replaces the overlay's times at every node; "
-            "`--set virtual.speeds=overlay` keeps those that it states"
-        )
+    simulated = system.with_hubs(listed)
+    usable, why = unset, ""
     if config.revision < 7:
-        taken, why = {}, f"`revision={config.revision}` does not read them unasked"
+        usable, why = set(), f"`revision={config.revision}` does not read them unasked"
     elif system.hubs:
-        taken = {key: value for key, value in stated.items() if key != "virtual.loss"}
+        usable = unset - {"virtual.loss"}
         why = "a coordinator uses only the edges of a node `coordinator`, and without loss"
-    else:
-        return with_settings(config, stated)
-    if omitted := sorted({*stated, *_settings_of(listed, unset)} - {*taken}):
+    taken = _settings_of(simulated, usable)
+    names = review_properties(listed) | review_properties(simulated)
+    stated = {f"virtual.{name}" for name in names} & unset
+    if "iteration_s" in names and "virtual.speeds" in unset:
+        if "virtual.iteration_s" in unset:
+            stated.add("virtual.speeds")
+        else:
+            say(
+                "`virtual.iteration_s` replaces the overlay's times at every node; "
+                "`--set virtual.speeds=overlay` keeps those that it states"
+            )
+    if why and (omitted := sorted(stated - {*taken})):
         keys = ", ".join(f"`{key}`" for key in omitted)
         say(f"the overlay's values for {keys} are left out, as {why}")
     return with_settings(config, taken)
@@ -64,7 +69,7 @@ def _settings_of(overlay: Overlay, unset: Collection[str]) -> dict[str, Any]:
     values: dict[str, Any] = {
         key: "overlay"
         for key, name in _LINK_KEYS.items()
-        if key in unset and {*link_values(overlay, name).values()} - {IDEAL_LINK[name]}
+        if key in unset and is_stated(overlay, name)
     }
     if "virtual.iteration_s" in unset and (times := iteration_times(overlay)):
         values["virtual.iteration_s"] = median(times.values())

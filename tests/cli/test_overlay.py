@@ -252,3 +252,20 @@ def test_a_family_is_compared_at_the_size_of_a_file(tmp_path: Path) -> None:
     file = str(tmp_path / "mine.json")
     done("new", "star", "--nodes", "5", "--out", file)
     assert [one["nodes"] for one in json.loads(done("stats", "ring", file, "--json"))] == [5, 5]
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("bandwidth_mbps", "fast"), ("latency_s", -1), ("loss", "1,000")]
+)
+def test_stats_warn_once_of_an_invalid_property(
+    name: str, value: object, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    notes: list[str] = []
+    monkeypatch.setattr("p2pgan.overlay._properties.note", lambda text, at: notes.append(text + at))
+    edges = [{"source": "a", "target": end, name: value} for end in "bc"]
+    path = tmp_path / "odd.json"
+    path.write_text(json.dumps({"nodes": [{"id": node} for node in "abc"], "edges": edges}))
+    assert json.loads(done("stats", path, "--json"))["edges"] == 2
+    (said,) = notes
+    assert f"`{name}`" in said
+    assert "edge `a` - `b`" in said

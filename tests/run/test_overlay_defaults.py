@@ -96,3 +96,17 @@ def test_a_run_says_that_one_time_replaces_the_measured_ones(measured: str) -> N
     assert (
         "replaces" not in settings(measured, "virtual.iteration_s=2", "virtual.speeds=overlay")[1]
     )
+
+
+@pytest.mark.parametrize("text", ["1,000", "high", "-1"])
+@pytest.mark.parametrize("name", ["loss", "iteration_s"])
+def test_odd_text_is_refused_only_where_it_is_used(name: str, text: str, tmp_path: Path) -> None:
+    graph = nx.Graph([("a", "b", {name: text})])
+    graph.nodes["a"][name] = text
+    path = written(graph, tmp_path / "net.json")
+    read = files.read(path).graph
+    assert read.nodes["a"][name] == read["a"]["b"][name] == text
+    for setting in ("revision=6", f"virtual.{name}=0.5"):
+        settings(path, setting)
+    with pytest.raises(OverlayError, match=name):
+        settings(path)
