@@ -280,3 +280,22 @@ def test_gaps_and_absurd_numbers_break_nothing(
     run = as_daemons([first, *rows], tmp_path, dict.fromkeys("abcd"[: 1 + seed % 4], 0))
     assert summary_text(summarise(run))
     assert graph_of(run, "json")
+
+
+@pytest.mark.parametrize("run_s", [40, 58, 100])
+@pytest.mark.parametrize("edges", ["ab", "ab bc cd da"])
+def test_a_healed_partition_is_named_among_pushes(tmp_path: Path, edges: str, run_s: int) -> None:
+    cut = scene(edges, iterations=4 * run_s, **PUSHES)
+    span = {"from_s": 0.3 * run_s, "to_s": 0.6 * run_s}
+    cut.outages = [Outage(kind="partition", nodes=frozenset("a"), **span)]
+    kind, links = found(play(cut, tmp_path))[0]
+    assert kind == "dead_link"
+    assert all("a" in link for link in links)
+
+
+@pytest.mark.parametrize(("factor", "slow"), [(1.4, ["a"]), (2, ["a", "b"]), (4, ["a", "b"])])
+def test_a_very_slow_node_hides_no_other(tmp_path: Path, factor: float, slow: list[str]) -> None:
+    trio = scene("ab bc ca")
+    trio.iteration_s["a"] *= 6
+    trio.iteration_s["b"] *= factor
+    assert found(play(trio, tmp_path)) == [("slow_node", slow)]

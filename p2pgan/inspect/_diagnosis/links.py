@@ -124,9 +124,14 @@ def _measured(
     silent_s = length_s(common(common(_silences(run, pair), _silences(run, back)), together))
     is_overdue = silent_s > _SILENT_CYCLES * (cycle_s + len(run.neighbors) * transfer_s)
     # A connection is found broken only some time after its last vector.
-    has_broken = down_s > run.round_s and run.contact(*pair).lost and run.contact(*back).lost
+    has_cost = down_s > run.round_s or (down_s and lost[pair] + lost[back])
+    has_broken = has_cost and run.contact(*pair).lost and run.contact(*back).lost
     if (has_broken and any(arrived)) or (is_overdue and _keep_step(run, pair)):
         down_s = max(down_s, silent_s)
+    # A connection that outlasts an outage loses nothing, but holds its vectors until the end.
+    held_s = max(_held_s(run, pair), _held_s(run, back))
+    if held_s > _OUTLIER * transfer_s:
+        down_s = max(down_s, min(held_s, silent_s))
     least_s = max(_LOST_SHARE * run.duration_s, _LOST_MIN * run.round_s, 2 * run.noise_s)
     is_whole = down_s >= together_s > run.duration_s / 2
     # What is sent to an absent node is lost on any link.
@@ -157,6 +162,12 @@ def _silences(run: Evidence, way: Pair) -> list[Span]:
     contact = run.contact(*way)
     since_s = -math.inf if contact.heard_s is None else contact.heard_s
     return run.aligned(way[0], [contact.silence, (since_s, math.inf)])
+
+
+def _held_s(run: Evidence, way: Pair) -> float:
+    """Returns how much longer the slowest vector took than the fastest, whatever the clocks say."""
+    times_s = [time_s for time_s, _ in run.contact(*way).transits] or [0.0]
+    return max(times_s) - min(times_s)
 
 
 def _transfer(run: Evidence, pair: Pair) -> tuple[float, float]:

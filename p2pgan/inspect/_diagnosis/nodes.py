@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Iterator, Mapping
+from statistics import median_low
 from typing import Final
 
 from p2pgan.inspect._diagnosis.evidence import Evidence, typical
@@ -18,7 +19,7 @@ from p2pgan.text.wording import count_text, duration_text
 from p2pgan.types import COORDINATOR
 
 _SLOW: Final = 1.75
-"""A node is slow if it takes so many times as long as the median node."""
+"""A node is slow if it takes so many times as long as the median of the nodes that keep up."""
 
 _FAR_SLOWER: Final = 3.0
 """If most nodes are slow, they take so many times as long as the fastest quarter."""
@@ -51,8 +52,10 @@ def _slower(times_s: Mapping[str, float]) -> dict[str, float]:
     known = sorted(time_s for time_s in times_s.values() if time_s > 0)
     if not known:
         return {}
-    usual_s, fast_s = typical(known), known[(len(known) - 1) // 4]
-    usual_s = fast_s if usual_s >= _FAR_SLOWER * fast_s else usual_s
+    median_s, fast_s = typical(known), known[(len(known) - 1) // 4]
+    # A very slow node must not raise the median so far that it hides another slow one.
+    usual_s = median_low(time_s for time_s in known if time_s <= _SLOW * median_s)
+    usual_s = fast_s if median_s >= _FAR_SLOWER * fast_s else usual_s
     ranked = sorted(times_s, key=lambda node: -times_s[node])
     return {node: times_s[node] / usual_s for node in ranked if times_s[node] >= _SLOW * usual_s}
 
