@@ -40,6 +40,11 @@ GULP: Final = 512
 
 _BLANK: Final = b" \t\r\n\x1a"
 
+_DIGITS_MAX: Final = 100
+"""Longer whole numbers are refused, since views compute with their sums and products as floats."""
+
+_AS_ZEROS: Final = bytes.maketrans(b"123456789", b"000000000")
+
 
 def read(path: Path) -> Iterator[Record]:
     """Returns the records of one log, including its rotated files, in the order of writing.
@@ -206,7 +211,7 @@ def _decoded(chunk: LineBlock, decode: Decode, run: _OneRun | None) -> Iterable[
     invalid or of an unknown kind or version.
     """
     try:
-        records = decode(chunk.lines)
+        records = [] if _has_many_digits(chunk.lines) else decode(chunk.lines)
     except (msgspec.DecodeError, UnicodeDecodeError):
         records = []
     versions = {record.schema for record in records}
@@ -221,9 +226,35 @@ def _line_by_line(chunk: LineBlock, run: _OneRun | None) -> Iterator[Record]:
     for number, line in enumerate(chunk.lines.split(b"\n"), chunk.first):
         for data in filter(None, SEAM.split(line.strip(_BLANK))):
             record = _record(_in_utf8(data, chunk.path), chunk.path, number)
+            if _has_many_digits(data):
+                _check_numbers(record, f"{chunk.path}: line {number}")
             if run is not None:
                 run.check([record], chunk.path, number)
             yield record
+
+
+def _has_many_digits(data: bytes) -> bool:
+    """Returns whether `_DIGITS_MAX` digits stand in a row. Every tenth byte mostly settles it."""
+    return all(
+        b"0" * (_DIGITS_MAX // step) in data[::step].translate(_AS_ZEROS) for step in (10, 1)
+    )
+
+
+def _check_numbers(record: Record, at: str) -> None:
+    """Refuses a record with an absurd count. Settings, such as a seed, may have any size."""
+    for name, value in record.to_dict().items():
+        if record.kind in KINDS and name != "config" and _is_huge(value):
+            raise RecordError(
+                message=f"`{name}` holds a number of more than {_DIGITS_MAX} digits",
+                at=at,
+                hint="correct or delete this line",
+            )
+
+
+def _is_huge(value: object) -> bool:
+    if isinstance(value, dict | list):
+        return any(map(_is_huge, value.values() if isinstance(value, dict) else value))
+    return isinstance(value, int) and abs(value) >= 10**_DIGITS_MAX
 
 
 def _in_utf8(line: bytes, path: Path) -> bytes:

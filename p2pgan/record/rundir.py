@@ -83,13 +83,14 @@ class RunDirectory:
                 path / "run.toml.gz"
             ).is_file()
             other = "this is a file" if path.is_file() else "no such folder"
+            hint = "list your runs with `p2pgan runs`"
+            if (events := cls(path).events).is_file():
+                hint = f"to read the log in this folder, pass `{events}` to a `logs` command"
             raise RecordError(
                 message="not a run directory: "
                 + ("the folder has no `run.toml`" if path.is_dir() else other),
                 at=str(path),
-                hint="it is compressed: unpack it first"
-                if is_packed
-                else "list your runs with `p2pgan runs`",
+                hint="it is compressed: unpack it first" if is_packed else hint,
             )
         return cls(path)
 

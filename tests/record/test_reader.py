@@ -186,3 +186,19 @@ def test_a_follower_counts_lines(log: Path) -> None:
 def test_a_follower_cannot_read_a_folder(tmp_path: Path) -> None:
     with pytest.raises(RecordError, match="directory"):
         Follower(tmp_path).poll()
+
+
+@pytest.mark.parametrize("name", ["bytes", "round", "clock"])
+@pytest.mark.parametrize("digits", [100, 400])
+def test_a_count_that_views_cannot_compute_with_is_refused(
+    log: Path, name: str, digits: int
+) -> None:
+    changed(log, **{name: 10**digits})
+    for reader in (read, skimmed):
+        with pytest.raises(RecordError, match=f"`{name}` holds a number.*line 2"):
+            list(reader(log))
+
+
+def test_text_and_settings_may_have_many_digits(log: Path) -> None:
+    changed(log, kind="run_started", config={"seed": 10**400}, versions={"own": "1" * 400})
+    assert len(list(skimmed(log))) == 3

@@ -164,3 +164,10 @@ def test_all_logs_of_a_run_are_read(tmp_path: Path, writer_at: Callable[..., Rec
         "a",
     ]
     assert [record.node for record in records_of(open_log(run.node_events("a")))] == ["a"]
+
+
+def test_the_folder_of_a_node_points_to_its_log(tmp_path: Path) -> None:
+    (tmp_path / "events.jsonl").touch()
+    with pytest.raises(RecordError) as caught:
+        open_log(tmp_path)
+    assert str(tmp_path / "events.jsonl") in caught.value.hint
