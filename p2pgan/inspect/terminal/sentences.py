@@ -560,9 +560,13 @@ class Teller:
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock, self._begun_s = clock, clock()
         self._told_s: dict[tuple[str, str], float] = {}
+        self._is_ending = False
 
     def tell(self, node: str, kind: str, fields: Mapping[str, Any]) -> str | None:
         """Returns a record's line, with warnings marked, or `None` if it is not shown."""
+        self._is_ending |= kind in ("averaged", "agreed")
+        if kind == "overlay_changed" and (self._is_ending or fields["nodes"] == 1):
+            return None  # every run ends so, and a neighbor that goes has its own line
         match weight_of(kind, fields):
             case "warning":
                 return f"warning: {words(kind, fields)}"

@@ -300,3 +300,11 @@ def test_what_three_neighbors_notice_is_told_once_and_no_more_than_is_known(bodi
     ]
     turns = [one for one in map(Narrator().retell, records) if one and one.body != ROUND]
     assert [sentence(one) for one in turns] == [f"node 2 {one}" for one in told.split("|")]
+
+
+def test_an_overlay_that_dissolves_at_the_end_is_no_news() -> None:
+    teller = Teller()
+    assert not teller.tell("a", "overlay_changed", {"nodes": 1, "edges": 0})
+    assert teller.tell("a", "overlay_changed", {"nodes": 3, "edges": 2})
+    teller.tell("a", "averaged", {"origin": "a", "nodes": 3})
+    assert not teller.tell("a", "overlay_changed", {"nodes": 2, "edges": 1})
