@@ -186,6 +186,18 @@ def test_a_restart_without_a_checkpoint_discards_work(tmp_path: Path) -> None:
     assert found(play(ring, tmp_path)) == [("absent_node", ["b"]), ("discarded", ["b"])]
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_a_site_whose_networks_come_far_too_late_has_almost_no_share(
+    tmp_path: Path, seed: int
+) -> None:
+    remote = scene("ab ac bc da db dc", seed=seed, iterations=320)
+    for edge in remote.graph["d"].values():
+        edge["bandwidth_mbps"] = MEGABITS / 30
+    *near, far = (site.share for site in summarise(play(remote, tmp_path)).diagnosis.sites)
+    assert far < 0.05
+    assert near == pytest.approx([1 / 3] * 3, abs=0.05)
+
+
 def test_the_shares_are_near_those_of_the_replayed_mixing(tmp_path: Path) -> None:
     run = play(scene("ab ac ad de", **PUSHES), tmp_path)
     shares = [site.share for site in summarise(run).diagnosis.sites]

@@ -4,7 +4,7 @@ Shape letters: N nodes.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final
 
 import numpy as np
@@ -22,6 +22,7 @@ from p2pgan.inspect._diagnosis.findings import (
 )
 from p2pgan.inspect._diagnosis.links import LOST, UNTRIED
 from p2pgan.inspect._diagnosis.nodes import absent_s
+from p2pgan.inspect._diagnosis.timings import Contact
 from p2pgan.text.wording import count_text, names_text, printable
 from p2pgan.types import COORDINATOR
 
@@ -47,7 +48,9 @@ _REMEDIES: Final = {
 }
 
 
-def _weights(run: Evidence) -> npt.NDArray[np.float64] | None:
+def _weights(
+    run: Evidence, of: Callable[[Contact], float] = lambda contact: contact.weight
+) -> npt.NDArray[np.float64] | None:
     """Returns the total weight that each node (row) gave each other's generators, if any did."""
     if len(run.nodes) > _NODES_MAX:
         return None
@@ -55,24 +58,49 @@ def _weights(run: Evidence) -> npt.NDArray[np.float64] | None:
     weights_NN = np.zeros((len(place), len(place)))
     for name, node in run.nodes.items():
         for peer in node.contacts.keys() & place.keys():
-            weights_NN[place[name], place[peer]] = node.contacts[peer].weight
+            weights_NN[place[name], place[peer]] = of(node.contacts[peer])
     return weights_NN if weights_NN.any() else None
+
+
+def _last_weights(run: Evidence) -> dict[str, float]:
+    """Returns each node's weight in the last mean, or equal ones if no single tree took it."""
+    children = {
+        name: {
+            merge.peer: merge.weight
+            for merge in node.merges
+            if merge.weight and 0 < merge.weight < 1 and merge.peer in run.nodes
+        }
+        for name, node in run.nodes.items()
+    }
+    parents = Counter(child for taken in children.values() for child in taken)
+    weights, roots = dict.fromkeys(run.nodes, 1.0), children.keys() - parents.keys()
+    if run.is_paired and len(roots) == 1 and parents.total() == len(children) - 1:
+        reached = [*roots]
+        for name in reached:
+            reached += children[name]
+            for child, weight in children[name].items():
+                weights[child] = weights[name] * weight
+            weights[name] *= max(0, 1 - sum(children[name].values()))
+    return weights
 
 
 def shares(run: Evidence) -> dict[str, float]:
     """Estimates each site's share of the training in the result; nothing if logs are missing.
 
     A site's iterations count by how much of its networks survives the averaging. That is found from
-    the run's total weights, of which half are still to come after an average iteration.
+    the run's weights, each of which acts only on the training before its round.
     """
     amounts: dict[str, float] = {**run.contributions}
     if not amounts and all(absent_s(run, name) >= run.duration_s for name in run.unlogged):
-        kept_N: npt.NDArray[np.floating] = np.ones(len(run.nodes))
-        if (weights_NN := _weights(run)) is not None:
+        kept_N: npt.NDArray[np.floating] = np.array([*_last_weights(run).values()])
+        rounds = max([1, *(node.round for node in run.nodes.values())])
+        if (
+            weights_NN := _weights(run, lambda contact: contact.weighted_rounds / rounds)
+        ) is not None:
             if COORDINATOR in run.nodes:
                 kept_N = np.array([float(name == COORDINATOR) for name in run.nodes])
             laplacian_NN = np.diag(weights_NN.sum(1)) - weights_NN
-            kept_N = np.linalg.solve(np.eye(len(kept_N)) + laplacian_NN.T / 2, kept_N)
+            kept_N = np.linalg.solve(np.eye(len(kept_N)) + laplacian_NN.T, kept_N)
         kept = dict(zip(run.nodes, kept_N.tolist(), strict=True))
         amounts = {name: kept[name] * node.trained for name, node in run.trainers.items()}
     total = sum(amounts.values())

@@ -48,6 +48,8 @@ class Contact:
     """The time between the end of the node's training and its sending to the peer."""
     weight: float = 0.0
     """The sum of the weights with which the peer's generators were averaged in during training."""
+    weighted_rounds: float = 0.0
+    """The sum of these weights, each times the round in which its generator was sent."""
     first_round: int = 0
     contributed_s: float = -math.inf
     """In a study, the round in which the peer's changes first came, and when they last did."""
@@ -283,7 +285,9 @@ class Timings:
 def _count_merges(node: NodeTimes) -> None:
     for merge in node.merges:
         if merge.weight and 0 < merge.weight <= 1 and "G" in merge.nets:
-            node.contacts[merge.peer].weight += merge.weight
+            contact = node.contacts[merge.peer]
+            contact.weight += merge.weight
+            contact.weighted_rounds += merge.weight * merge.round
     node.merges.clear()
 
 
