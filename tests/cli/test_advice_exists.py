@@ -63,6 +63,7 @@ READERS = {
     "daemon/doctor": "doctor",
     "daemon/process": "node start",
     "dashboard/": "dashboard",
+    "inspect/_diagnosis/": "node start",  # its remedies are for the next start of the nodes
     "inspect/": "logs",
     "record/verdict": "simulate",
     "cli/show": "simulate",

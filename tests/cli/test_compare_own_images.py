@@ -67,7 +67,8 @@ def test_all_ways_stand_side_by_side_with_their_models_costs_and_differences():
         differing = {key for key in runs[one] if runs[one][key] != runs[other].get(key)}
         unread = {"exchange.draw"} if other == "fl-gan" else set()
         assert {f"`{key}`" for key in differing - unread - {"algorithm"}} <= differences.keys()
-    assert "`train.ema`" in differences
+    assert "`final`" in differences
+    assert "`train.ema`" not in differences
 
 
 def test_usefulness_shows_what_a_site_lacks_when_it_trains_alone(monkeypatch):

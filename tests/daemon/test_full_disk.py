@@ -23,6 +23,7 @@ from p2pgan.daemon import process
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.node.saving import Resumption
 from p2pgan.config.training import ScoreConfig
+from p2pgan.protocol.machine import Machine
 from tests.daemon.plans import experiment_of, plan_of
 
 torch.set_num_threads(1)
@@ -33,18 +34,22 @@ experiment = experiment_of(folder, iterations=10**8, exchange_every=10, daemon=d
 plan = plan_of(experiment, folder)
 filler, told = folder / "filler", {"scores": 0, "failures": 0, "full": 0, "freed": 0}
 
+def unsaved(machine, event, record=Machine._record_unsaved):
+    assert Resumption.newest(folder / "nodes/0/checkpoint.safetensors", experiment.model)
+    told["full"] += 1
+    if told["full"] == 3:  # a full disk may lose the records of the first two
+        filler.unlink()
+        told["freed"] = told["scores"]
+    record(machine, event)
+
+Machine._record_unsaved = unsaved
+
 def say(line):
     if "not saved" in line:
         told["failures"] += 1
     if "FID" not in line:
         return
     told["scores"] += 1
-    if told["failures"] and not told["freed"]:
-        assert Resumption.newest(folder / "nodes/0/checkpoint.safetensors", experiment.model)
-        told["full"] += 1
-        if told["full"] == 3:
-            filler.unlink()
-            told["freed"] = told["scores"]
     if told["scores"] == 3:
         with filler.open("wb", buffering=0) as file:
             try:
@@ -83,11 +88,12 @@ def test_training_goes_on_and_saving_as_soon_as_there_is_room(tmp_path: Path) ->
     assert done.returncode == 0, done.stderr
     told = json.loads(done.stdout)
     assert told["status"] == 0
+    assert told["full"] >= 3
     assert told["failures"] == 1, "the warning is not repeated"
     bodies = [record.body for record in read(out)]
     reasons = [body.reason for body in bodies if isinstance(body, CheckpointFailed)]
     failed = [n for n, body in enumerate(bodies) if isinstance(body, CheckpointFailed)]
     saved = [n for n, body in enumerate(bodies) if isinstance(body, CheckpointSaved)]
     assert all("No space left" in reason for reason in reasons)
-    assert saved[0] < failed[0] < failed[-1] < saved[-1]
+    assert saved[0] < failed[0] <= failed[-1] < saved[-1]
     assert isinstance(bodies[-1], NodeStopped)

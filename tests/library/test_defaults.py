@@ -41,7 +41,8 @@ def test_fresh_base_has_the_defaults_that_all_runs_share(tmp_path):
     def base(**axes):
         return fresh_base(RunConfig(), Grid(**axes), NOTHING, ComparisonDirectory(tmp_path))
 
-    assert (base().train.loss, base().train.ema) == ("hinge", 0)
+    assert (base().train.loss, base().train.ema) == ("hinge", 0.997)
+    assert base(algorithms=("gossip", "asgd")).train.ema == 0
     assert base(algorithms=("gossip", "gossip-ind")) == fresh(RunConfig(), NOTHING, "all nodes")
     mixed = base(algorithms=("gossip", "gossip-feedback")).train
     assert (mixed.loss, mixed.conditional, mixed.learning_rate_g) == ("hinge", False, 3e-3)

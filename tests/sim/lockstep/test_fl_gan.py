@@ -307,8 +307,16 @@ def test_all_of_a_few_are_all(simulated: Simulate) -> None:
     assert told[0][:6] == [*[(str(i), "coordinator") for i in range(5)], ("coordinator", "0")]
 
 
-def test_running_means_of_the_idle_stay_where_they_were(simulated: Simulate) -> None:
-    settings = SETTINGS | {"iterations": EVERY, "train": TrainConfig(ema=0.9)}
+def test_all_nodes_get_the_coordinators_running_mean(simulated: Simulate) -> None:
+    settings = SETTINGS | {"train": TrainConfig(ema=0.9)}
+    finished = simulated(**settings, fl=FederatedConfig(fraction=0.6))
+    first, *others = (load(finished.directory.checkpoint(str(n)), PAIR) for n in range(NODES))
+    assert all(torch.equal(one.generator, first.generator) for one in others)
+    assert not torch.equal(first.generator, first.vectors["G"])
+
+
+def test_in_revision_6_running_means_of_the_idle_stay_where_they_were(simulated: Simulate) -> None:
+    settings = SETTINGS | {"iterations": EVERY, "train": TrainConfig(ema=0.9), "revision": 6}
     finished = simulated(**settings, fl=FederatedConfig(fraction=0.6))
     [chosen] = chosen_rounds(0.6, rounds=1)
     start = prepare(RunConfig(**settings, device="cpu"), Path()).initial_rows(1)["G"][0]
@@ -323,7 +331,7 @@ def test_running_means_of_the_idle_stay_where_they_were(simulated: Simulate) -> 
 def test_a_last_step_after_rounds_of_some(simulated: Simulate, final: str) -> None:
     """Running means differ, so there is one; all take part in it, and weigh the same."""
     settings = SETTINGS | {"train": TrainConfig(ema=0.9), "final": final, "partition": "iid"}
-    finished = simulated(**settings, fl=FederatedConfig(fraction=0.6, momentum=0.5))
+    finished = simulated(**settings, revision=6, fl=FederatedConfig(fraction=0.6, momentum=0.5))
     assert finished.summary["consensus"]["g"] == pytest.approx(0, abs=1e-5)
     last = [body for _, body in bodies(finished, VectorSent) if body.round > ROUNDS]
     assert last

@@ -189,7 +189,7 @@ def test_a_step_that_is_not_taken_publishes_nothing(
 def test_running_means_differ_where_a_coordinator_makes_all_else_equal(
     simulated: Simulate, room: Callable[[int], Any], step: str, count: int
 ) -> None:
-    settings: dict[str, Any] = {"algorithm": "fl-gan", "train": EMA, "nodes": 4}
+    settings: dict[str, Any] = {"algorithm": "fl-gan", "train": EMA, "nodes": 4, "revision": 6}
     plain = simulated("plain", **settings)
     final = room(count).run(lambda ranks: simulated("f", final=step, ranks=ranks, **settings))[0]
     told = final.summary["final"]

@@ -390,7 +390,7 @@ def test_if_all_crash_for_good_there_is_a_summary_without_scores(virtual: Virtua
         ),
         ({"virtual": VirtualConfig(speeds="file:none.csv")}, "none.csv"),
         ({"virtual": VirtualConfig(sessions="file:none.csv")}, "none.csv"),
-        ({"virtual": VirtualConfig(latency_s="overlay")}, "edge `0` - `1`"),
+        ({"virtual": VirtualConfig(latency_s="overlay")}, "virtual.latency_s"),
         ({"virtual": VirtualConfig(delay_rounds=1), "algorithm": "fl-gan"}, "virtual.delay_rounds"),
         ({"virtual": VirtualConfig(**MADE_UP), "algorithm": "md-gan"}, "--algorithm"),
         (
