@@ -17,7 +17,6 @@ from torch import Tensor
 
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Clusters, Flow, normal, times_of
-from p2pgan.gan.sites._shared.ages import WARM_UP
 
 PLANNED: Final = 8
 """The iterations whose replay batches are prepared at once."""
@@ -76,13 +75,6 @@ class Attendance:
             if now - self._moved_at[slot] >= max(self.patience, 2 * self._pauses[slot])
         ]
         return not before.issuperset(self.silent)
-
-    def preserved(self) -> list[int]:
-        """Returns the silent sites that have trained long enough for their images to be kept.
-
-        A fixed teacher for the others would tie the generator to its first, blurred images.
-        """
-        return [slot for slot in self.silent if self._clocks[slot] > WARM_UP]
 
 
 class Teacher(NamedTuple):

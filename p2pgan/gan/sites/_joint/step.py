@@ -345,9 +345,8 @@ class JointTask:
         rng: np.random.Generator,
     ) -> list[ReplayBatch]:
         """Prepares the replay of the next iterations, which all other sites share evenly."""
-        descent, planned = learner.descent, min(learner.period, replay.PLANNED)
-        silent = learner.attendance.preserved()
-        training = sorted(table.clocks().keys() - {learner.slot, *silent})
+        descent, training = learner.descent, self._training(learner, table)
+        silent, planned = learner.attendance.silent, min(learner.period, replay.PLANNED)
         of_silent = int(rng.binomial(planned, len(silent) / max(1, len(silent) + len(training))))
         sizes_KS, replays = recordable(table.sizes_KS1)[..., 0], []
         if of_silent:

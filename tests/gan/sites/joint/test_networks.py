@@ -187,13 +187,6 @@ def test_only_images_of_another_class_or_kind_are_foreign():
     assert clusters.are_foreign(values + 10, labels).all()
 
 
-def test_only_a_site_that_has_trained_past_the_warm_up_is_preserved():
-    attendance = Attendance(patience=20)
-    for now in (0, 40):
-        attendance.note({1: 8.0, 2: 200.0, 3: 200.0 + now}, now)
-    assert (attendance.silent, attendance.preserved()) == ([1, 2], [2])
-
-
 def test_a_site_is_silent_while_its_clock_stands():
     attendance, seen = Attendance(patience=20), []
     clocks = [8, 16, 16.4, 16.5, 16.5, 16.5, 3, 11]  # it stops, and later starts anew
