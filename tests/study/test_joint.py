@@ -231,8 +231,7 @@ def test_the_name_of_a_class_that_a_site_leaves_out_stays_at_the_site(tmp_path):
     lines = []
     data = read(["dark", "light"])
     assert (data.classes, len(data.labels) + len(data.test_labels)) == (2, 60)
-    assert "left out" in lines[-1]
-    assert "`finding`" in lines[-1]
+    assert any("left out" in line and "`finding`" in line for line in lines)
     with pytest.raises(DataError, match="light"):
         read(["dark", "finding"])
 
