@@ -94,9 +94,11 @@ def shares(run: Evidence) -> dict[str, float]:
     if not amounts and all(absent_s(run, name) >= run.duration_s for name in run.unlogged):
         kept_N: npt.NDArray[np.floating] = np.array([*_last_weights(run).values()])
         rounds = max([1, *(node.round for node in run.nodes.values())])
-        if (
-            weights_NN := _weights(run, lambda contact: contact.weighted_rounds / rounds)
-        ) is not None:
+
+        def acting(contact: Contact) -> float:  # a peer may claim any round
+            return min(max(0, contact.weighted_rounds / rounds), contact.weight)
+
+        if (weights_NN := _weights(run, acting)) is not None:
             if COORDINATOR in run.nodes:
                 kept_N = np.array([float(name == COORDINATOR) for name in run.nodes])
             laplacian_NN = np.diag(weights_NN.sum(1)) - weights_NN
