@@ -32,9 +32,14 @@ class Bound:
         (layer,) = player.network.layers
         assert isinstance(layer, ModuleLayer)
         self.module = copied(layer.module).to(player.tensors[0].device)
-        self._player, self._entries, self.place = player, layer.entries, layer.place
+        self._entries, self.place = layer.entries, layer.place
         self._tensors = tensors_of(self.module, layer.entries)
         self.trained = self._tensors[: layer.trained]
+        self._bind(player)
+
+    def _bind(self, player: Player) -> None:
+        """Shares the weights that `player` has loaded now, which is cheaper than a new module."""
+        self._player = player
         for entry, own, row in zip(self._entries, self._tensors, player.tensors, strict=True):
             own.data = entry.for_module(recordable(row[0]))
 

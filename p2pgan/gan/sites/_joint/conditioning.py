@@ -43,6 +43,8 @@ _NEUTRAL_IMAGES: Final = 4
 
 def opponent(generator: JointGenerator, images: Tensor) -> Tensor:
     """Converts images to brightness and two axes of color."""
+    if generator.channels == 1:
+        return images
     matrix = generator.opponents(images) / generator.channels
     return (images[:, None] * matrix[..., None, None]).sum(2)
 

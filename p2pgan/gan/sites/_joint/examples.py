@@ -12,13 +12,13 @@ from typing import Final, NamedTuple
 import numpy as np
 import torch
 from torch import Tensor
-from torch.nn import functional
 
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages, standardized
 from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
+from p2pgan.gan.sites._shared.layers import pointwise
 from p2pgan.pixels import to_float
 
 _CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64
@@ -172,7 +172,7 @@ class Examples:
         views = augmented(plain[None], uniforms)
         maps = self.stages([oriented(view[0], orientation) for view in views])
         pairs = zip(maps, self._whitening, strict=True)
-        return [functional.conv2d(one, weight, bias) for one, (weight, bias) in pairs]
+        return [pointwise(one, weight, bias) for one, (weight, bias) in pairs]
 
     def look(self, batch: Described, whitened: Sequence[Tensor]) -> Look:
         return Look.of(self.generator, batch.images, batch.descriptions_BD, whitened)

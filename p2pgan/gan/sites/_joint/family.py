@@ -26,6 +26,7 @@ from p2pgan.gan.sites._joint.networks import JointDiscriminator, JointGenerator,
 from p2pgan.gan.sites._joint.site_table import VALUE_MAX, SiteTable, keeping_newest_rows
 from p2pgan.gan.sites._joint.small_groups import merge_shares
 from p2pgan.gan.sites._joint.step import JointTask
+from p2pgan.gan.sites._joint.tuned import TunedGenerator
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
 from p2pgan.gan.sites._shared.features import Features, frozen_network
 from p2pgan.gan.sites._shared.merging import Merger
@@ -56,6 +57,9 @@ class JointFamily(NamedFamily):
     def site_table(self, generator_V: Tensor) -> SiteTable:
         return SiteTable.of(generator_V, self.model.sites)
 
+    def _tuned(self) -> TunedGenerator:
+        return TunedGenerator(cast(JointGenerator, self.layer.module))
+
     def task(self, setup: Setup) -> JointTask:
         config = setup.config
         assert config.batch_size is not None
@@ -63,7 +67,7 @@ class JointFamily(NamedFamily):
         return JointTask(
             nodes=[*setup.data.shards],
             examples=self.examples(config, setup.data, setup.device),
-            generator=cast(JointGenerator, self.layer.module),
+            generator=self._tuned(),
             entries=self.layer.entries[: self.layer.trained],
             table=setup.table,
             loss=loss(config.train.loss),
@@ -81,7 +85,7 @@ class JointFamily(NamedFamily):
             with arithmetic(config.train.precision, device):
                 return [maps for view in views for maps in frozen(view)]
 
-        return Describer(cast(JointGenerator, self.layer.module), stages, device), stages
+        return Describer(self._tuned(), stages, device), stages
 
     def examples(self, config: RunConfig, data: SiteImages, device: torch.device) -> list[Examples]:
         """Returns each node's images as the step sees them."""
@@ -95,7 +99,7 @@ class JointFamily(NamedFamily):
                 patients=shard if data.patients is None else data.patients[shard],
                 least=config.site.min_patients,
                 pools=config.site._pools,
-                generator=cast(JointGenerator, self.layer.module),
+                generator=self._tuned(),
                 describe=describe,
                 stages=stages,
                 device=device,

@@ -109,23 +109,39 @@ def feature_distances(
     distance would be smallest for faint features. Their gradients reveal single images, so MD-GAN,
     whose workers send gradients, goes without them.
     """
-    count, rows = len(real[0]), []
-    for of_real, of_fake in zip(real, fake, strict=True):
-        wanted, made = (one.float().flatten(2).mT for one in (of_real, of_fake))
-        features = 1 - functional.cosine_similarity(wanted.flatten(1), made.flatten(1))
-        content = 1 - functional.cosine_similarity(wanted.mean(1), made.mean(1))
-        variety = (_correlations(made) - _correlations(wanted)).abs().sum() / max(1, count - 1)
-        rows.append(torch.stack([features[:paired].sum(), content[:paired].sum(), variety]))
-    sums = _STAGES * torch.stack(rows).mean(0) / count
-    return dict(zip(("features", "content", "variety"), sums, strict=True))
+    count, stages = len(real[0]), []
+    for wanted, made in zip(map(_centered, real), map(_centered, fake), strict=True):
+        stages.append(torch.stack([*map(_products, wanted, made)]))
+    of_means, of_offsets = torch.stack(stages, 2)
+    both = torch.stack([of_means + of_offsets, of_means], 1).diagonal(0, -2, -1)
+    of_real, of_fake, between = both[..., :paired]
+    features, content = (1 - between * (of_real * of_fake + 1e-16).rsqrt()).sum((1, 2))
+    among_real, among_fake = _correlations(of_offsets[:2])
+    variety = (among_fake - among_real).abs().sum() / max(1, count - 1)
+    losses = torch.stack([features, content, variety]) * (_STAGES / len(real) / count)
+    return dict(zip(("features", "content", "variety"), losses, strict=True))
 
 
-def _correlations(features: Tensor) -> Tensor:
-    """Returns the correlation of any two images, from their features `(B, places, maps)`."""
-    centered = (features - features.mean(1, keepdim=True)).flatten(1)
-    products = centered @ centered.T
-    scales = (products.diagonal() + 1e-6).rsqrt()
-    return products * scales * scales[:, None]
+def _centered(maps: Tensor) -> tuple[Tensor, Tensor]:
+    """Splits each image's features into the maps' means and the offsets from them.
+
+    The dot products of these two parts add up to that of the whole features.
+    """
+    features = maps.float().flatten(2).mT
+    sums, places = features.sum(1), features.shape[1]
+    # Offsets sum to 0, so their products have no gradient through the means.
+    offsets = features.sub(sums.detach()[:, None], alpha=1 / places)
+    return sums / math.sqrt(places), offsets.flatten(1)
+
+
+def _products(real: Tensor, fake: Tensor) -> Tensor:
+    """Returns the dot products `(3, B, B)` among real rows, among fake ones, and between both."""
+    return torch.stack([real @ real.T, fake @ fake.T, fake @ real.T])
+
+
+def _correlations(products: Tensor) -> Tensor:
+    scales = (products.diagonal(0, -2, -1) + 1e-6).rsqrt()
+    return products * scales[..., None] * scales[..., None, :]
 
 
 def pixel_distance(real: Tensor, fake: Tensor) -> Tensor:
@@ -136,15 +152,17 @@ def pixel_distance(real: Tensor, fake: Tensor) -> Tensor:
 
 def _deviations(maps: Tensor) -> Tensor:
     """Returns the standard deviation of each map. `Tensor.std` takes ten times as long on a CPU."""
-    squares = (maps - maps.mean((2, 3), keepdim=True)).square().sum((2, 3))
-    return (squares / (maps[0, 0].numel() - 1) + 1e-12).sqrt()
+    features = maps.flatten(2).mT
+    means = features.detach().mean(1, keepdim=True)  # a variance has no gradient through its mean
+    squares = functional.mse_loss(features, means.expand_as(features), reduction="none").sum(1)
+    return (squares / (features.shape[1] - 1) + 1e-12).sqrt()
 
 
 def _spectrum(images: Tensor) -> Tensor:
     """Returns the logarithm of the amplitude in each band of frequencies, `(B, C, bands)`."""
     window, rows, columns = _bands(images.shape[-1], images.device)
     waves = torch.fft.rfft2((images - images.mean((2, 3), keepdim=True)) * window, norm="ortho")
-    powers: Tensor = rows.T @ (waves.real.square() + waves.imag.square()) @ columns
+    powers: Tensor = rows.T @ (torch.view_as_real(waves).flatten(3).square() @ columns)
     return (powers.flatten(2) + _POWER_FLOOR).log() / 2
 
 
@@ -160,4 +178,4 @@ def _bands(side: int, device: torch.device) -> tuple[Tensor, Tensor, Tensor]:
     with torch.inference_mode(False):
         line = torch.hann_window(side + 2, periodic=False)[1:-1].sqrt().to(device)
         rows, columns = averaging(torch.fft.fftfreq(side)), averaging(torch.fft.rfftfreq(side))
-        return torch.outer(line, line), rows, columns
+        return torch.outer(line, line), rows, columns.repeat_interleave(2, 0)  # for complex pairs

@@ -34,6 +34,7 @@ from p2pgan.gan.sites._joint.prior import Flow, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, Teacher
 from p2pgan.gan.sites._joint.site_table import ClassMeans, SiteTable, are_alike, class_means_of
 from p2pgan.gan.sites._joint.step import Descent, descended, judged
+from p2pgan.gan.sites._joint.tuned import TunedGenerator
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
 from p2pgan.gan.sites._shared.distances import relative_errors
 from p2pgan.gan.sites._shared.lanes import Lanes
@@ -103,8 +104,9 @@ class JointCritic:
             loss_g, (gradient,) = descended({"pixels": errors.abs().mean()}, [images])
         elif stage is Stage.FULL:
             loss_d, losses = self._losses(judge, fake)
+            of_judge = torch.autograd.grad(loss_d, judge.trained, retain_graph=True)
             loss_g, (gradient,) = descended(losses, [images])
-            judge.descend(loss_d)
+            judge._step(of_judge)
         wishes = self._blends.wishes(self.rng, len(images))
         flow = self.examples.clusters.flow(self.rng, FLOW_POINTS)
         answer = Answer(gradient, self.examples.sizes_K1, wishes, flow, self._class_means_KD)
@@ -152,7 +154,7 @@ class JointSource:
 
     def __post_init__(self) -> None:
         layer = cast(ModuleLayer, self.player.network.layers[0])
-        self._generator = cast(JointGenerator, layer.module)
+        self._generator = TunedGenerator(cast(JointGenerator, layer.module))
         own = [recordable(one[0]) for one in self.player.tensors]
         self._tensors = [one.requires_grad_() for one in own[: layer.trained]]
         self._site_table = SiteTable(*own[layer.trained :])

@@ -182,6 +182,9 @@ class JointGenerator(nn.Module):
         places = numbers[:, None] * self.CODE + torch.arange(self.CODE, device=numbers.device)
         return math.sqrt(2) * torch.sin(2 * math.pi * self.hashed(places))
 
+    def constant(self, values: tuple[object, ...], like: Tensor) -> Tensor:
+        return like.new_tensor(values)
+
     def dense(self, weights: dict[str, Tensor], name: str, inputs: Tensor) -> Tensor:
         return functional.linear(inputs, weights[name].flatten(0, -2), weights[f"{name}_bias"])
 
@@ -193,11 +196,13 @@ class JointGenerator(nn.Module):
         It follows the prior's flow by the midpoint method.
         """
         points, step = self.TEMPERATURE * noise, 1 / self.PRIOR_STEPS
-        codes = self.codes(labels, slots)
-        for number in range(self.PRIOR_STEPS):
-            times = torch.full_like(noise[:, :1], number * step)
-            halfway = points + step / 2 * self.velocity(weights, points, times, codes)
-            points = points + step * self.velocity(weights, halfway, times + step / 2, codes)
+        codes = self.codes(labels, slots).expand(2 * self.PRIOR_STEPS, -1, -1)
+        times = torch.arange(2 * self.PRIOR_STEPS, device=noise.device)[:, None, None] * (step / 2)
+        at_once = self.steering(weights, times.to(codes.dtype).expand_as(codes[..., :1]), codes)
+        steerings = [*zip(*(one.unbind() for one in at_once), strict=True)]
+        for first, middle in zip(steerings[::2], steerings[1::2], strict=True):
+            halfway = points.add(self.steered(weights, points, first), alpha=step / 2)
+            points = points.add(self.steered(weights, halfway, middle), alpha=step)
         return points
 
     def codes(self, labels: Tensor, slots: Tensor) -> Tensor:
@@ -212,19 +217,34 @@ class JointGenerator(nn.Module):
         self, weights: dict[str, Tensor], points: Tensor, times: Tensor, codes: Tensor
     ) -> Tensor:
         """Returns the flow from noise at time 0 to descriptions at time 1 (Lipman et al. 2023)."""
+        return self.steered(weights, points, self.steering(weights, times, codes))
+
+    def steering(
+        self, weights: dict[str, Tensor], times: Tensor, codes: Tensor
+    ) -> tuple[Tensor, ...]:
+        """Returns the terms of the velocity that are the same at all points."""
         angles = times * torch.arange(2, self.CODE + 2, 2, device=times.device)
-        given = torch.cat([angles.sin(), angles.cos(), codes], 1)
+        given = torch.cat([angles.sin(), angles.cos(), codes], -1)
         style = functional.silu(self.dense(weights, "prior_style", given))
         # The centers are fitted by a regression of their own.
         mean = self.centers(weights, codes).detach() + 3 * self.dense(weights, "prior_mean", style)
-        points = points - times * mean
-        hidden = self.dense(weights, "prior_in", points)
+        terms = [mean, times * mean, self.dense(weights, "prior_skip", style)]
         for block in range(self.PRIOR_BLOCKS):
-            scale, shift = self.dense(weights, f"prior_film{block}", style).chunk(2, 1)
-            inner = functional.silu(torch.addcmul(shift, hidden, 1 + scale))
+            scale, shift = self.dense(weights, f"prior_film{block}", style).chunk(2, -1)
+            terms += [1 + scale, shift]
+        return tuple(terms)
+
+    def steered(
+        self, weights: dict[str, Tensor], points: Tensor, steering: tuple[Tensor, ...]
+    ) -> Tensor:
+        """Returns the velocity at some points, given its other terms."""
+        mean, passed, skip, *films = steering
+        points = points - passed
+        hidden = self.dense(weights, "prior_in", points)
+        for block, (scale, shift) in enumerate(zip(films[::2], films[1::2], strict=True)):
+            inner = functional.silu(torch.addcmul(shift, hidden, scale))
             hidden = hidden + self.dense(weights, f"prior_mix{block}", inner)
-        skipped = self.dense(weights, "prior_skip", style) * points
-        return mean + skipped + self.dense(weights, "prior_out", hidden)
+        return torch.addcmul(mean, skip, points) + self.dense(weights, "prior_out", hidden)
 
     def decode(
         self, weights: dict[str, Tensor], noise: Tensor, descriptions: Tensor, labels: Tensor
@@ -280,13 +300,14 @@ class JointGenerator(nn.Module):
         films = self.dense(weights, "film", style)[:, None, None]
         pose = torch.unflatten(self.dense(weights, "pose", style).float(), 1, (2, 3))
         images, bends = noise.new_zeros(()), []
-        gains = noise.new_tensor([1.0, 0.5, 0.5][: self.channels])[:, None, None]
+        gains = self.constant((1.0, 0.5, 0.5)[: self.channels], noise)[:, None, None]
         for stage, film in enumerate(torch.split(films, [2 * width for width in self.widths], 3)):
             scale, shift = film.chunk(2, 3)
             maps = functional.layer_norm(maps, maps.shape[3:])
-            maps = maps.add(weights[f"place{stage}_bias"], alpha=3)
+            maps = maps + 3 * weights[f"place{stage}_bias"]
             maps = maps + functional.linear(self.grain(noise, stage), weights[f"grain{stage}"])
-            maps = functional.silu(torch.addcmul(shift, maps, 1 + scale))
+            # Flattening gives the gradient the memory layout of the maps, which is much faster.
+            maps = functional.silu(torch.addcmul(shift, maps, 1 + scale).flatten(1)).view_as(maps)
             if stage < len(self.BENDS):
                 bend = self.dense(weights, f"bend{stage}", maps).float()
                 bends.append(self.BENDS[stage] * bend.permute(0, 3, 1, 2))
@@ -295,14 +316,17 @@ class JointGenerator(nn.Module):
                 maps, images = self.warped(maps, pose, bends), self.warped(images, pose, bends)
             out, bias = weights[f"out{stage}"].permute(0, 3, 1, 2), weights[f"out{stage}_bias"]
             details = functional.conv2d(maps, out, bias, 1, out.shape[2] // 2).float()
-            details = functional.pixel_shuffle(details, 2) * gains
+            details = functional.pixel_shuffle(details.contiguous(), 2) * gains
             if stage + 1 == len(self.widths):
                 images = images + details * gains  # the finest details have little color
                 break
-            images = functional.interpolate(images + details, scale_factor=2.0, mode="bilinear")
+            images = self.enlarged(images + details, 2 * details.shape[3])
             up, bias = weights[f"up{stage}"].permute(0, 3, 1, 2), weights[f"up{stage}_bias"]
             maps = functional.conv_transpose2d(maps, up, bias, 2, 1).permute(0, 2, 3, 1)
         return images
+
+    def enlarged(self, maps: Tensor, side: int) -> Tensor:
+        return functional.interpolate(maps, (side, side), mode="bilinear")
 
     def warped(self, maps: Tensor, pose: Tensor, bends: list[Tensor]) -> Tensor:
         """Resamples square maps `(B, C, H, W)` at shifted places, as a spatial transformer does.
@@ -325,24 +349,31 @@ class JointGenerator(nn.Module):
     def grain(self, noise: Tensor, stage: int) -> Tensor:
         """Spreads the noise of each image over maps `(B, H, W, GRAINS)` of white noise."""
         side = self.start * 2**stage
-        count = side * side * self.GRAINS
-        numbers = self.hashed(torch.arange(count, 4 * count, device=noise.device))
-        phases, rates, places = numbers.view(3, -1).unbind()
-        angles = 2 * math.pi * phases + (2 + 2 * rates) * noise[:, (places * self.NOISE).long()]
+        phases, rates, places = self.grain_waves(side, noise)
+        angles = phases + rates * noise.gather(1, places.expand(noise.shape[0], -1))
         return torch.unflatten(math.sqrt(2) * angles.sin(), 1, (side, side, self.GRAINS))
+
+    def grain_waves(self, side: int, like: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+        """Returns a phase, a rate and a place in the noise for each value of such maps."""
+        count = side * side * self.GRAINS
+        numbers = self.hashed(torch.arange(count, 4 * count, device=like.device))
+        phases, rates, places = numbers.view(3, -1).unbind()
+        return 2 * math.pi * phases, 2 + 2 * rates, (places * self.NOISE).long()
 
     def opponents(self, like: Tensor) -> Tensor:
         """Returns a row of red, green and blue for brightness and for two axes of color."""
-        rows = [[1.0, 1.0, 1.0], [1.2247, 0.0, -1.2247], [-0.7071, 1.4142, -0.7071]]
-        return like.new_tensor(rows if self.channels == 3 else [[1.0]])
+        rows = (1.0, 1.0, 1.0), (1.2247, 0.0, -1.2247), (-0.7071, 1.4142, -0.7071)
+        return self.constant(rows if self.channels == 3 else ((1.0,),), like)
 
     def rgb(self, images: Tensor) -> Tensor:
         """Converts images from opponent colors."""
+        if self.channels == 1:
+            return images
         return (images[:, :, None] * self.opponents(images)[..., None, None]).sum(1)
 
     def tone(self, descriptions: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the mean color `(B, C, 1, 1)` and the contrast `(B, 1, 1, 1)` of each image."""
-        units = descriptions.new_tensor(self.COLOR_UNITS[: self.channels])
+        units = self.constant(self.COLOR_UNITS[: self.channels], descriptions)
         color = self.rgb((descriptions[:, : self.channels] / units)[..., None, None])
         contrast = (descriptions[:, self.channels] / 2 - self.CONTRAST_SHIFT).clamp(-5, 1).exp()
         return color.clamp(-1, 1), contrast[:, None, None, None]

@@ -126,13 +126,17 @@ class Clusters:
         less noisy than that of a single path.
         """
         chosen = torch.from_numpy(rng.choice(len(self.chances_G), count, p=self.chances_G))
+        chosen = chosen.to(self.means_GD.device)
         means_BD, variances_BD = self.means_GD[chosen], self.variances_GD[chosen]
         times_B1 = times_of(rng, count, means_BD)
         spread_BD = times_B1**2 * variances_BD + (1 - times_B1) ** 2
         offsets_BD = normal(rng, *means_BD.shape, like=means_BD) * spread_BD.sqrt()
         rates_BD = (times_B1 * variances_BD - (1 - times_B1)) / spread_BD
-        both_BD2 = self.axes_GDD[chosen] @ torch.stack([offsets_BD, rates_BD * offsets_BD], 2)
-        points_BD, velocities_BD = both_BD2.unbind(2)
+        both_B2D = (
+            torch.stack([offsets_BD, rates_BD * offsets_BD], 1)
+            @ self.axes_GDD.index_select(0, chosen).mT
+        )
+        points_BD, velocities_BD = both_B2D.unbind(1)
         return (
             self.labels_G[chosen],
             points_BD + times_B1 * means_BD,

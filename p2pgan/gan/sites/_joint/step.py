@@ -102,19 +102,20 @@ class Descent:
     def __init__(self, entries: Sequence[Entry], device: torch.device) -> None:
         """Takes the entries of the generator's trained tensors."""
         self._entries, self.steps = entries, 0
-        self.change_P = torch.zeros(sum(entry.slot.size for entry in entries), device=device)
+        self._slots = [entry.slot for entry in entries]
+        self.change_P = torch.zeros(sum(slot.size for slot in self._slots), device=device)
         """The last step."""
         self._names = [entry.names[0].rpartition(".")[2] for entry in entries]
+        self._changes = self.views(self.change_P)
         self._optimizers = [
             _optimizer(name)(change)
-            for name, change in zip(self._names, self.views(self.change_P), strict=True)
+            for name, change in zip(self._names, self._changes, strict=True)
         ]
 
     def views(self, values_P: Tensor) -> list[Tensor]:
         """Splits flat values into the tensors as they are stored."""
-        slots = [entry.slot for entry in self._entries]
-        pieces = torch.split(values_P, [slot.size for slot in slots])
-        return [piece.view(slot.shape) for piece, slot in zip(pieces, slots, strict=True)]
+        pieces = torch.split(values_P, [slot.size for slot in self._slots])
+        return [piece.view(slot.shape) for piece, slot in zip(pieces, self._slots, strict=True)]
 
     def named(self, tensors: Sequence[Tensor]) -> Weights:
         """Returns stored tensors in the form that the generator's methods take."""
@@ -126,19 +127,19 @@ class Descent:
     ) -> None:
         """Moves the `tensors` against their gradients."""
 
-        @torch.no_grad()
+        @torch.inference_mode()
         def of_lane(lane: int) -> None:
             for place in range(lane, len(gradients), lanes.width):
                 name = self._names[place]
                 own = rate * haste if name.startswith("prior") else rate
                 gradient = _BLURRED_DECAY * tensors[place] if name == "sketch" else gradients[place]
+                self._changes[place].zero_()
                 self._optimizers[place].step(gradient, own, self.steps)
+                tensors[place].add_(self._changes[place])
 
         self.steps += 1
         haste = max(1.0, _PRIOR_HASTE * (1 - self.steps / _HASTY_STEPS))
-        self.change_P.zero_()
         lanes.run([partial(of_lane, lane) for lane in range(lanes.width)])
-        self.add(tensors, self.change_P)
 
     @torch.no_grad()
     def add(self, tensors: Sequence[Tensor], change_P: Tensor) -> None:
@@ -188,6 +189,7 @@ class JointTask:
     precision: str
 
     def __post_init__(self) -> None:
+        self._heads: Bound | None = None
         self._learners = [
             _Learner(own, self.table.slot(node), Descent(self.entries, own.device), self.period)
             for node, own in zip(self.nodes, self.examples, strict=True)
@@ -242,12 +244,13 @@ class JointTask:
             class_means = class_means_of(learner.small.whole.clusters)
             with torch.inference_mode():
                 learner.tenure.note(table, learner.slot, class_means, learner.descent.steps)
-            judge, losses = Bound(block.critics.player), list[tuple[Tensor, Tensor]]()
+            networks = player, self._trained(player), self._judge(block)
+            losses: list[tuple[Tensor, Tensor]] = []
             while left := iterations - len(losses):
                 played = self._played(learner)
                 ends = (one - played % one for one in (learner.period, replay.PLANNED))
                 count = min(left, lanes.width, *ends)
-                losses += self._iterate(learner, (player, judge), table, feed, lanes, count)
+                losses += self._iterate(learner, networks, table, feed, lanes, count)
                 with torch.inference_mode():
                     block.critics.player.correct()
         return Losses.mean_of(losses)
@@ -261,12 +264,17 @@ class JointTask:
         with torch.inference_mode(False), torch.enable_grad():
             learner.examples = learner.small.whole
             learner.taught = learner.examples.clusters
-            tensors, judge = self._trained(block.generator), Bound(block.critics.player)
+            tensors, judge = self._trained(block.generator), self._judge(block)
             for _ in range(iterations):
                 drawn = self._drawn(learner, _rng_from(feed), is_warming_up=False)
                 self._gradients(learner, tensors, judge, drawn)
         learner.taught, nothing = None, learner.drift_P.new_zeros(())
         return Losses.mean_of([(nothing, nothing)])
+
+    def _judge(self, block: Block) -> Bound:
+        self._heads = self._heads or Bound(block.critics.player)
+        self._heads._bind(block.critics.player)
+        return self._heads
 
     def _trained(self, player: Player) -> list[Tensor]:
         return [recordable(one[0]).requires_grad_() for one in player.tensors[: len(self.entries)]]
@@ -278,7 +286,7 @@ class JointTask:
     def _iterate(
         self,
         learner: _Learner,
-        networks: tuple[Player, Bound],
+        networks: tuple[Player, Sequence[Tensor], Bound],
         table: SiteTable,
         feed: Feed,
         lanes: Lanes,
@@ -288,8 +296,7 @@ class JointTask:
 
         All their gradients are computed at the same weights, and then applied in turn.
         """
-        (player, judge), descent = networks, learner.descent
-        tensors = self._trained(player)
+        (player, tensors, judge), descent = networks, learner.descent
         rngs = [_rng_from(feed) for _ in range(count)]
         is_warming_up = table.iterations() < WARM_UP
         if self._played(learner) % replay.PLANNED == 0 or not learner.replays:
@@ -402,7 +409,7 @@ class JointTask:
         seen = (real, of_real), (fake, of_fake)
         with arithmetic(self.precision, images.device):
             loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
-        of_judge = torch.autograd.grad(loss_d, judge.trained)
+        of_judge = torch.autograd.grad(loss_d, judge.trained, retain_graph=True)
         return Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
 
     def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
@@ -431,14 +438,16 @@ def judged(
     real: tuple[Described, Sequence[Tensor]],
     fake: tuple[Described, Sequence[Tensor]],
 ) -> tuple[Tensor, Tensor]:
-    """Returns the heads' loss and the generator's, for two batches with their features."""
+    """Returns the heads' loss and the generator's, for two batches with their features.
+
+    Both come from one pass, so the first gradient that is taken must retain the graph.
+    """
     batches, (of_real, of_fake) = (real[0], fake[0]), (real[1], fake[1])
     codes = [torch.cat([one.descriptions_BD, generator.code(one.labels_B)], 1) for one in batches]
-    fooling = total(loss.fooling, judge.module(of_fake, codes[1]))
-    features = [torch.cat([a, b.detach()]) for a, b in zip(of_real, of_fake, strict=True)]
-    logits, count = judge.module(features, torch.cat(codes)), len(codes[0])
-    loss_d = total(loss.real, [each[:count] for each in logits])
-    return loss_d + total(loss.fake, [each[count:] for each in logits]), fooling
+    features = [torch.cat(pair) for pair in zip(of_real, of_fake, strict=True)]
+    logits = [each.chunk(2) for each in judge.module(features, torch.cat(codes))]
+    on_real, on_fake = zip(*logits, strict=True)
+    return total(loss.real, on_real) + total(loss.fake, on_fake), total(loss.fooling, on_fake)
 
 
 def descended(

@@ -71,8 +71,10 @@ def roughness_distance(real: Tensor, fake: Tensor) -> Tensor:
 def roughness_of(images: Tensor) -> Tensor:
     """Returns the logarithm of how much neighboring pixels differ, in each patch of each image."""
     even = images.shape[-1] // 2 * 2
-    a, b, c, d = (images[..., row:even:2, column:even:2] for row in (0, 1) for column in (0, 1))
-    details = torch.cat([a + b - c - d, a - b + c - d, a - b - c + d], 1)  # Haar wavelets
+    corners = functional.pixel_unshuffle(images[:, :, None, :even, :even], 2)
+    a, b, c, d = corners.unbind(2)
+    falling, rising = a - d, b - c
+    details = torch.cat([falling + rising, falling - rising, (a + d) - (b + c)], 1)  # Haar wavelets
     return (pooled(details.abs(), _PATCHES) + _ROUGHNESS_FLOOR).log()
 
 

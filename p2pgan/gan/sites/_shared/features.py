@@ -3,17 +3,19 @@
 Shape letters: B batch, C H W image, M feature maps.
 """
 
+import copy
 import itertools
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import numpy as np
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites._shared.small_maps import SIDE_MAX, SmallConvolution
 from p2pgan.gan.sites.networks import VIEW, views_of
 from p2pgan.pixels import to_float
 from p2pgan.seeds import EVERYONE, stream
@@ -40,18 +42,37 @@ class _FirstConvolution(torch.autograd.Function):
     """The frozen network's first convolution, with a fast gradient for its few input channels."""
 
     @staticmethod
-    def forward(context: Any, images: Tensor, weight: Tensor) -> Tensor:
-        maps = functional.conv2d(images, weight, stride=2, padding=3)
-        context.weight = weight.to(maps.dtype)
-        return maps
+    def forward(context: Any, images: Tensor, weight: Tensor, bias: Tensor, back: Tensor) -> Tensor:
+        context.back = back
+        return functional.conv2d(images, weight, stride=2, padding=3).add_(bias)
 
     @staticmethod
-    def backward(context: Any, gradient: Tensor) -> tuple[Tensor, None]:
-        # Each of the four pixels of a 2 x 2 block meets every second value of the 7 x 7 kernel.
-        padded = functional.pad(context.weight, (1, 0, 1, 0))
-        kernels = functional.pixel_unshuffle(padded, 2).flip(2, 3).transpose(0, 1)
-        blocks = functional.conv2d(gradient, kernels, padding=2)[..., 1:, 1:]
-        return functional.pixel_shuffle(blocks, 2), None
+    def backward(context: Any, gradient: Tensor) -> tuple[Tensor, None, None, None]:
+        blocks = functional.conv2d(gradient, context.back.to(gradient.dtype), stride=2, padding=2)
+        return functional.pixel_shuffle(blocks.contiguous(), 4), None, None, None
+
+
+def _backward_kernels(weight: Tensor) -> Tensor:
+    """Returns kernels that give the first convolution's gradient for blocks of 4 x 4 pixels."""
+    # Each pixel of a block meets every second value of the 7 x 7 kernel.
+    windows = functional.pad(weight, (3, 4, 3, 4)).unfold(2, 4, 2).unfold(3, 4, 2)
+    kernels = windows.flip(2, 3).permute(1, 4, 5, 0, 2, 3).flatten(0, 2)
+    return _channels_last(kernels)
+
+
+def _for_views(network: resnet.ResNetFeatures) -> resnet.ResNetFeatures:
+    """Returns a network with the same results on views, which is faster on a CPU."""
+    weight = network.first.weight
+    if weight.device.type != "cpu" or has_bfloat16(weight.device):
+        return network  # Winograd's form would magnify the rounding of short numbers
+    network, side = copy.deepcopy(network), VIEW // 4
+    for block in network.blocks:
+        inner = side // cast(nn.Conv2d, block.one).stride[0]
+        for name, own in {"shortcut": side, "one": side, "two": inner}.items():
+            if isinstance(layer := getattr(block, name), nn.Conv2d) and own <= SIDE_MAX:
+                setattr(block, name, SmallConvolution(layer, own))
+        side = inner
+    return network
 
 
 class Features:
@@ -60,11 +81,14 @@ class Features:
     def __init__(self, network: resnet.ResNetFeatures) -> None:
         # Normalizing an image and repeating its gray channel are linear, so the first convolution
         # absorbs both. Its bias then varies near the borders, where the padding is.
-        self._network, weight = network, network.first.weight
+        self._network, weight = _for_views(network), network.first.weight
         zero = weight.new_zeros(1, 3, VIEW, VIEW)
         gains = (resnet.normalised(zero + 1) - resnet.normalised(zero))[..., :1, :1]
-        self._weights = {1: (weight * gains).sum(1, True), 3: weight * gains}
-        self._bias: Tensor = network.first(resnet.normalised(zero))
+        bias = network.first(resnet.normalised(zero))
+        self._firsts = {
+            one.shape[1]: (_channels_last(one), bias, _backward_kernels(one))
+            for one in ((weight * gains).sum(1, True), weight * gains)
+        }
 
     def __call__(self, images_BCHW: Tensor) -> list[Tensor]:
         """Returns the feature maps after each stage."""
@@ -81,10 +105,14 @@ class Features:
         return [fine * _SCALES[0], self._network.blocks[2](fine) * _SCALES[1]]
 
     def _first(self, images_BCHW: Tensor) -> Tensor:
-        images_BCHW = images_BCHW.clone(memory_format=torch.channels_last)
-        weight = self._weights[images_BCHW.shape[1]]
-        maps: Tensor = _FirstConvolution.apply(images_BCHW, weight)  # type: ignore[no-untyped-call]
-        return (maps + self._bias).contiguous(memory_format=torch.channels_last)
+        inputs = _channels_last(images_BCHW), *self._firsts[images_BCHW.shape[1]]
+        maps: Tensor = _FirstConvolution.apply(*inputs)  # type: ignore[no-untyped-call]
+        return maps
+
+
+def _channels_last(maps: Tensor) -> Tensor:
+    """Unlike `Tensor.contiguous`, this also marks the layout of a tensor with one channel."""
+    return maps.clone(memory_format=torch.channels_last)
 
 
 def whitening(real_BMHW: Tensor) -> tuple[Tensor, Tensor]:

@@ -15,20 +15,30 @@ STAGE_HEADS: Final = ((64, _WIDTH, _WIDTH), (128, _WIDTH), (256, _WIDTH))
 """The widths of the head on each stage of the frozen network."""
 
 
+def pointwise(maps: Tensor, weight: Tensor, bias: Tensor) -> Tensor:
+    """Returns a 1 x 1 convolution, with the channels innermost. A matrix product is faster."""
+    rows = maps.permute(0, 2, 3, 1).contiguous()
+    return functional.linear(rows, weight.flatten(1), bias).permute(0, 3, 1, 2)
+
+
 class _UnitConv(nn.Module):
     """A convolution with filters scaled to unit norm, to bound the discriminator's gradients."""
 
     def __init__(self, inputs: int, outputs: int, *, halves: bool) -> None:
         super().__init__()
-        kernel, self.steps = (4, (2, 1)) if halves else (1, (1, 0))
-        usual = nn.Conv2d(inputs, outputs, kernel)
+        usual = nn.Conv2d(inputs, outputs, 4 if halves else 1)
         # Channels lie innermost, as in the maps; otherwise every call would copy the filters.
         self.weight = nn.Parameter(usual.weight.detach().permute(0, 2, 3, 1).contiguous())
+        assert usual.bias is not None
         self.bias = usual.bias
 
+    def filters(self) -> Tensor:
+        return torch._weight_norm(self.weight, self.weight.new_ones(len(self.weight), 1, 1, 1))
+
     def forward(self, maps: Tensor) -> Tensor:
-        weight = self.weight * (self.weight * self.weight).sum((1, 2, 3), keepdim=True).rsqrt()
-        return functional.conv2d(maps, weight.permute(0, 3, 1, 2), self.bias, *self.steps)
+        if self.weight.shape[1] == 1:
+            return pointwise(maps, self.filters(), self.bias)
+        return functional.conv2d(maps, self.filters().permute(0, 3, 1, 2), self.bias, 2, 1)
 
 
 class Head(nn.Module):
@@ -52,9 +62,10 @@ class Head(nn.Module):
     def forward(self, maps: Tensor, code: Tensor) -> Tensor:
         for halving in self.halvings:
             maps = functional.leaky_relu(halving(maps), 0.2)
-        wanted = self.group(code)[..., None, None] / math.sqrt(code.shape[1] * maps.shape[1])
-        logits: Tensor = self.out(maps) + (maps * wanted).sum(1, keepdim=True)
-        return logits.flatten(1).float()
+        gain = 1 / math.sqrt(code.shape[1] * maps.shape[1])
+        wanted = self.out.filters().flatten().add(self.group(code), alpha=gain)
+        logits = (maps.flatten(2).mT * wanted[:, None]).sum(2) + self.out.bias
+        return logits.float()
 
 
 @torch.no_grad()
