@@ -152,10 +152,11 @@ QUICK = settings(max_examples=examples(40), suppress_health_check=[HealthCheck.t
 @pytest.mark.always
 @QUICK
 @given(data=st.data())
-def test_mass_is_conserved_whatever_happens(data: st.DataObject) -> None:
-    """After every step: lost and repeated messages and acknowledgments, broken connections, any
-    order; nodes that stop keep what they have, and what they had not answered for stays with its
-    sender."""
+def test_all_mass_is_held_under_way_or_logged_as_dropped(data: st.DataObject) -> None:
+    """It holds after every step, with lost and repeated messages and broken connections.
+
+    The history ends with the first node, which drops the pieces that it cannot deliver.
+    """
     edges = data.draw(st.sampled_from([PAIR, TRIANGLE, RING]))
     party = Masses(edges, seed=data.draw(st.integers(0, 2**32 - 1)), iterations=40, wait_s=1.0)
     party.work_s[do.Train] = 1.0
@@ -305,6 +306,18 @@ def test_who_leaves_gives_back_what_comes() -> None:
     party.tell("B", ev.StopRequested())
     party.settle(until=lambda: exchange not in in_doubt(party, "A"))
     assert reasons(party, exchange) == {"finished"}
+    party.check_mass()
+
+
+def test_a_piece_that_is_cut_off_when_its_sender_ends_is_logged_as_dropped() -> None:
+    party = masses()
+    exchange = until_doubt(party, "A")
+    party.take(("down", "A", "B"))
+    party.tell("A", ev.StopRequested())
+    while party.members["A"].phase not in ENDS:  # before the connection returns
+        party.take(("work", "A"))
+    assert party.abandoned - party.received == {exchange}
+    assert not in_doubt(party, "A")
     party.check_mass()
 
 
