@@ -96,6 +96,9 @@ _REPLACED: Final = 0.95
 STORE: Final = "store"
 """The checkpoint key of a node's store of generated images."""
 
+_TRAINED: Final = "G.trained"
+"""The checkpoint key of the generator's trained values from before the last step."""
+
 
 class Row(NamedTuple):
     """A node's position in a cohort, the batch of nodes whose networks train together."""
@@ -149,6 +152,8 @@ class CohortWork(ScoredWork):
         self._round = Round(experiment, self._cohort, range(self._index, self._index + 1))
         self._is_published = False
         """Whether the scored generator has replaced the trained one for the final step."""
+        self._set_aside: dict[str, Tensor] = {}
+        """What the last step has replaced, and an extended run goes on from."""
         self._ledger = ledger_of(experiment, seat.node, seat.checkpoint)
         self._losses, task = (math.nan, math.nan), getattr(self._cohort, "task", None)
         if self._ledger is not None and self._ledger.is_once:
@@ -381,14 +386,25 @@ class CohortWork(ScoredWork):
         """
         config = self._experiment.config
         is_trained = self._is_out_of_time or self._iterations >= config.iterations
-        if config.final != "none" and is_trained:
-            if not self._is_published:
-                self._cohort.vectors["G"][self._index].copy_(self._scored)
-            self._is_published = True
+        if config.final != "none" and is_trained and not self._is_published:
+            self._publish()
         epsilon = None if self._ledger is None else self._ledger.epsilon
         scores = self._score(self.checkpoint(), epsilon)
         known = recognition_of(self._experiment, self._networks, self._node, self._iterations)
         return replace(scores, recognition=known)
+
+    def _publish(self) -> None:
+        """Replaces the trained generator by its moving average, and sets the former aside.
+
+        The average lags behind, so going on from it would be a step back, which momentum repeats.
+        A generator of slots needs no copy, since its slots hold their own averages.
+        """
+        plan, generator_V = self._experiment, self._networks["G"]
+        trained_P = generator_V[: plan.model.generator.parameters]
+        if plan.config.train.ema and not plan.model.kind.slots and trained_P.isfinite().all():
+            self._set_aside = {_TRAINED: trained_P.clone()}
+        generator_V.copy_(self._scored)
+        self._is_published = True
 
     def _follow(self) -> None:
         """Copies the generator's weights into their moving average, during the final step only.
@@ -420,7 +436,7 @@ class CohortWork(ScoredWork):
         if memory.store:
             tensors[STORE] = torch.from_numpy(np.frombuffer(memory.store, np.uint8).copy())
         if state:
-            tensors |= self._mixing_memory()
+            tensors |= self._mixing_memory() | self._set_aside
         return Checkpoint(
             vectors={net: vectors[net][self._index].detach().clone() for net in NETS},
             ema=self.ema(),
@@ -466,6 +482,8 @@ class CohortWork(ScoredWork):
         memory = msgspec.structs.replace(kept.memory, moments=moments, store=store)
         for net in NETS:
             self._cohort.vectors[net][self._index].copy_(saved.vectors[net])
+            if net == "G" and (trained_P := saved.kept.get(_TRAINED)) is not None:
+                self._networks[net][: len(trained_P)].copy_(trained_P)
             mixed = saved.kept.get(f"{net}.mixed")
             if mixed is None:
                 self._mixers[net].begin(self._own(net))

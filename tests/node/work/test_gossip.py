@@ -429,6 +429,33 @@ def test_in_the_last_step_there_is_one_generator(experiment: Experiment, tmp_pat
     assert (numbers(work, "G") == 1).all()
 
 
+@pytest.mark.parametrize("idle_resumes", [0, 1])
+def test_after_the_last_step_a_node_keeps_the_result_and_trains_on_from_before_it(
+    experiment: Experiment, tmp_path: Path, idle_resumes: int
+) -> None:
+    def started(iterations: int, saved: Path | None = None) -> CohortWork:
+        config = msgspec.structs.replace(
+            experiment.config, train=TrainConfig(ema=0.9), final="average", iterations=iterations
+        )
+        plan = dataclasses.replace(experiment, config=config)
+        seat = seat_of("1", tmp_path / "saved", saved and Resumption.read(saved, plan.model))
+        return CohortWork(plan, seat, own_cohort(plan, "1"))
+
+    whole, work = started(8), started(4)
+    whole.train(8)
+    work.train(4)
+    work.score()
+    work.adopt(arrival("x", ("G",), np.ones_like(numbers(work, "G"))))
+    for _ in range(idle_resumes):
+        work = started(4, work.save(SEALED))
+        work.score()
+        assert (numbers(work, "G") == 1).all()
+    work = started(8, work.save(SEALED))
+    assert (work.checkpoint().generator == 1).all()
+    work.train(4)
+    assert work.snapshot() == whole.snapshot()
+
+
 def saved_generators(work: CohortWork, experiment: Experiment) -> int:
     """1 if the generator and its running mean are the same, 2 if they differ."""
     saved = load(work.save(), experiment.model)
