@@ -1,4 +1,4 @@
-"""The time limit of a node, which needs no synchronized clocks: nodes tell only durations."""
+"""The time limit of any run, which needs no synchronized clocks: nodes tell only durations."""
 
 import math
 
@@ -27,6 +27,10 @@ class TimeLimit:
 
     def used_s(self, now: float) -> float:
         return max(self._before_s, now - self._began_s)
+
+    def left_s(self, now: float) -> float:
+        """Returns the time that remains, which is negative after the end."""
+        return self.limit_s - self.used_s(now)
 
     def is_over(self, now: float) -> bool:
         return self.used_s(now) >= self.limit_s

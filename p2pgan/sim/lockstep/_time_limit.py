@@ -4,9 +4,11 @@ Nodes at their own pace simply stop when their time is over. Lockstep must know 
 advance, because it saves the state to resume from before that round.
 """
 
+import math
 import time
 from typing import Final
 
+from p2pgan.protocol._time_limit import TimeLimit
 from p2pgan.sim.lockstep.simulation import Simulation
 
 _SLACK: Final = 0.1
@@ -16,15 +18,16 @@ _SLACK: Final = 0.1
 class ProcessorLimit:
     """Limits the processor time of training and exchanging to `minutes`; 0 sets no limit."""
 
-    def __init__(self, minutes: float) -> None:
-        self._limit_s = 60 * minutes
+    def __init__(self, minutes: float, start_s: float = 0.0) -> None:
+        self._limit = TimeLimit(60 * minutes or math.inf)
+        self._limit.start(start_s)
         self._progress = [(0, 0.0)]
         """The iterations done and the seconds that they took, after each round."""
 
     def after_round(self, simulation: Simulation) -> None:
         done = simulation.iterations
         left = simulation.experiment.config.iterations - done
-        if not self._limit_s or left <= 0:
+        if not self._limit.is_set or left <= 0:
             return
         busy_s, left_s = self._times_s(simulation)
         # The later half of the rounds sets the pace, since a model's first steps may be unusual.
@@ -38,7 +41,7 @@ class ProcessorLimit:
 
     def _times_s(self, simulation: Simulation) -> tuple[float, float]:
         """Returns the seconds that the iterations have taken, and those left for more."""
-        return simulation.costs.processor_s, self._limit_s - simulation.costs.processor_s
+        return simulation.costs.processor_s, self._limit.left_s(simulation.costs.processor_s)
 
 
 class WallLimit(ProcessorLimit):
@@ -48,8 +51,7 @@ class WallLimit(ProcessorLimit):
     """
 
     def __init__(self, minutes: float, start_s: float | None = None) -> None:
-        super().__init__(minutes)
-        self._start_s = time.monotonic() if start_s is None else start_s
+        super().__init__(minutes, time.monotonic() if start_s is None else start_s)
         self._score_s = 0.0
         """How long the latest scoring took."""
         self._scores_s: float | None = None
@@ -58,5 +60,5 @@ class WallLimit(ProcessorLimit):
         if self._scores_s is not None:
             self._score_s = simulation.costs.score_s - self._scores_s or self._score_s
         self._scores_s = simulation.costs.score_s
-        training_s = max(self._limit_s - 3 * self._score_s, self._limit_s / 2)
-        return simulation.busy_s, self._start_s + training_s - time.monotonic()
+        reserved_s = min(3 * self._score_s, self._limit.limit_s / 2)
+        return simulation.busy_s, self._limit.left_s(time.monotonic()) - reserved_s
