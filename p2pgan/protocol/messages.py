@@ -705,7 +705,10 @@ class Done(_Message, frozen=True, kw_only=True, tag="done"):
 
 
 class Elapsed(_Message, frozen=True, kw_only=True, tag="elapsed"):
-    """Tells a worker how much of the run's time limit has passed."""
+    """Tells a worker how much of the run's time limit has passed.
+
+    From an FL-GAN worker, it tells how long the training for its next update has taken.
+    """
 
     used_s: Annotated[float, msgspec.Meta(ge=0, le=MAX_COUNT)]
 

@@ -7,6 +7,7 @@ import networkx as nx
 import pytest
 
 import p2pgan
+from p2pgan.protocol.coordinator._pace import WorkerPace, round_plan
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory, records_of
 
@@ -168,3 +169,27 @@ def test_a_run_with_faults_ends_and_accounts_for_every_vector(tmp_path, seed):
     lacks_quorum = played.logged(schema.SumFailed) and not played.used
     assert played.ends["coordinator"][0] == ("failed" if lacks_quorum else "finished")
     assert played.summary["unaccounted"] == 0
+
+
+@pytest.mark.parametrize("mbps", [2, 1, 0.7, 0.6, 0.4])
+def test_with_minutes_a_worker_on_a_middling_link_does_a_fair_part(tmp_path, mbps):
+    played = Played(tmp_path, [1, 1], [1000, mbps], algorithm="fl-gan", minutes=2)
+    assert played.made["0"] >= 100
+    assert played.made["1"] >= 35
+
+
+@pytest.mark.slow
+def test_a_worker_whose_answers_take_very_many_rounds_is_used_later_in_the_run(tmp_path):
+    played = Played(tmp_path, [10, 10], [1000, 0.2], algorithm="fl-gan", minutes=1.1)
+    assert played.used["1"] >= 1
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_slow_link_in_either_direction_is_not_taken_for_a_slow_machine(seed):
+    links_s = {"near": 0.0, "far": 10 ** random.Random(seed).uniform(0, 2)}
+    paces = {worker: WorkerPace() for worker in links_s}
+    for _ in range(6):
+        for worker, count in round_plan(paces, 20, 1, uses_late=True).iterations.items():
+            assert count >= 10
+            paces[worker].iterations = paces[worker].train_s = count
+            paces[worker].observe(count + links_s[worker])

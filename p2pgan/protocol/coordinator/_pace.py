@@ -2,7 +2,7 @@
 
 A slow worker is told from a hung one by its own earlier response times. Under a time limit, the
 fastest workers set the length of a round. A slower machine gets fewer iterations, and a *laggard*,
-which cannot answer in that time at all, is not waited for.
+which cannot answer in that time or would spend most of it on its link, is not waited for.
 """
 
 import math
@@ -23,19 +23,19 @@ _ALIKE: Final = 1.15
 class WorkerPace:
     """The times of one worker's latest answers."""
 
-    __slots__ = ("_answers", "iterations", "link_s")
+    __slots__ = ("_answers", "iterations", "train_s")
 
     def __init__(self) -> None:
         self.iterations = 1
         """How many iterations the latest request has asked for."""
-        self.link_s = 0.0
-        """The estimated time that the latest request and its answer spend on the link."""
+        self.train_s = math.inf
+        """How long the worker says that it has trained for its next answer."""
         self._answers = deque[tuple[float, float]](maxlen=_REMEMBERED)
         """For each answer, the seconds on the link and those of an iteration."""
 
     def observe(self, time_s: float) -> None:
         """Records how long the answer to the latest request has taken."""
-        link_s = min(self.link_s, time_s)
+        link_s, self.train_s = max(0.0, time_s - self.train_s), math.inf
         self._answers.append((link_s, (time_s - link_s) / self.iterations))
 
     def expected_s(self, iterations: int) -> float:
@@ -67,16 +67,26 @@ class RoundPlan(NamedTuple):
     laggards: frozenset[str]
 
 
-def round_plan(paces: Mapping[str, WorkerPace], iterations: int, quorum: int) -> RoundPlan:
+def round_plan(
+    paces: Mapping[str, WorkerPace], iterations: int, quorum: int, *, uses_late: bool
+) -> RoundPlan:
     """Plans a round in which the fastest `quorum` workers make all `iterations`."""
     times_s = sorted(pace.expected_s(iterations) for pace in paces.values())
     round_s = max(times_s[:quorum], default=math.inf)
-    laggards = frozenset(
+    laggards = {
         worker for worker, pace in paces.items() if SLACK * round_s < pace.expected_s(1) < math.inf
-    )
+    }
+    if uses_late and round_s < math.inf:
+        links_s = {worker: pace.expected_s(0) for worker, pace in paces.items()}
+        timely_s = [
+            links_s[w] for w, pace in paces.items() if pace.expected_s(iterations) <= round_s
+        ]
+        # A longer transfer leaves less than half the time for which the fastest workers train.
+        longest_s = _ALIKE * round_s - (round_s - max(timely_s, default=0.0)) / 2
+        laggards |= {worker for worker in paces if longest_s < links_s[worker] < math.inf}
     shares = {}
     for worker, pace in paces.items():
-        # Behind a slow link, a worker trains for as long as its transfers take.
-        time_s = 2 * pace.expected_s(0) if worker in laggards else _ALIKE * round_s
+        # A laggard has two rounds, or trains for as long as its transfers take.
+        time_s = 2 * max(round_s, pace.expected_s(0)) if worker in laggards else _ALIKE * round_s
         shares[worker] = pace.fitting(time_s, iterations)
-    return RoundPlan(shares, laggards)
+    return RoundPlan(shares, frozenset(laggards))

@@ -320,7 +320,7 @@ class CoordinatorMachine(Machine):
 
     def _watch_limit(self) -> None:
         """Sets the timer to just after the time limit, or once that is over, after the grace."""
-        left_s = self._limit.limit_s - self.used_s(self._core.now)
+        left_s = self._limit.left_s(self._core.now)
         if left_s <= 0:
             left_s += self._grace_s
         if left_s > 0:
@@ -352,7 +352,7 @@ class CoordinatorMachine(Machine):
     def _plan(self, workers: Iterable[str], iterations: int) -> RoundPlan:
         """Plans a round of at most so many iterations by the workers' speeds."""
         paces = {worker: self._debtors[worker].pace for worker in workers}
-        return round_plan(paces, iterations, self._quorum)
+        return round_plan(paces, iterations, self._quorum, uses_late=self._uses_late)
 
     @property
     def _quorum(self) -> int:

@@ -30,14 +30,15 @@ from p2pgan.protocol.coordinator.settings import (
 from p2pgan.protocol.coordinator.worker import WorkerMachine
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.handshake import Link
-from p2pgan.protocol.messages import Chunk, Nets
+from p2pgan.protocol.messages import Chunk, Elapsed, Message, Nets
 from p2pgan.protocol.phases import FEDERATED_COORDINATOR, FEDERATED_WORKER, Cause, Phase
-from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
+from p2pgan.protocol.vectors.exchanges import Parcel
 from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.record import schema
 
 _STALE_ROUNDS: Final = 32
-"""An update that is later than this is dropped, since it was made for a very different model."""
+"""An update that is later than this is dropped if the model has meanwhile doubled its rounds, since
+it was made for a very different one."""
 
 
 class FlGanCoordinator(CoordinatorMachine):
@@ -105,11 +106,12 @@ class FlGanCoordinator(CoordinatorMachine):
             self._pose(worker, MODEL_NETS, Parcel(purpose="model", number=shares.get(worker, 0)))
         self._await_answers()
 
-    def _accepted(self, out: Outgoing) -> None:
-        """Notes how long a model has traveled. The update should take as long."""
-        debtor = self._debtors[out.peer]
-        if out.purpose == "model" and (sent_s := debtor.open.get((out.round, 0))) is not None:
-            debtor.pace.link_s = 2 * (self._core.now - sent_s)
+    def _hear(self, link: Link, message: Message) -> bool:
+        """Takes a worker's training time. The rest of its answer's time is that of its link."""
+        if not isinstance(message, Elapsed):
+            return False
+        self._debtors[link.peer].pace.train_s = message.used_s
+        return True
 
     def _pose(self, worker: str, nets: Nets, parcel: Parcel) -> str:
         """Sends `parcel` to a worker as a request, and returns the id of that transfer."""
@@ -148,7 +150,8 @@ class FlGanCoordinator(CoordinatorMachine):
         debtor = self._debtors[worker]
         if not (self._uses_late and debtor.is_late and debtor.owed):
             return None
-        return debtor.owed[0] if self._round - debtor.owed[0] < _STALE_ROUNDS else None
+        asked_in = debtor.owed[0]
+        return asked_in if self._round - asked_in < max(_STALE_ROUNDS, asked_in) else None
 
     @property
     def _question(self) -> Key:
@@ -352,7 +355,13 @@ class FlGanWorker(WorkerMachine):
             self._adopt(Cause.NEWER_CAME)
         else:
             self._enter(Cause.TRAINED)
+            self._tell_time(event.train_s)
             self._core.emit(do.Pack())
+
+    def _tell_time(self, train_s: float | None) -> None:
+        if self._limit.is_set and train_s and self._coordinator.is_ready:
+            message = Elapsed(clock=self._core.tick(), used_s=train_s)
+            self._core.emit(do.Send(peer=self._coordinator.peer, message=message))
 
     def _finish_round(self, event: ev.TrainingDone) -> None:
         self._round = self._playing
