@@ -346,6 +346,8 @@ class RoundFinished(Body, frozen=True, kw_only=True):
     since it was begun. Another node's part has come with a swap."""
     used_s: float | None = None
     """How many seconds of the run's `minutes` have passed, if it has that limit."""
+    waits_s: dict[str, float] | None = None
+    """In a study, the seconds that the site has waited for each slower one before the round."""
 
 
 class UpdateClipped(Body, frozen=True, kw_only=True):

@@ -311,3 +311,31 @@ def test_a_very_slow_node_hides_no_other(tmp_path: Path, factor: float, slow: li
     trio.iteration_s["a"] *= 6
     trio.iteration_s["b"] *= factor
     assert found(play(trio, tmp_path)) == [("slow_node", slow)]
+
+
+@pytest.mark.parametrize("is_timed", [False, True])
+def test_a_slow_node_comes_before_longer_training_only_if_it_costs_training(
+    tmp_path: Path, is_timed: bool
+) -> None:
+    ring, longer = scene(), "train longer, with more `--iterations`"
+    ring.iteration_s["a"] *= 5
+    if is_timed:
+        del ring.settings["iterations"]
+        ring.settings["minutes"] = 1
+    run = play(ring, tmp_path)
+    own = as_daemons(rows_of(run), tmp_path, {"b": 0})
+    for log in [run] if is_timed else [run, own]:
+        assert found(log) == [("slow_node", ["a"])]
+        assert (summarise(log).diagnosis.advice(longer) == longer) != is_timed
+
+
+def test_a_site_of_a_study_names_the_one_whose_pace_it_keeps(tmp_path: Path) -> None:
+    config = {"algorithm": "gossip"}
+    rows: list[Row] = [{"kind": "run_started", "config": config, "versions": {}, "study": "s"}]
+    rows += [{"kind": "node_started"}, *({"kind": "peer_joined", "peer": one} for one in "bc")]
+    for number in range(1, 21):
+        times = {"time_s": 10 * number, "train_s": 2, "waits_s": {"c": 8}}
+        rows.append({"kind": "round_finished", "round": number, "iterations": number, **times})
+    run = as_daemons([{"node": "a", "time_s": 0} | row for row in rows], tmp_path, {"a": 0})
+    (finding,) = summarise(run).diagnosis.findings
+    assert (finding.nodes, finding.costs_only_time) == (["c"], True)

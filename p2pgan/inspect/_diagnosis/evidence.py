@@ -72,6 +72,14 @@ class Evidence:
         self.noise_s = 0.0 if self.is_virtual else 1.0
         """The loss of time that any busy machine may cause."""
 
+    @property
+    def has_fixed_work(self) -> bool:
+        """Whether every node makes its iterations, however long they take."""
+        if not self.is_study:
+            return not self.is_timed
+        contacts = (one for node in self.nodes.values() for one in node.contacts.values())
+        return any(one.held_up_s for one in contacts) or len({*self.contributions.values()}) == 1
+
     def contact(self, node: str, peer: str) -> Contact:
         times = self.nodes.get(node)
         return times.contacts.get(peer, _NO_CONTACT) if times else _NO_CONTACT

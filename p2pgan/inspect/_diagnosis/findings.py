@@ -37,6 +37,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     remedy: str
     severity: float
     """Roughly the share of the run's time, training or exchanges that is lost."""
+    costs_only_time: bool = False
+    """Whether the run still does all its training, only later."""
 
 
 class SiteTime(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,9 +66,9 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     """The nodes of which only the logs of others tell."""
 
     def advice(self, remedy: str) -> str:
-        """Returns a verdict's remedy, unless it asks for more of a run that is held back."""
+        """Returns a verdict's remedy, unless it asks for more of a run that loses training."""
         asks_for_more = "`--iterations`" in remedy or "`--minutes`" in remedy
-        is_held_back = any(finding.severity for finding in self.findings)
+        is_held_back = any(one.severity and not one.costs_only_time for one in self.findings)
         return "first mend what holds the run back" if asks_for_more and is_held_back else remedy
 
     def troubled_links(self) -> dict[tuple[str, str], str]:

@@ -313,7 +313,8 @@ def _slow(run: Evidence, links: Sequence[Link]) -> Finding:
         limit = f"a latency of {seconds_text(worst.latency_s)}"
     cost = f"that is the training of {rounds:.1f} rounds, so nodes wait or merge old networks"
     severity = rounds / (1 + rounds) * _reach(run, links) / 2
-    if COORDINATOR in worst.ends and not run.is_timed:  # every round waits for both ways
+    is_awaited = COORDINATOR in worst.ends and not run.is_timed
+    if is_awaited:  # every round waits for both ways
         severity = run.share_of(worst.transfer_s * sum(worst.arrived))
         cost = f"its transfers take {percent_text(severity)} of the run, and rounds wait for them"
     return Finding(
@@ -324,6 +325,7 @@ def _slow(run: Evidence, links: Sequence[Link]) -> Finding:
         cost=cost,
         remedy="raise `--exchange-every`, compress with `codec.format`, or use another link",
         severity=severity,
+        costs_only_time=is_awaited,
     )
 
 

@@ -42,7 +42,8 @@ def node_findings(run: Evidence) -> Iterator[Finding]:
         yield from _crashed(run)
         return
     yield from _slow_machines(run)
-    yield from _awaited_peers(run) if run.is_paired else _slow_peers(run)
+    awaited = [*_awaited_peers(run)] if run.is_paired or run.is_study else []
+    yield from awaited if awaited or run.is_paired else _slow_peers(run)
     yield from _absent(run)
     yield from _scoring(run)
 
@@ -73,7 +74,8 @@ def _slow_machines(run: Evidence) -> Iterator[Finding]:
     name, factor = next(iter(slow.items()))
     node = run.nodes[name]
     usual = typical(one.trained for other, one in run.trainers.items() if other not in slow)
-    if run.is_timed or run.is_study or node.trained * _SLOW < usual:
+    trains_less = not run.has_fixed_work or node.trained * _SLOW < usual
+    if trains_less:
         cost = f"node {quoted(name)} made {node.trained:,} iterations and others {usual:,.0f}"
         cost += ", so its images count less" if node.trained < usual else ""
         remedy, severity = _FASTER, (1 - 1 / factor) * len(slow) / len(run.trainers)
@@ -89,15 +91,16 @@ def _slow_machines(run: Evidence) -> Iterator[Finding]:
         cost=cost,
         remedy=remedy,
         severity=severity,
+        costs_only_time=not trains_less,
     )
 
 
 def _waits_s(run: Evidence, node: str) -> dict[str, float]:
     """Returns for how long a node has waited for each regular partner whose log is missing."""
     return {
-        peer: contact.waited_s
+        peer: contact.held_up_s if run.is_study else contact.waited_s
         for peer, contact in run.nodes[node].contacts.items()
-        if peer not in run.nodes and contact.sends >= _ROUNDS_MIN
+        if peer not in run.nodes and (run.is_study or contact.sends >= _ROUNDS_MIN)
     }
 
 
@@ -106,7 +109,7 @@ def unwaiting(run: Evidence) -> list[str]:
 
     Its log cannot tell whether the others are as fast or far faster.
     """
-    if not run.is_paired or run.is_timed or len(run.nodes) > 1:
+    if not (run.is_paired or run.is_study) or not run.has_fixed_work or len(run.nodes) > 1:
         return []
     return [
         name
@@ -124,13 +127,15 @@ def _awaited_peers(run: Evidence) -> Iterator[Finding]:
             waits += [(waited_s, peer, name) for peer, waited_s in waits_s.items()]
     if waits:
         waited_s, peer, name = max(waits)
+        how = "falls behind" if run.is_study else "comes late to meetings"
         yield Finding(
             kind="slow_node",
             nodes=[peer],
-            what=f"node {quoted(peer)} comes late to meetings: it is slow, or waits for others",
+            what=f"node {quoted(peer)} {how}: it is slow, or waits for others",
             cost=f"node {quoted(name)} waited {duration_text(waited_s)} for it",
             remedy="see its own log, or use `--minutes`, with which no one waits for a slow node",
             severity=run.share_of(waited_s),
+            costs_only_time=run.has_fixed_work,
         )
 
 
@@ -190,6 +195,7 @@ def _slow_peers(run: Evidence) -> Iterator[Finding]:
             cost=cost,
             remedy=f"{_FASTER}, or a faster link; {clue} tells which",
             severity=(1 - 1 / factor) * len(slow) / len(paces),
+            costs_only_time=run.has_fixed_work,
         )
 
 
@@ -271,4 +277,5 @@ def _scoring(run: Evidence) -> Iterator[Finding]:
             cost=f"up to {duration_text(max(busy.values()))} without training",
             remedy="lower `score.times` or `score.samples`",
             severity=run.share_of(sum(busy.values()) / len(run.neighbors)),
+            costs_only_time=run.has_fixed_work,
         )

@@ -50,6 +50,8 @@ class Contact:
     """The sum of the weights with which the peer's generators were averaged in during training."""
     weighted_rounds: float = 0.0
     """The sum of these weights, each times the round in which its generator was sent."""
+    held_up_s: float = 0.0
+    """In a study, the time for which the node has waited for the peer to keep up."""
     first_round: int = 0
     contributed_s: float = -math.inf
     """In a study, the round in which the peer's changes first came, and when they last did."""
@@ -210,6 +212,8 @@ class Timings:
                 _time_round(node, made, train_s, wait_s, now_s)
         if (partner := node.partner) is not None and partner.sent_s > now_s - wait_s:
             partner.waited_s += partner.sent_s - (now_s - wait_s)
+        for peer, waited_s in (body.waits_s or {}).items():
+            node.contacts[peer].held_up_s += waited_s
         _count_merges(node)
         node.train_s += train_s
         node.round, node.iterations, node.partner = body.round, body.iterations, None
