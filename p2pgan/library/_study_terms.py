@@ -40,6 +40,7 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
     pace = "the slowest site sets the pace"
     if members.limit_s:
         pace = f"a slower site stops after {left_text(members.limit_s)}, with fewer iterations"
+        pace += ", and a late one with the others" if terms.ends_together else ""
     room = []
     if members.room < SITES_MAX:
         room = [f"room: {members.room} sites, counting removed ones; the model's `-xN` sets it"]
@@ -83,7 +84,8 @@ def _model_lines(members: Members, plan: Experiment, iterations: int) -> Iterato
     channels, height, width = plan.model.image_shape
     if plan.model.objective is None or plan.model.step == "own":
         images = f", for {width} x {height} {'gray' if channels == 1 else 'color'} images"
-    yield f"model: {config.model}{images}; {iterations:,} iterations at each site"
+    where = "at the founder's speed" if members.limit_s else "at each site"
+    yield f"model: {config.model}{images}; {iterations:,} iterations {where}"
     if images and config.revision > 4:
         yield from reading_terms(config)
     if members._gathers_classes:

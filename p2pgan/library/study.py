@@ -161,6 +161,7 @@ def found(
         withdrawn_slots=config.withdrawn_slots,
         continues=bool(config.start_from) and kind.traits.starts_by_site,
         rotates=rotates,
+        ends_together=config.revision > 6 and not kind.slots,
         is_paced=kind.traits.is_paced and not given.keys() & {"exchange_every", "exchange_epochs"},
         classes=classes,
     )

@@ -63,6 +63,8 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """Whether sites with alike images train each other's parts (`_families/turns.py`)."""
     is_paced: bool = False
     """Whether rounds grow longer than `exchange_every` to suit the links (`_pace.py`)."""
+    ends_together: bool = False
+    """Whether the sites share one time or one pace (`_schedule.py`)."""
     classes: Classes = ()
     """The founder's classes, if the study gathers those of its first sites (`_classes.py`)."""
 

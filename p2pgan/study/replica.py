@@ -5,6 +5,7 @@ from other sites is signed by its author, and any member may relay it. A site be
 therefore needs to reach only one member.
 """
 
+import math
 import secrets
 from collections import Counter
 from collections.abc import Callable, Collection
@@ -19,6 +20,7 @@ from torch import Tensor
 from p2pgan.compression.codec import Codec
 from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import ConfigError, RemoteProtocolError
+from p2pgan.protocol._time_limit import TimeLimit
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.study._decisions import Decisions, Proof, list_digest
 from p2pgan.study._limits import STATEMENT_BYTES, check_size
@@ -86,7 +88,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The number of its latest scoring, and the FID or loss for its own images."""
     vote: Vote = Vote()
     trained_s: Amount = 0
-    """The seconds that its rounds of training have taken since the last result."""
+    """The seconds of training since the last result, at the end of its latest round."""
     boot: Tag = ""
     """A random id of the site's process."""
     replaces: Tag = ""
@@ -219,7 +221,11 @@ class Replica:
     @property
     def is_out_of_time(self) -> bool:
         """Whether this site has trained for as long as the study asks."""
-        return 0 < self.members.limit_s <= self.status.trained_s
+        return self._time_limit().is_over(0.0)
+
+    def _time_limit(self) -> TimeLimit:
+        """Returns the study's limit with a clock that stands at the end of the latest round."""
+        return TimeLimit(self.members.limit_s or math.inf, self.status.trained_s)
 
     @property
     def dissenters(self) -> list[str]:

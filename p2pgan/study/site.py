@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final
 
 import msgspec
@@ -42,6 +42,7 @@ from p2pgan.study._families import study_family
 from p2pgan.study._families.parts import PartsStudy
 from p2pgan.study._families.turns import Turn
 from p2pgan.study._pace import Pace, iterations_in
+from p2pgan.study._schedule import Schedule
 from p2pgan.study._traffic import TrafficLog
 from p2pgan.study._warnings import result_warnings
 from p2pgan.study.folder import Others, StudyFolder
@@ -61,6 +62,9 @@ _ADVICE_S: Final = 5.0
 
 _PART_WAIT_S: Final = 60.0
 """How long a site waits for the part of its next turn from a site that is online."""
+
+_SLOW_WAIT_S: Final = 120.0
+"""How long a wait for a slower site is part of the training, before the site tells of it."""
 
 _PROGRESS_S: Final = 30.0
 _WARNINGS_MAX: Final = 1000
@@ -272,12 +276,9 @@ class _Site:
         """Whether the study has settled on other classes than this site's generator has."""
         return self._replica.members._classes not in (None, self._plan.config.classes)
 
-    def _goal(self, site: str) -> int:
-        """Returns the iterations at which a site is done."""
-        config = self._plan.config
-        if config.privacy.is_on:
-            return config.iterations
-        return self._replica.members._goal(site, config.iterations)
+    @cached_property
+    def _schedule(self) -> Schedule:
+        return Schedule(self._replica, self._plan)
 
     def _is_over(self) -> bool:
         """Returns whether this folder holds the study's result. An earlier result is put aside."""
@@ -303,7 +304,7 @@ class _Site:
         except OSError as error:
             message = f"cannot keep the study's earlier result: {error.strerror}"
             raise RecordError(message=message, at=str(kept)) from None
-        total = self._goal(self._name)
+        total = self._schedule.goal(self._name)
         self._say(f"the study goes on to {total:,} iterations; its earlier result is in {kept}")
 
     def _begin(self, address: str) -> None:
@@ -471,29 +472,23 @@ class _Site:
     def _step(self) -> bool:
         """Scores the generator or trains a round, if possible. Returns `False` if the site must
         wait."""
-        replica, config = self._replica, self._plan.config
+        replica, schedule = self._replica, self._schedule
         with self._lock:
             self._check()
             if self._needs_new_plan:
                 return True
-            now_s, left = time.monotonic(), self._goal(self._name) - self._made
-            is_over = left <= 0 or self._patience.is_over or replica.is_out_of_time
-            if is_over and not replica.status.is_done:
-                if left > 0 and replica.is_out_of_time:
-                    self._say(
-                        f"the study's time is up after {self._made:,} iterations at this site"
-                    )
-                replica.declare(is_done=True)
-                self._save()
+            self._end_if_due()
             self._judge_candidate()
-            length = self._round_iterations(now_s)
-            obstacle, current = replica.obstacle(now_s), replica.members.current
-            done = sum(replica.iterations().get(site, 0) for site in current)
-            wanted = max(1, sum(map(self._goal, current)))
-            due = min(self._times * done // wanted, self._times - 1)
+            now_s = time.monotonic()
+            length = schedule.shortened(self._round_iterations(now_s), self._iteration_s, now_s)
+            obstacle, due = replica.obstacle(now_s), schedule.scorings_due(self._times, now_s)
+            schedule.keep_time(now_s, is_held_up=bool(obstacle))
             waiting = done_state(replica, now_s) if replica.status.is_done else obstacle
-            if not (self._plan.model.sites or obstacle):
+            if not (self._plan.model.sites or obstacle or schedule.is_ending(now_s)):
                 waiting = self._in_step(now_s, waiting)
+            if (slower := schedule.awaited(length, now_s)) and waiting in ("", "training"):
+                is_stuck = schedule.waits_s.get(slower, 0) > _SLOW_WAIT_S
+                waiting = f"waiting for `{slower}` to keep up" if is_stuck else "training"
             is_helping = waiting and not obstacle and self._has_busy_partner(now_s)
         self._enter(_HELPING if is_helping else waiting or "training")
         if is_helping:
@@ -502,11 +497,23 @@ class _Site:
             self._advise()
         if not obstacle and due > self._scored and "" in self._means.at_last:
             self._candidate = due, *self._score(due, self._generator())
+            schedule.scored(now_s, time.monotonic())
         elif not waiting:
             if self._awaits_part():
                 return False
-            self._train(min(max(0, left) or config.iterations, length))
+            self._train(length)
         return not waiting
+
+    def _end_if_due(self) -> None:
+        """Declares this site done once its iterations, its patience or the time are over."""
+        replica, schedule = self._replica, self._schedule
+        is_complete = not schedule.is_open_ended and schedule.left(self._name) <= 0
+        is_over = is_complete or self._patience.is_over or replica.is_out_of_time
+        if is_over and not replica.status.is_done:
+            if replica.is_out_of_time and not is_complete:
+                self._say(f"the study's time is up after {self._made:,} iterations at this site")
+            replica.declare(is_done=True)
+            self._save()
 
     def _round_iterations(self, now_s: float) -> int:
         """Returns the length of this site's next round."""
@@ -587,16 +594,16 @@ class _Site:
             change_P, losses, iterations = PartsStudy(self._plan).take_turn(
                 self._trainer.work, networks_P, turn, iterations, partial(self._is_turn_over, turn)
             )
-        # The wait for a part counts as training, so that a study keeps to its minutes.
-        waited_s = min(_PART_WAIT_S, start_s - (self._idle_since_s or start_s))
         self._idle_since_s = None
         with self._lock:
-            spent_s = waited_s + time.monotonic() - start_s
-            replica.contribute(change_P, iterations, spent_s=spent_s)
+            replica.contribute(change_P, iterations, spent_s=self._schedule.spend(time.monotonic()))
             means.follow(replica)
+            waits_s, progress = self._schedule.take_waits_s(), self._schedule.progress_line()
         contributed, now_s = self._made, time.monotonic()
-        if contributed - iterations >= WARM_UP:  # earlier iterations are far cheaper
-            self._iteration_s = (now_s - start_s) / iterations
+        # With the waits, a site that keeps a slower one's pace exchanges as often as that one.
+        self._iteration_s = (now_s - start_s + sum(waits_s.values())) / iterations
+        if contributed - iterations < WARM_UP:  # these iterations may be far cheaper
+            self._iteration_s = max(self._iteration_s, replica.members.iteration_s)
         self._record(
             schema.RoundFinished(
                 round=turn.number if turn else -(-contributed // self._plan.exchange_every),
@@ -605,16 +612,14 @@ class _Site:
                 loss_d=losses[1],
                 metrics=self._trainer.work.step_metrics(),
                 train_s=now_s - start_s,
+                waits_s=waits_s or None,
             )
         )
         if now_s >= self._saved_s + (self._plan.config.daemon.checkpoint_s or float("inf")):
             self._save()
         if now_s >= self._told_s + _PROGRESS_S:
-            self._told_s, each = now_s, replica.iterations()
-            counts = ", ".join(
-                f"`{site}` {each.get(site, 0):,}" for site in replica.members.current
-            )
-            self._say(f"iterations of {self._goal(self._name):,}: {counts}")
+            self._told_s = now_s
+            self._say(progress)
 
     def _networks(self, generator_P: Tensor) -> Checkpoint:
         own = self._trainer.work.checkpoint(SealedState(machine=b"", draws=()).encode())
@@ -705,28 +710,13 @@ class _Site:
         self._finished = number
         with self._lock:
             self._publish()
-            warnings = [*result_warnings(self._report), *self._shortfalls(result)]
+            warnings = [*result_warnings(self._report), *self._schedule.shortfalls(result)]
             warnings += self._outdated_parts(numbers(result.generator))
             gaps = self._gaps(generator_P)
         for line in (*(f"warning: {line}" for line in warnings), *gaps):
             self._say(line)
         self._stopped("finished", warnings or None)
         self._sum_up(time.monotonic() - self._start_s)
-
-    def _shortfalls(self, result: Result) -> list[str]:
-        """Returns a line for each site whose training was cut short, except by early stopping."""
-        replica = self._replica
-        stopped_early = {
-            site for site, one in replica.statuses.items() if one.is_done and one.round
-        }
-        if replica.members.ordered("end", replica.status.vote.epoch[0]):
-            stopped_early = set()
-        return [
-            f"`{site}` has contributed only {count:,} of {self._goal(site):,} iterations"
-            for site in replica.members.current
-            if (count := result.iterations.get(site, 0)) < self._goal(site)
-            if site not in stopped_early
-        ]
 
     def _gaps(self, generator_P: Tensor) -> list[str]:
         """Returns the warnings about what the result has not learned."""

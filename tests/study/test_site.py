@@ -151,6 +151,7 @@ def site(replicas, monkeypatch):
         _present={*"abc"},
         _state="",
         _scored=0,
+        _iteration_s=1.0,
         _candidate=None,
         _fids={},
         _say=lambda line: None,
@@ -193,7 +194,9 @@ def test_a_private_site_never_trains_beyond_its_budget(site, is_private):
     site._scored = 9
     assert (site._step(), site.done) == ((False, ["save"]) if is_private else (True, ["save", 4]))
     site._replica.members.order(signer("a"), "extend", 1, iterations=5, earlier={"a": 10})
-    assert (site._goal("a"), site._needs_new_plan) == ((10, False) if is_private else (15, True))
+    assert (site._schedule.goal("a"), site._needs_new_plan) == (
+        (10, False) if is_private else (15, True)
+    )
 
 
 def test_without_a_site_model_a_fast_site_waits_for_a_slow_one(site, replicas):
@@ -248,9 +251,9 @@ def test_a_score_leaves_the_site_only_if_it_shares_scores(site, monkeypatch, sha
 def test_the_result_warns_of_each_site_that_was_cut_short_except_by_early_stopping(site):
     result = Result(b"", {"a": 10, "b": 9, "c": 3})
     site._replica.statuses["c"] = Status(is_done=True, round=1)
-    assert site._shortfalls(result) == ["`b` has contributed only 9 of 10 iterations"]
+    assert site._schedule.shortfalls(result) == ["`b` has contributed only 9 of 10 iterations"]
     site._replica.members.order(signer("a"), "end")
-    assert len(site._shortfalls(result)) == 2
+    assert len(site._schedule.shortfalls(result)) == 2
 
 
 def test_a_saved_result_is_outdated_once_the_study_has_a_later_one(site):
