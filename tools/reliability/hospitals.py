@@ -40,6 +40,7 @@ CASES: Final = {
     "calm": "nothing happens",
     "disturbed": "`c` starts late, `a` is killed at 40 % and restarted, `b` is five times slower",
     "leaver": "`c` is killed at 60 % and stays away",
+    "slow-site": "an iteration of `b` takes five times `--iteration-s`",
     "slow-link": "all links have 10 Mbit/s and a round trip of 100 ms",
 }
 
@@ -185,6 +186,13 @@ def _made(home: Path) -> int:
     return next((row["iterations"] for row in rows if row["name"] == home.name), 0)
 
 
+def _program(name: str, options: argparse.Namespace) -> str:
+    """Returns the command that runs `p2pgan` at a site's speed."""
+    factor = 5 if (options.case, name) == ("slow-site", "b") else 1
+    slowed = f"{sys.executable} -m tools.reliability._slowed {factor * options.iteration_s}"
+    return slowed if options.iteration_s else "p2pgan"
+
+
 def study(machines: Machines, folders: Sequence[Path], options: argparse.Namespace) -> float:
     """Runs a study of the `folders`, and returns the seconds from its first round to its end."""
     root, case, total = machines.root, options.case, options.iterations
@@ -193,14 +201,15 @@ def study(machines: Machines, folders: Sequence[Path], options: argparse.Namespa
         machines.run(name, "ip rule add to 10.0.0.5 ipproto tcp dport 5550 blackhole")
     if case == "slow-link":
         machines.slow_down("10mbit", 0.05)
-    terms = f"--name a --address 10.0.0.3:5550 --sites {len(folders)} -i {total}"
-    terms += f" --seed {options.seed}"
+    terms = f"--name a --address 10.0.0.3:5550 --sites {len(folders)} --seed {options.seed}"
+    terms += f" --minutes {options.minutes}" if options.minutes else f" -i {total}"
     machines.run("a", f"p2pgan study new study --data scans {terms} {options.more}")
-    resume = "p2pgan study run study >> log 2>&1"
+    resume = f"{_program('a', options)} study run study >> log 2>&1"
     sites, joins = {"a": machines.start("a", resume)}, {}
     for name in machines.names[1:]:
         ticket = machines.run("a", f"p2pgan study invite study {name}").split("p2pgan1")[1].split()
-        joins[name] = f"p2pgan study join study p2pgan1{ticket[0]} --data scans --yes >> log 2>&1"
+        joining = f"study join study p2pgan1{ticket[0]} --data scans --yes >> log 2>&1"
+        joins[name] = f"{_program(name, options)} {joining}"
     sites |= {name: machines.start(name, join) for name, join in joins.items() if name != "c"}
     time.sleep(options.late_s if case == "disturbed" else 0)
     sites["c"] = machines.start("c", joins["c"])
@@ -239,11 +248,17 @@ def main() -> None:
     parser.add_argument("--case", choices=CASES, default="calm", help=cases)
     parser.add_argument("--sites", default="unlike:3", help="three or more, as in alike:6:160")
     parser.add_argument("--iterations", type=int, default=1152, help="of each site")
+    parser.add_argument("--minutes", type=float, help="instead of --iterations")
+    parser.add_argument("--iteration-s", type=float, default=0, help="an iteration's least time")
     parser.add_argument("--side", type=int, default=64)
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--late-s", type=float, default=200, help="how late `c` starts")
     parser.add_argument("--more", default="", help="further options of `study new`")
     options = parser.parse_args()
+    if options.case == "slow-site" and not options.iteration_s:
+        parser.error("the case `slow-site` needs --iteration-s")
+    if options.minutes and options.case in ("disturbed", "leaver"):
+        parser.error(f"the case `{options.case}` needs --iterations instead of --minutes")
     if (out := options.out.resolve()).exists():
         raise SystemExit(f"{out} exists already; name a new folder")
     training, judging = gossip.read(options.classes, options.side)
@@ -260,6 +275,7 @@ def main() -> None:
     gossip.draw(samples, verdict.labels, judging, out / "samples.png")
     kinds = f"{verdict.kinds} of {len(np.unique(judging.labels))} kinds"
     print(f"{options.case}: {seconds:.0f} s, distance {verdict.distance:.0f}, {kinds}")
+    print(f"samples of each class: {np.bincount(verdict.labels).tolist()}")
 
 
 if __name__ == "__main__":
