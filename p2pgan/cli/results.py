@@ -11,6 +11,7 @@ from p2pgan.cli.completion import values_of
 from p2pgan.cli.options import ForceOption, JsonOption
 from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import print_json, say
+from p2pgan.config._sample_form import Units
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.run.own_code.loading import admit
@@ -73,6 +74,14 @@ InterpolateOption = Annotated[
         metavar="LATENTS",
         help="Interpolate in a loop through this many latents, into FILE.gif or FILE.npy (frames "
         "first).  [default: 4 for FILE.gif]",
+    ),
+]
+UnitsOption = Annotated[
+    bool,
+    typer.Option(
+        "--source-units",
+        help="Write 16-bit files in the units of the real images, such as Hounsfield units, into "
+        "a folder or FILE.npy.",
     ),
 ]
 QualityOption = Annotated[
@@ -142,6 +151,7 @@ def sample(
             help="Scale the latents by 0 to 1; lower gives more typical, less varied images."
         ),
     ] = 1.0,
+    source_units: UnitsOption = False,
     interpolate: InterpolateOption = None,
     frames: Annotated[
         int | None, typer.Option(min=1, help="Frames between two latents.  [default: 20]")
@@ -156,6 +166,7 @@ def sample(
     """
     import numpy as np
 
+    from p2pgan.data.images._units import in_units
     from p2pgan.inspect.pictures import image_grid
     from p2pgan.library import generators
     from p2pgan.library.generators import label_of
@@ -164,6 +175,9 @@ def sample(
     is_animated = kind == ".gif" or interpolate is not None or frames is not None
     if is_animated and kind not in (".gif", ".npy"):
         expected = "a file name ending in `.gif` or `.npy` for an animation"
+        raise ConfigError(expected=expected, got=f"`{out}`", at="--out")
+    if source_units and kind not in ("", ".npy"):
+        expected = "a folder or a file name ending in `.npy` for `--source-units`"
         raise ConfigError(expected=expected, got=f"`{out}`", at="--out")
     _check_place(out, is_folder=not kind, force=force)
     count = count or (generators.ANIMATED if is_animated else 64)
@@ -175,22 +189,23 @@ def sample(
             hint="to generate more, give a folder as `--out`",
         )
     opened = open_run(run, model, checkpoint)
+    units = opened._source_units("--source-units") if source_units else None
     label = None if only is None else label_of(opened, only)
     choice = generators.choose(opened, node, everybody=everybody)
-    sampler, description = opened.sampler(choice.nodes, seed, truncation), f"{count} images"
+    sampler, description = opened._user_sampler(choice.nodes, seed, truncation), f"{count} images"
     if is_animated:
         latents, frames = interpolate or generators.LATENTS, frames or generators.FRAMES
         animation = generators.interpolation(sampler, count, latents, frames, label)
         description = f"{latents * frames} frames of {description}"
-        if kind == ".gif":
-            generators.write_gif(animation, out)
-        else:
-            generators.write_array(np.stack([*animation]), out)
+    if kind == ".gif":
+        generators.write_gif(animation, out)
+    elif kind == ".npy":
+        images = np.stack([*animation]) if is_animated else sampler.finite_images(count, label)
+        generators.write_array(in_units(images, units) if units else images, out)
     elif kind:
-        write = generators.write_array if kind == ".npy" else image_grid
-        write(sampler.finite_images(count, label), out)
+        image_grid(sampler.finite_images(count, label), out)
     else:
-        _write_folder(sampler, count, label, out)
+        _write_folder(sampler, count, label, out, units)
     typer.echo(f"{description} of {choice.text}: {out}")
 
 
@@ -216,8 +231,10 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
         )
 
 
-def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) -> None:
-    """Writes the images as PNG files, with a progress bar on stderr."""
+def _write_folder(
+    sampler: "Sampler", count: int, label: int | None, out: Path, units: Units | None
+) -> None:
+    """Writes the images as files, with a progress bar on stderr."""
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
@@ -238,7 +255,7 @@ def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) 
             and lacking
         ):
             wanted = dict(zip(known, even_shares(count, len(known)), strict=True))
-        write_folder(sampler, wanted, out, lambda more: bar.advance(task, more))
+        write_folder(sampler, wanted, out, lambda more: bar.advance(task, more), units)
     for name, folder in zip(sampler.class_names, folder_names(sampler.class_names), strict=True):
         if name != folder and (out / folder).is_dir():
             say(printable(f"the class `{name}` is in the folder `{folder}`"))

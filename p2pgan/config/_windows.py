@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 COMMON_READING: Final = (
     *("site.plan", "site.window", "site.axis", "site.fit"),
-    *("site.channels", "site.keep_blank"),
+    *("site.channels", "site.keep_blank", "site.aspect", "site.units"),
 )
 """The settings that must be equal for sites to read their images alike."""
 

@@ -75,7 +75,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     `None`: chosen to fit the data."""
     size: Annotated[int | None, between(8, 256), LOCAL, LATER] = None
     """Image side in pixels, 8 to 256, of the model that a new run chooses for your own images.
-    `None`: the size of the images, up to 128."""
+    It is the shorter side of the samples. `None`: that of the images, up to 128."""
     start_from: Annotated[str | None, LOCAL] = None
     """A checkpoint of the same model that all nodes start from (`--from`). The optimizers and the
     iteration count start afresh."""

@@ -2,6 +2,7 @@
 
 from typing import Annotated, Literal
 
+from p2pgan.config._sample_form import RATIO_MAX, is_aspect, units_of
 from p2pgan.config._windows import CT_WINDOWS, plan_of, window_of
 from p2pgan.config.values import (
     AMOUNT,
@@ -42,8 +43,12 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     patient_column: str | None = None
     """The column of `site.labels` that holds the patient. `None`: one with a common name, such as
     `patient_id`."""
-    fit: Literal["crop", "pad"] = "crop"
-    """How images are made square: `crop` keeps the center, and `pad` adds black borders."""
+    fit: Literal["crop", "pad", "stretch"] = "crop"
+    """What becomes of an image of other proportions than `site.aspect`: `crop` keeps its center,
+    `pad` adds black borders, and `stretch` distorts it. A new run takes `pad`."""
+    aspect: str | None = None
+    """The proportions of samples as `WIDTH:HEIGHT`, such as `4:3`. A new run takes those of the
+    median image, or `1:1` with `site.fit=crop`. `None`: those of the model."""
     keep_masks: bool = False
     """Also train on files that seem to be segmentation masks, by their content and by their names
     or the images that they are paired with."""
@@ -53,8 +58,9 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     keep_blank: bool = False
     """Also train on the slices of CT, MRI and PET scans that show nothing."""
     color: Literal["auto", "gray", "color"] = "auto"
-    """Whether the model that a new run chooses makes gray or color images. `auto`: color if any
-    image has color, or in a private run, if most have."""
+    """Whether the model that a new run chooses makes gray or color images. `auto`: color if over
+    an eighth of the images, or most of one site's, have more color than small annotations. In a
+    private run, most images must have it."""
     window: str = "auto"
     """The values that become black and white in images of more than 8 bits: `BLACK..WHITE`, or one
     of the CT windows `ct`, `soft-tissue`, `lung`, `bone`, `brain`, `liver` and `mediastinum`.
@@ -68,6 +74,9 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     plan: str | None = None
     """The windows and the plane that `auto` stands for, such as `ct=-160..240 slices=axial`. A run
     derives and stores them. Give the same value to nodes that start on their own."""
+    units: str | None = None
+    """The values that `sample --source-units` writes for black and white, such as `-160..240`, or
+    `0..1 floats` to keep fractions. A new run derives them if all images share one window."""
     split: str = "auto"
     """Where the test images come from. `auto`: the folders, lists, arrays or table column that mark
     them, if there are any. `none`: they are always chosen by content. Any other value names their
@@ -112,6 +121,10 @@ class SiteConfig(Table, frozen=True, kw_only=True):
         check(is_window, "site.window", expected, self.window)
         expected = "the plan of another run, such as `ct=-160..240 slices=axial`"
         check(plan_of(self.plan or "") is not None, "site.plan", expected, self.plan)
+        expected = f"`WIDTH:HEIGHT` in whole numbers, from `1:{RATIO_MAX}` to `{RATIO_MAX}:1`"
+        check(self.aspect is None or is_aspect(self.aspect), "site.aspect", expected, self.aspect)
+        are_units = self.units is None or units_of(self.units) is not None
+        check(are_units, "site.units", "a range such as `-160..240` or `0..1 floats`", self.units)
         are_channels = len(self.channels) <= 3 and min(self.channels, default=1) >= 1
         check(are_channels, "site.channels", "one to three numbers from 1 on", list(self.channels))
 

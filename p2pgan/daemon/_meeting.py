@@ -24,11 +24,12 @@ def held(
     open_transport: Callable[[], Transport],
     read: Callable[[], tuple[SiteImages, Collection[str]]],
     wait_s: float,
+    units: str | None = None,
 ) -> Iterator[None]:
     """Tells the result of `read`, and then waits for `wait_s` seconds or until the meeting is over.
 
     The node goes on answering until the context ends, so that slower nodes hear its findings while
-    it reads its images.
+    it reads its images. It also tells their `units`, if given, unless it follows the others.
 
     Raises:
         P2PGanError: if the node cannot listen at its address.
@@ -46,7 +47,9 @@ def held(
                 while not leaving.is_set():
                     if told_s is None and own.done():
                         told_s = time.monotonic()
-                        _send(transport, meeting.tell(*own.result()))
+                        images, classes = own.result()
+                        told = () if units is None or images.is_small else (units,)
+                        _send(transport, meeting.tell(images, classes, told))
                     if told_s and not concluded.done() and is_due(time.monotonic() - told_s):
                         # The findings of a node that is late must not bind those who are later.
                         _send(transport, [] if meeting.running else meeting.conclude())

@@ -15,7 +15,9 @@ import safetensors.torch
 import torch
 from torch import Tensor, nn
 
+from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.errors import ConfigError
+from p2pgan.gan._stretching import stretching, stretching_code
 from p2pgan.gan._unit_range import UnitRange
 from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.convolutions import Conv, Deconv
@@ -119,6 +121,8 @@ class PlainGenerator:
     """The shape of one input of a single network; empty for a generator."""
     missing: tuple[int, ...] = ()
     """The labels of the classes that the generator has not learned."""
+    size: tuple[int, int] | None = None
+    """The height and width to which the images of `layers` are stretched, if they are."""
 
     @property
     def first_label(self) -> int:
@@ -128,9 +132,10 @@ class PlainGenerator:
     @property
     def module(self) -> nn.Module:
         """The module that maps latents (and class labels, if conditional) to images."""
+        layers = stretching(self.layers, self.size) if self.size else self.layers
         if not self.classes:
-            return self.layers
-        return Conditional(self.layers, self.classes, self.missing).eval()
+            return layers
+        return Conditional(layers, self.classes, self.missing).eval()
 
     @property
     def own(self) -> Adapter | None:
@@ -167,12 +172,13 @@ class PlainGenerator:
 
         The code loads the weights from the `.safetensors` file of the same name.
         """
-        parts = {"torch": "", "names": "nn", "definition": "", "code": self.code, "made": "layers"}
+        made = stretching_code("layers", self.size) if self.size else "layers"
+        parts = {"torch": "", "names": "nn", "definition": "", "code": self.code, "made": made}
         if self.classes:
             parts["torch"], parts["names"] = "import torch\n", "Tensor, nn"
             parts["definition"] = f"\n\n{inspect.getsource(Conditional)}\n"
             missing = f", missing={self.missing}" if self.missing else ""
-            parts["made"] = f"Conditional(layers, {self.classes}{missing})"
+            parts["made"] = f"Conditional({made}, {self.classes}{missing})"
         for kind in (Skip, _ToUnitRange):
             if f"{kind.__name__}(" in self.code:
                 parts["names"] = "Tensor, nn"
@@ -202,13 +208,16 @@ generator = {made}.eval().requires_grad_(False)
 '''
 
 
-def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> PlainGenerator:
+def plain_generator(
+    model: Model, vector_P: Tensor, *, conditional: bool, aspect: str | None = None
+) -> PlainGenerator:
     """Converts one node's generator to plain PyTorch.
 
     Args:
         model: the model that the generator belongs to.
         vector_P: the generator's weights.
         conditional: whether it was trained with classes.
+        aspect: the proportions of its images, as in `site.aspect`.
     Raises:
         CheckpointError: if the generator has diverged.
     """
@@ -227,7 +236,9 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
         shape = model.image_shape if model.objective and not model.step else ()
         unknown = tuple(unknown_classes(model, vector_P))
         missing = unknown if len(unknown) < classes else ()  # an untrained generator knows none
-        generator = PlainGenerator(layers, code, model.latent - classes, classes, shape, missing)
+        size = None if ratio_of(aspect) == 1 else sample_size(model.image_shape, aspect)
+        latent = model.latent - classes
+        generator = PlainGenerator(layers, code, latent, classes, shape, missing, size)
         images = generator.module(*generator.inputs.values())
     if not (vector_P.isfinite().all() and images.isfinite().all()):
         raise diverged("saved networks")

@@ -12,6 +12,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.errors import CheckpointError
+from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import diverged, with_local
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
 from p2pgan.gan.models import Model
@@ -51,6 +52,9 @@ class Sampler:
     """The name of the latents' random stream. If it is empty, each node uses its own."""
     local_states: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     """The state of a user's `Task` that each node has not exchanged."""
+    aspect: str | None = None
+    """The proportions of the images. `None` leaves them as the networks see the real ones, which
+    every comparison with those needs."""
 
     def images(self, count: int, label: int | None = None) -> Floats:
         """Returns `count` images `(count, C, H, W)`, ordered by the node whose generator made them.
@@ -137,7 +141,7 @@ class Sampler:
         factors_Z[: self.model.latent - len(self.class_names)] = self.truncation
         model = with_local(self.model, self.local_states.get(node, b""))
         for part in generated(model, self.generators[node], z_KZ * factors_Z):
-            yield part.numpy()
+            yield stretched(part.numpy(), self.aspect)
 
 
 def _finite(images: Floats, node: str) -> Floats:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from p2pgan.config._sample_form import sample_size
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
 from p2pgan.data._briefing import is_of_plan
@@ -18,6 +19,7 @@ from p2pgan.data.images._words import is_id
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.own import OwnImages
 from p2pgan.errors import P2PGanError
+from p2pgan.gan._stretching import stretched
 from p2pgan.gan.models import model
 from p2pgan.inspect.pictures import image_rows
 from p2pgan.library.paths import absolute, data_dir
@@ -70,12 +72,13 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
             say(line)
     left_out = census.having("left out")
     rows = {name: _rows(name, own, left_out[name]) for name, own in sites.items()}
-    _draw(sites, sheet, by_class=config.uses_labels, say=say)
+    _draw(sites, sheet, config, say)
     owns = [*sites.values()]
     names = max((own.classes for own in owns), key=len)
     patients = (size for own in owns for size in Counter(filter(None, own.groups)).values())
     return {
         "shape": wanted.shape,
+        "sample_shape": (wanted.shape[0], *sample_size(wanted.shape, config.site.aspect)),
         "uses_classes": config.uses_labels,
         "plan": [line.strip() for line in lines[1:]],
         "settings": {"site.plan": plan},
@@ -152,12 +155,12 @@ def _are_classes(names: Collection[str]) -> bool:
     return len(names) <= _LISTED_MAX and not all(map(is_id, names))
 
 
-def _draw(sites: Mapping[str, OwnImages], sheet: Path, *, by_class: bool, say: Say) -> None:
+def _draw(sites: Mapping[str, OwnImages], sheet: Path, config: RunConfig, say: Say) -> None:
     """Writes a picture with a row of training images for each site and class, and skipped ones."""
     kinds = {}
     for site, own in sites.items():
         labels, places = own.dataset.labels, np.arange(len(own.dataset.labels))
-        if not own.classes or not (by_class or _are_classes(own.classes)):
+        if not own.classes or not (config.uses_labels or _are_classes(own.classes)):
             kinds[site or "images"] = own, places
             continue
         for label in np.unique(labels).tolist():
@@ -176,7 +179,7 @@ def _draw(sites: Mapping[str, OwnImages], sheet: Path, *, by_class: bool, say: S
         images = [one for own in sites.values() for one in own.examples.get(kind, ())]
         if images:
             rows[f"skipped: {kind}"] = to_float(np.stack(evenly_spaced(images, _COLUMNS)))
-    image_rows(rows, sheet)
+    image_rows({name: stretched(row, config.site.aspect) for name, row in rows.items()}, sheet)
 
 
 def report_lines(report: dict[str, Any]) -> list[str]:

@@ -2,14 +2,18 @@
 
 import bisect
 import itertools
+import math
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from p2pgan.config._model_kind import model_kind
+from p2pgan.config._sample_form import FORM_KEYS, SQUARE, aspect_text, ratio_of, units_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, tables_of
 from p2pgan.daemon import joining
@@ -17,6 +21,7 @@ from p2pgan.daemon._meeting import READING_PATIENCE, held
 from p2pgan.daemon.network.keys import Keyring, folder_of, is_local
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.data.datasets import OWN
+from p2pgan.data.images._color import is_color_run
 from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.images.sources import Survey
@@ -46,6 +51,9 @@ from p2pgan.types import COORDINATOR
 _PLENTY: Final = 1_000
 """The images that a class of a running run is taken to have, since it is in use already."""
 
+_LOG_STEPS, _SHARE_STEPS = 10_000, 120
+"""The scales of `SiteImages.log_ratio` and `SiteImages.color_share`."""
+
 
 @contextmanager
 def other_sites(
@@ -70,7 +78,8 @@ def other_sites(
     meeting, wait_s = Meeting(node, overlay.nodes, READING, ()), config.daemon.wait_s
     transport = partial(Transport, address, neighbors, say=say, keys=keys)
     read = partial(_introduction, config, given, own, say, is_hub=node == COORDINATOR)
-    with held(meeting, transport, read, wait_s):
+    units = str(units_of(config.site.units or own[0].units) or "") if own else None
+    with held(meeting, transport, read, wait_s, units if config.revision > 6 else None):
         running = (_of_running(neighbors[peer], keys) for peer in [*meeting.running])
         sites = next(filter(None, running), None)
         if sites is None and meeting.unheard:
@@ -79,6 +88,11 @@ def other_sites(
             say(
                 "warning: the other nodes have begun without this one, so it follows them: "
                 f"{lost}; to choose from the images of all sites, start all nodes again together"
+            )
+        if sites is None and len(meeting.findings.units) > 1:
+            say(
+                "warning: the sites' gray levels stand for different values, so samples have no "
+                "units; if all have one kind of scan, give all nodes the same `site.window`"
             )
         sites = sites or _surveys(meeting.findings, config.classes)
         yield {"sites": sites, "has_met": True} if sites else {}
@@ -90,7 +104,7 @@ def _introduction(
     """Returns what a node tells the others of its images, and shows that to its user first."""
     images, classes = SiteImages(0, 0, has_color=False, has_classes=False), tuple[str, ...]()
     if own:
-        (channels, *sides), labels, count = own[0]
+        (channels, *sides), labels, count, *_ = own[0]
         is_wanted = bool(labels) and _wants_classes(config, given)
         run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
         with reading_progress(say):
@@ -109,7 +123,13 @@ def _introduction(
         images = SiteImages(
             rounded_up(count), min(sides), channels > 1, has_classes, is_small=is_small
         )
-    told = "rounded number, " + ("size, color and class names" if classes else "size and color")
+    told = "rounded number, "
+    if own and config.revision > 6:
+        share = round(_SHARE_STEPS * own[0].color_share) if config.site.color == "auto" else None
+        log_ratio = round(_LOG_STEPS * math.log(ratio_of(config.site.aspect or own[0].aspect)))
+        images = replace(images, log_ratio=log_ratio, color_share=share)
+        told += "proportions, gray window, " if own[0].units else "proportions, "
+    told += "size, color and class names" if classes else "size and color"
     wait_s = config.daemon.wait_s
     say(
         f"telling the other nodes the {told} of this node's images, and waiting up to {wait_s:g} s "
@@ -121,6 +141,11 @@ def _introduction(
 
 def _wants_classes(config: RunConfig, given: Collection[str]) -> bool:
     return config.train.conditional or "train.conditional" not in given
+
+
+def _has_open_aspect(config: RunConfig, given: Collection[str]) -> bool:
+    is_cropped = "site.fit" in given and config.site.fit == "crop"
+    return config.revision > 6 and config.site.aspect is None and not is_cropped
 
 
 def _classes_to_tell(alone: RunConfig, own: Survey) -> tuple[str, ...]:
@@ -161,6 +186,8 @@ def _losses(config: RunConfig, given: Collection[str], own: Survey, running: Sur
     alone, losses = model_kind(fitting_site_model([own.shape])), []
     if not (config.model or config.size) and running.shape[1] != alone.side:
         losses.append(f"its images get {running.shape[1]} pixels a side, and not {alone.side}")
+    if _has_open_aspect(config, given) and running.aspect != own.aspect:
+        losses.append(f"its images get the proportions {running.aspect}, and not {own.aspect}")
     if not config.model and config.site.color == "auto" and running.shape[0] < own.shape[0]:
         losses.append("they lose their color")
     if own.labels and not running.labels and "train.conditional" not in given:
@@ -192,7 +219,8 @@ def _overlay_to_meet(config: RunConfig, given: Collection[str]) -> Overlay | Non
     has_sites = config.data is not None or config.dataset == OWN
     is_tuned = config.defaults == "best" and config.revision > 5 and not config.privacy.is_on
     has_open_classes = not config.classes and _wants_classes(config, given)
-    is_open = config.model is None or (model_kind(config.model).is_site_model and has_open_classes)
+    has_choices = has_open_classes or _has_open_aspect(config, given)
+    is_open = config.model is None or (model_kind(config.model).is_site_model and has_choices)
     if has_sites and is_tuned and is_open and not config.start_from:
         with suppress(OverlayError):  # preparing the run reports it
             system = system_of(config)
@@ -215,10 +243,12 @@ def _surveys(findings: Findings, named: Collection[str]) -> list[Survey]:
     if not sites:
         return []
     leading = [site for site in sites if not site.is_small] or sites
-    sides, counts = zip(*sorted((site.side, site.count) for site in leading), strict=True)
-    below = [*itertools.accumulate(counts)]
-    side = sides[min(bisect.bisect(below, below[-1] // 2), len(sides) - 1)]  # the median image's
-    shape = (3 if any(site.has_color for site in leading) else 1, side, side)
+    side = _median((site.side, site.count) for site in leading)
+    has_color = is_color_run([(site.count, _color_share(site)) for site in leading])
+    shape = (3 if has_color else 1, side, side)
+    log_ratio = _median((site.log_ratio, site.count) for site in leading)
+    aspect = aspect_text(math.exp(log_ratio / _LOG_STEPS))
+    units = findings.units[0] if len(findings.units) == 1 and units_of(findings.units[0]) else None
     classes = named or findings.classes or ()
 
     def labels(site: SiteImages) -> Counter[str]:
@@ -226,7 +256,18 @@ def _surveys(findings: Findings, named: Collection[str]) -> list[Survey]:
         follows = site not in leading
         return Counter(dict.fromkeys(classes if site.has_classes or follows else (), each))
 
-    return [Survey(shape, labels(site), site.count) for site in sites]
+    return [Survey(shape, labels(site), site.count, aspect, units) for site in sites]
+
+
+def _median(counted: Iterable[tuple[int, int]]) -> int:
+    """Returns the value of the median image, given each site's value and number of images."""
+    values, counts = zip(*sorted(counted), strict=True)
+    below = [*itertools.accumulate(counts)]
+    return int(values[min(bisect.bisect(below, below[-1] // 2), len(values) - 1)])
+
+
+def _color_share(site: SiteImages) -> float:
+    return site.has_color if site.color_share is None else site.color_share / _SHARE_STEPS
 
 
 def _of_running(address: str, keys: Keyring | None) -> list[Survey]:
@@ -238,5 +279,7 @@ def _of_running(address: str, keys: Keyring | None) -> list[Survey]:
             is_used = told.get("train.conditional") is True
             names = classes if is_used and isinstance(classes, list) else []
             labels = Counter(dict.fromkeys(map(str, names), _PLENTY))
-            return [Survey(model(name).image_shape, labels)]
+            form = {key: told[key] for key in FORM_KEYS if key in told}
+            site = with_settings(RunConfig(), form).site
+            return [Survey(model(name).image_shape, labels, 0, site.aspect or SQUARE, site.units)]
     return []

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 
+from p2pgan.config._sample_form import sample_size
 from p2pgan.config.run import RunConfig
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, DataError, OverlayError
@@ -52,10 +53,10 @@ class Arguments(NamedTuple):
     def warn_of_fitting(self, config: RunConfig) -> None:
         """Warns if the images must be resized for the model."""
         shape = picture_shape(model(config.model or "").image_shape)
+        shape = (shape[0], *sample_size(shape, config.site.aspect))
         if self.images is not None and (others := self.images.shapes - {shape}):
-            warn(
-                f"images of {min(others)} are cropped and resized to {shape}, for `{config.model}`"
-            )
+            how = "cropped and resized" if config.site.fit == "crop" else "resized"
+            warn(f"images of {min(others)} are {how} to {shape}, for `{config.model}`")
 
 
 def read_arguments(

@@ -20,6 +20,7 @@ from p2pgan.data.images.cache import private
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import made_whole, write_atomic
+from p2pgan.gan._stretching import stretched
 from p2pgan.gan.sampler import Sampler, Shares, even_shares
 from p2pgan.gan.scoring._copies import FoundCopies
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate
@@ -156,7 +157,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     document["answers"] = answers(document)
     if not shows_real:  # a generator that copies would show real images in its samples
         pictures = {} if outcome == "leak" else {_GENERATED: pictures[_GENERATED]}
-    sheets = {title: _sheet(images) for title, images in pictures.items()}
+    sheets = {title: _sheet(images, run.config.site.aspect) for title, images in pictures.items()}
     with (
         made_whole(out, RecordError) as part,
         private(part) if shows_real else part.open("wb") as file,
@@ -430,5 +431,6 @@ def _keys(run: Run, node: str, peers: set[str]) -> dict[str, str]:
     return {}
 
 
-def _sheet(images: ImagesU8) -> str:
-    return base64.b64encode(png_sheet(to_float(images), -(-len(images) // 2))).decode()
+def _sheet(images: ImagesU8, aspect: str | None) -> str:
+    shown = stretched(to_float(images), aspect)
+    return base64.b64encode(png_sheet(shown, -(-len(images) // 2))).decode()

@@ -14,6 +14,7 @@ from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.images.cache import private, remembered
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
+from p2pgan.gan._stretching import stretched
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect.pictures import png, rows_figure
 from p2pgan.library.generators import Choice, check_conditional
@@ -95,7 +96,7 @@ class Evaluation:
             )
         measured = memorisation(self._sampler, self._real, self.samples, self._device)
         if picture is not None:
-            _write_picture(measured, picture)
+            _write_picture(measured, picture, self.run.config.site.aspect)
             self.run.say(f"{picture} shows real images: share it only as you would share them")
         return {
             "nodes": self.choice.nodes,
@@ -145,7 +146,7 @@ class Evaluation:
         return [*here.values()] or nodes[:1]
 
 
-def _write_picture(found: Memorisation, path: Path) -> None:
+def _write_picture(found: Memorisation, path: Path, aspect: str | None) -> None:
     """Draws generated and held-out images above their nearest training images, as a PNG file.
 
     The picture shows real images, so only the file's owner can read it.
@@ -156,6 +157,7 @@ def _write_picture(found: Memorisation, path: Path) -> None:
     title = (
         f"The closest pairs; {copies.near:,} of {copies.images:,} generated images count as near"
     )
-    content = png(rows_figure(dict(zip(labels, rows, strict=True)), title))
+    shown = {label: stretched(row, aspect) for label, row in zip(labels, rows, strict=True)}
+    content = png(rows_figure(shown, title))
     with made_whole(path, RecordError) as part, private(part) as file:
         file.write(content)

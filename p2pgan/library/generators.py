@@ -10,6 +10,7 @@ from typing import Final
 import numpy as np
 import torch
 
+from p2pgan.config._sample_form import sample_size
 from p2pgan.config._sites import node_of
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.config.values import check
@@ -112,7 +113,8 @@ def interpolation(
     check_count("count", count)
     check_count("latents", latents, 2)
     check_count("frames", frames)
-    most = min(SAMPLES_MAX, ANIMATED_PIXELS_MAX // math.prod(sampler.model.image_shape[1:]))
+    pixels = math.prod(sample_size(sampler.model.image_shape, sampler.aspect))
+    most = min(SAMPLES_MAX, ANIMATED_PIXELS_MAX // pixels)
     if count * latents * frames > most:
         raise ConfigError(
             expected=f"at most {most:,} images in all frames together",

@@ -18,6 +18,7 @@ from p2pgan.config._sites import node_of
 from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of, worded
 from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
+from p2pgan.data.images._units import in_units
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, diverged, with_local
@@ -265,6 +266,7 @@ class Run:
         label: str | int | None = None,
         truncation: float = 1.0,
         seed: int = 0,
+        source_units: bool = False,
     ) -> Tensor:
         """Returns generated images, `(count, C, H, W)` in [-1, 1].
 
@@ -275,7 +277,9 @@ class Run:
             label: the class of all images, as a name or an index into `classes`.
             truncation: scale of the latents, 0 to 1. Lower gives more typical, less varied images.
             seed: the seed of the latents; the same seed gives the same images.
+            source_units: return floats in the real images' units, such as Hounsfield units.
         """
+        units = self._saved._source_units("source_units") if source_units else None
         generators.check_count("count", count := plain("count", count))
         model = self._saved.model if self._saved.is_single else None
         if model is not None and model.step == "own" and has(layer_of(model).task, "sample"):
@@ -294,7 +298,8 @@ class Run:
         sampler, place = self._sampler(
             node=node, everybody=everybody, label=label, truncation=truncation, seed=seed
         )
-        return torch.from_numpy(sampler.finite_images(count, place))
+        images = sampler.finite_images(count, place)
+        return torch.from_numpy(in_units(images, units).astype(np.float32) if units else images)
 
     def interpolate(
         self,
@@ -529,7 +534,7 @@ class Run:
             label = self.classes[label]
         place = None if label is None else label_of(self._saved, str(label))
         nodes = self._choice(node, everybody=everybody).nodes
-        return self._saved.sampler(nodes, seed, plain("truncation", truncation)), place
+        return self._saved._user_sampler(nodes, seed, plain("truncation", truncation)), place
 
     def _frames(self, count: int, latents: int, frames: int, options: Sampling) -> Iterator[Floats]:
         sampler, label = self._sampler(**options)

@@ -250,8 +250,12 @@ class SiteSettings(TypedDict, total=False):
     patient_column: str | None
     """The column of `site.labels` that holds the patient. `None`: one with a common name, such as
     `patient_id`."""
-    fit: Literal["crop", "pad"]
-    """How images are made square: `crop` keeps the center, and `pad` adds black borders."""
+    fit: Literal["crop", "pad", "stretch"]
+    """What becomes of an image of other proportions than `site.aspect`: `crop` keeps its center,
+    `pad` adds black borders, and `stretch` distorts it. A new run takes `pad`."""
+    aspect: str | None
+    """The proportions of samples as `WIDTH:HEIGHT`, such as `4:3`. A new run takes those of the
+    median image, or `1:1` with `site.fit=crop`. `None`: those of the model."""
     keep_masks: bool
     """Also train on files that seem to be segmentation masks, by their content and by their names
     or the images that they are paired with."""
@@ -261,8 +265,9 @@ class SiteSettings(TypedDict, total=False):
     keep_blank: bool
     """Also train on the slices of CT, MRI and PET scans that show nothing."""
     color: Literal["auto", "gray", "color"]
-    """Whether the model that a new run chooses makes gray or color images. `auto`: color if any
-    image has color, or in a private run, if most have."""
+    """Whether the model that a new run chooses makes gray or color images. `auto`: color if over
+    an eighth of the images, or most of one site's, have more color than small annotations. In a
+    private run, most images must have it."""
     window: str
     """The values that become black and white in images of more than 8 bits: `BLACK..WHITE`, or one
     of the CT windows `ct`, `soft-tissue`, `lung`, `bone`, `brain`, `liver` and `mediastinum`.
@@ -276,6 +281,9 @@ class SiteSettings(TypedDict, total=False):
     plan: str | None
     """The windows and the plane that `auto` stands for, such as `ct=-160..240 slices=axial`. A run
     derives and stores them. Give the same value to nodes that start on their own."""
+    units: str | None
+    """The values that `sample --source-units` writes for black and white, such as `-160..240`, or
+    `0..1 floats` to keep fractions. A new run derives them if all images share one window."""
     split: str
     """Where the test images come from. `auto`: the folders, lists, arrays or table column that mark
     them, if there are any. `none`: they are always chosen by content. Any other value names their
@@ -705,7 +713,7 @@ class Settings(TypedDict, total=False):
     or `quantity:ALPHA`."""
     size: int | None
     """Image side in pixels, 8 to 256, of the model that a new run chooses for your own images.
-    `None`: the size of the images, up to 128."""
+    It is the shorter side of the samples. `None`: that of the images, up to 128."""
     start_from: str | None
     """A checkpoint of the same model that all nodes start from (`--from`). The optimizers and the
     iteration count start afresh."""

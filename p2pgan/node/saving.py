@@ -17,6 +17,7 @@ from p2pgan.compression.formats import numbers, words
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import Reached, unwatched, write_atomic
+from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
 from p2pgan.node.wire import NodeKeys
@@ -171,8 +172,9 @@ def save_samples(
         return None
     count = len(images_KCHW)
     columns = min(count, COLUMNS)
+    sheet = png_sheet(stretched(images_KCHW.numpy(), design.config.site.aspect), columns)
     try:
-        path = _write(folder / "samples", iterations, png_sheet(images_KCHW.numpy(), columns))
+        path = _write(folder / "samples", iterations, sheet)
     except OSError:
         return None
     return SamplesSaved(path=str(path), iterations=iterations, count=count, columns=columns)

@@ -414,6 +414,7 @@ class Branch(_Message, frozen=True, kw_only=True, tag="branch"):
 
 
 _ClassName = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_CHARS)]
+_Units = Annotated[str, msgspec.Meta(max_length=48)]
 
 
 class SiteImages(msgspec.Struct, frozen=True, array_like=True):
@@ -428,6 +429,10 @@ class SiteImages(msgspec.Struct, frozen=True, array_like=True):
     """Whether the node is still reading its images, and will tell the other fields later."""
     is_small: bool = False
     """Whether none of its groups reaches `site.min_patients`, so that it follows the others."""
+    log_ratio: Annotated[int, msgspec.Meta(ge=-(2**15), lt=2**15)] = 0
+    """10,000 times the logarithm of the median width over height, which takes only three bytes."""
+    color_share: Annotated[int, msgspec.Meta(ge=0, le=120)] | None = None
+    """The share of images with color in 120ths, if that and not `has_color` should decide."""
 
 
 class Findings(msgspec.Struct, frozen=True, kw_only=True):
@@ -441,6 +446,8 @@ class Findings(msgspec.Struct, frozen=True, kw_only=True):
     """The class names of all these sites; `None` if they are too many to train with."""
     is_final: bool = False
     """Whether some node has chosen its settings from these findings."""
+    units: Annotated[tuple[_Units, ...], msgspec.Meta(max_length=2)] = ()
+    """The sites' `site.units`, with "" for none. Two values show that they differ."""
 
 
 class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):

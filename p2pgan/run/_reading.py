@@ -9,6 +9,7 @@ from typing import Any
 
 from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
+from p2pgan.config._sample_form import ratio_of
 from p2pgan.config._windows import COMMON_READING, plan_of, window_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
@@ -17,7 +18,7 @@ from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
 from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
 from p2pgan.errors import ConfigError, DataError
-from p2pgan.gan.models import task_of
+from p2pgan.gan.models import is_single, task_of
 from p2pgan.user_code import is_own
 
 Say = Callable[[str], None]
@@ -36,6 +37,12 @@ def has_secrets(config: RunConfig) -> bool:
     """Whether a run protects a user's images by differential privacy."""
     is_public = config.dataset in DATASETS and config.data is None
     return config.privacy.is_on and config.revision > 2 and not is_public
+
+
+def can_stretch(config: RunConfig) -> bool:
+    """Whether `site.aspect` applies: a built-in generator learns a user's images."""
+    is_public = config.dataset in DATASETS and config.data is None
+    return not (is_public or is_own(config.model or "") or is_single(config.model))
 
 
 def asks_for_limit(config: RunConfig) -> bool:
@@ -62,7 +69,7 @@ def patient_limit(config: RunConfig) -> int:
 
 @contextmanager
 def reading_rules(config: RunConfig) -> Iterator[None]:
-    """Within this context, image loaders use the run's options for cropping, labels and caching.
+    """Within this context, image loaders use the run's options for fitting, labels and caching.
 
     With differential privacy, each image is decoded independently of the others. Running out of
     memory raises a `DataError`.
@@ -95,6 +102,9 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         together=site.together,
         counts_patients=config.revision > 6,
         spares_classes=config.uses_labels,
+        keeps_form=config.revision > 6,
+        aspect=site.aspect,
+        units=site.units,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
@@ -177,7 +187,9 @@ def common_reading(config: RunConfig) -> dict[str, Any]:
 def reading_terms(config: RunConfig) -> list[str]:
     """Describes the settings of `common_reading` for a site that is asked to accept them."""
     site, plan = config.site, plan_of(config.site.plan or "")
-    parts = ["cropped to a square" if site.fit == "crop" else "padded to a square"]
+    fitted = {"crop": "cropped", "pad": "padded", "stretch": "stretched"}[site.fit]
+    form = "a square" if ratio_of(site.aspect) == 1 else f"the proportions {site.aspect}"
+    parts = [f"{fitted} to {form}"]
     if window := window_of(site.window):
         parts.append(f"gray window {window}")
     elif site.window == "each" or has_secrets(config):

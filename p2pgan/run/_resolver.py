@@ -13,10 +13,11 @@ from typing import Any, Final
 
 from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
+from p2pgan.config._sample_form import SQUARE
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import RUN_TABLE, flat, read_tables, value_of
-from p2pgan.data.datasets import FOLDER, SITES, kind_of
+from p2pgan.data.datasets import FOLDER, OWN, SITES, kind_of
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.models import BUILT_IN, is_single, model
@@ -25,7 +26,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run._min_patients import NoLargeClassError, small_sites
-from p2pgan.run._reading import patient_limit
+from p2pgan.run._reading import can_stretch, patient_limit
 from p2pgan.run._situation import SMALL_SIDE, Situation, check_folders, has_own_images, surveys_of
 from p2pgan.run.components import Clock
 from p2pgan.run.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
@@ -153,7 +154,7 @@ def best_settings(
 
 def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     resolved = Resolved(replace(run, given=_settled_keys(run.config, run.given)))
-    resolved.take(_of_start(run.config), "the checkpoint of `--from` has it")
+    resolved.take(_of_start(run), "the checkpoint of `--from` has it")
     if run.config.defaults == "plain":
         _keep_limit(resolved)
         return resolved
@@ -173,6 +174,8 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
         _take_private(resolved, fetch)
     elif run.config.md.asynchronous:
         _take_asynchronous(resolved, fetch)
+    if run.config.revision > 6 and (resolved.run.sites or run.config.dataset == OWN):
+        _take_form(resolved, is_unaware=run.is_unaware)
     is_tuned = not _is_untuned(resolved.config) or is_single(resolved.config.model)
     held = _held_back(resolved.run)
     for row in TABLE:
@@ -195,6 +198,32 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
         resolved = _by_table(replace(run, sites=sites), fetch)
         resolved.lost_classes = resolved.reasons["train.conditional"] = why
     return resolved
+
+
+def _take_form(resolved: Resolved, *, is_unaware: bool) -> None:
+    """Takes the settings by which images stay whole, and samples get their form."""
+    config, sites = resolved.config, resolved.run.sites
+    if config.site.fit == "crop":
+        resolved.take({"site.fit": "pad"}, "nothing is cropped away")
+    are_alike = not is_unaware or config.site.window != "auto" or config.site.plan
+    if (
+        sites
+        and sites[0].units
+        and are_alike
+        and not (config.site.units or is_single(config.model))
+    ):
+        resolved.take({"site.units": sites[0].units}, "your images have them")
+    if config.site.aspect or not can_stretch(config):
+        return
+    if resolved.config.site.fit == "crop":
+        aspect, why = SQUARE, "`site.fit=crop` makes images square"
+    elif is_unaware or not sites:
+        aspect, why = SQUARE, "this node does not know the other sites' images"
+    elif config.privacy.is_on and "size" not in config.privacy.from_images:
+        aspect, why = SQUARE, "this private run takes no size from the images"
+    else:
+        aspect, why = sites[0].aspect, "the proportions of the median image"
+    resolved.take({"site.aspect": aspect}, why)
 
 
 def _note_swaps(resolved: Resolved) -> None:
@@ -433,12 +462,13 @@ def _held_back(run: Situation) -> set[str]:
     return held
 
 
-def _of_start(config: RunConfig) -> dict[str, Any]:
+def _of_start(run: Situation) -> dict[str, Any]:
     """Returns the `model`, class settings and withdrawn slots of the checkpoint `start_from`.
 
     The class settings come from the `run.toml` of the run that saved the checkpoint, or else are
     inferred from its network layout. The result is empty unless the model is a built-in one.
     """
+    config = run.config
     path = Path(config.start_from or "").expanduser()
     about = about_of(path) if config.start_from else None
     if about is None or config.model not in (None, about.model):
@@ -452,6 +482,8 @@ def _of_start(config: RunConfig) -> dict[str, Any]:
         stored = flat(read_tables(run_toml))
         plain = {"classes": [], "train.conditional": False, "train.projection": False}
         values |= {key: stored.get(key, value) for key, value in plain.items()}
+        if run.is_unaware and "site.aspect" in stored:
+            values["site.aspect"] = stored["site.aspect"]
         withdrawn.update(stored.get("withdrawn_slots", ()))
     elif about.layout != pair.digest() and not is_single(about.model):
         values["train.conditional"] = True

@@ -98,6 +98,14 @@ class Situation:
         """Whether it is a daemon that must pair with those of releases before 0.4."""
         return self.way == "daemon" and self.config.revision < 6
 
+    @property
+    def is_unaware(self) -> bool:
+        """Whether it is a daemon that must agree with others whose images it knows nothing of."""
+        config = self.config
+        is_apart = config.data is not None or algorithm(config.algorithm).has_coordinator
+        is_settled = bool(config.model or config.start_from) or config.privacy.is_on
+        return self.way == "daemon" and not self.has_met and is_apart and is_settled
+
     @cached_property
     def traits(self) -> set[str]:
         """The labels that decide which rows of the table of defaults apply.
@@ -227,8 +235,8 @@ class Situation:
         """Returns this run with the image shape that it would have without its small sites."""
         small = [place for place, is_small in enumerate(are_small) if is_small]
         with reading_rules(self.config):
-            shape = sources.survey_sites(self._places_without(small))[0].shape
-        return replace(self, sites=[site._replace(shape=shape) for site in self.sites], small=small)
+            large = sources.survey_sites(self._places_without(small))[0]
+        return replace(self, sites=[site._in_form_of(large) for site in self.sites], small=small)
 
     def plan_of_large_sites(self) -> str:
         """Returns the `site.plan` that the run would have without its small sites."""

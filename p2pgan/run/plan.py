@@ -17,6 +17,7 @@ from torch import Tensor
 
 from p2pgan import optional
 from p2pgan.compression.codec import Codec, Sender
+from p2pgan.config._sample_form import aspect_text, ratio_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
@@ -179,8 +180,13 @@ class RunPlan(ABC):
 
         It is empty unless each node has its own data set.
         """
-        has_own = self.config.dataset == OWN
-        return " x ".join(map(str, self.model.image_shape)) if has_own else ""
+        if self.config.dataset != OWN:
+            return ""
+        shape, ratio = (
+            " x ".join(map(str, self.model.image_shape)),
+            ratio_of(self.config.site.aspect),
+        )
+        return shape if ratio == 1 else f"{shape}, site.aspect={aspect_text(ratio)}"
 
     @property
     def class_names(self) -> tuple[str, ...]:

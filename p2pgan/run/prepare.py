@@ -11,6 +11,7 @@ import torch
 
 from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
+from p2pgan.config._sample_form import ratio_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE
 from p2pgan.config.training import TrainConfig
@@ -27,7 +28,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run import compatibility
 from p2pgan.run._guarantee import check_unit
-from p2pgan.run._reading import asks_for_limit, patient_limit
+from p2pgan.run._reading import asks_for_limit, can_stretch, patient_limit
 from p2pgan.run.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.run.compatibility import refuse
 from p2pgan.run.components import Clock
@@ -91,6 +92,8 @@ def prepare(
     pair = model(config.model or "")
     side = pair.image_shape[-1]
     check(config.size in (None, side), "size", f"{side}, the image size of the model", config.size)
+    aspect, expected = config.site.aspect, "`1:1`, unless a built-in generator learns your images"
+    check(ratio_of(aspect) == 1 or can_stretch(config), "site.aspect", expected, aspect)
     compatibility.check(config, clock)  # before any image is read
     batch_size = config.batch_size or pair.batch_size
     config = msgspec.structs.replace(config, batch_size=batch_size)

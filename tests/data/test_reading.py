@@ -140,7 +140,8 @@ def test_cropping_much_is_warned_of_and_padding_keeps_all(scans):
     found, said = read(scans, site={"fit": "pad"})
     assert found.dataset.images[:, 0, 4:12].min() >= 128
     assert not found.dataset.images[:, 0, :4].any()
-    assert "warning" not in said
+    assert "black borders" in said
+    assert "warning" not in read(scans, site={"fit": "pad", "aspect": "2:1"})[1]
 
 
 def test_odd_exif_does_not_stop_the_turn(scans):

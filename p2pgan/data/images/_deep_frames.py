@@ -40,6 +40,7 @@ def leveled_frame(
 ) -> DicomFrame:
     """Returns an image of more than 8 bits as a display-ready frame."""
     shown, more = _levels.shown(values, levels)
+    levels = levels._replace(is_negative=is_negative)
     return DicomFrame(255 - shown if is_negative else shown, notes=notes + more, levels=levels)
 
 

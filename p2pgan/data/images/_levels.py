@@ -62,7 +62,9 @@ class Levels(NamedTuple):
     offset: int = 0
     """What to subtract to get Hounsfield units."""
     declared: Window | None = None
-    """The window that a CT file names."""
+    """The window that a CT file names, or the linear one by which a file is `windowed`."""
+    is_negative: bool = False
+    """Whether its lowest values are white."""
 
 
 def measured(values: Values, *, is_float: bool | None = None) -> Levels:

@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final
@@ -10,6 +11,7 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image, ImageOps
 
+from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.data.images import _nifti, _tiff, dicom
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES
@@ -29,7 +31,15 @@ UNREADABLE: Final = (
 metadata."""
 
 _CROP_KEEPS: Final = 0.74
-"""A crop that keeps less than this share is reported. A square keeps 0.75 of a 4:3 photo."""
+"""Images that keep or fill less than this share get a warning. For 4:3 in a square it is 0.75."""
+
+_STRETCH_KEEPS: Final = 0.95
+"""An image that would fill this share is stretched, as thin borders would be the greater flaw."""
+
+_PHOTOMETRIC, _WHITE_IS_ZERO = 262, 0
+"""TIFF's photometric tag, and its value for negatives."""
+
+_ORIENTATION: Final = 274
 
 _SUBFILE: Final = 254
 
@@ -103,26 +113,58 @@ def _is_transparency(pixels_HW4: ImagesU8) -> bool:
 def resized_image(
     image: Image.Image, size: tuple[int, int], aspect: float, black: int
 ) -> tuple[npt.NDArray[Any], tuple[str, ...]]:
-    """Crops or pads an image and resizes it to `size`; returns the pixels and notes for the user.
+    """Fits an image to the run's proportions and squeezes it to `size`; also returns notes.
 
     The image is first stretched if `aspect`, a pixel's height over its width, is not 1. `black` is
-    the padding value. The notes report stretching and heavy cropping.
+    the padding value. The notes report stretching, padding and heavy cropping.
     """
     notes: tuple[str, ...] = ()
-    if 0.05 <= aspect <= 20 and abs(aspect - 1) > 0.01 and not RULES.get().is_old:
+    rules = RULES.get()
+    if is_oblong(aspect) and not rules.is_old:
         sides = image.width * max(1, 1 / aspect), image.height * max(1, aspect)
         image = image.resize((round(sides[0]), round(sides[1])), _FILTER)
         notes = ("stretched",)
-    ratio = image.width * size[1] / (image.height * size[0])
-    if RULES.get().fit == "crop":
-        lost = ("cropped",) if min(ratio, 1 / ratio) < _CROP_KEEPS else ()
-        return np.asarray(ImageOps.fit(image, size, _FILTER)), notes + lost
+    ratio = image.width * size[1] / (image.height * size[0]) / ratio_of(rules.aspect)
+    share = min(ratio, 1 / ratio)
+    if rules.fit == "crop":
+        height, width = sample_size(size[::-1], rules.aspect)
+        cropped = ImageOps.fit(image, (width, height), _FILTER).resize(size, _FILTER)
+        return np.asarray(cropped), notes + (("cropped",) if share < _CROP_KEEPS else ())
+    if rules.fit == "stretch" or (rules.keeps_form and share >= _STRETCH_KEEPS):
+        return np.asarray(image.resize(size, _FILTER)), notes
+    if rules.keeps_form:
+        notes += ("much padded" if share < _CROP_KEEPS else "padded",)
     inner = max(1, round(size[0] * min(1, ratio))), max(1, round(size[1] / max(1, ratio)))
     padded = Image.new(image.mode, size, black)
     padded.paste(
         image.resize(inner, _FILTER), ((size[0] - inner[0]) // 2, (size[1] - inner[1]) // 2)
     )
     return np.asarray(padded), notes
+
+
+def is_oblong(aspect: float) -> bool:
+    """Returns whether a pixel's declared height over its width is credible, and is not 1."""
+    return 0.05 <= aspect <= 20 and abs(aspect - 1) > 0.01
+
+
+def is_turned(frame: Image.Image) -> bool:
+    """Returns whether an image's orientation tag swaps its width and height."""
+    with suppress(*UNREADABLE):
+        return frame.getexif().get(_ORIENTATION) in (5, 6, 7, 8)
+    return False
+
+
+def pixel_aspect(frame: Image.Image) -> float:
+    """Returns the height of a pixel over its width, once the image is upright."""
+    with suppress(*UNREADABLE):
+        across, down = map(float, frame.info.get("dpi") or frame.info["aspect"])
+        return (across / down) ** (-1 if across != down and is_turned(frame) else 1)
+    return 1.0
+
+
+def is_negative(frame: Image.Image) -> bool:
+    """Returns whether 0 is white in an image. Pillow allows for that only with 8 bits."""
+    return tag(frame, _PHOTOMETRIC, 1) == _WHITE_IS_ZERO
 
 
 def frames_of(opened: Image.Image) -> Iterator[Image.Image]:

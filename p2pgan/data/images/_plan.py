@@ -12,6 +12,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
+from p2pgan.config._sample_form import SQUARE, sample_size, units_of
 from p2pgan.config._windows import CT_WINDOWS, PLANES, Plan, Window, window_of
 from p2pgan.data.images import _levels
 from p2pgan.data.images._rules import RULES, changed_rules
@@ -142,9 +143,8 @@ def why_no_classes(sites: Mapping[str, Counter[str]], *, by_site: bool) -> str:
 def pixel_lines(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     """Returns the plan's lines on size, color, gray levels and slices, each with its setting."""
     found = reading.found
-    _, height, width = found.shape
     lines = [
-        f"size: {shape[2]} x {shape[1]}; the median image has {width} x {height} (`size`)",
+        f"size: {_size_text(found, shape)} (`size`, `site.aspect`)",
         f"color: {_color_text(found, shape[0])} (`site.color`)",
         f"gray levels: {_levels_text(reading)} (`site.window`)",
     ]
@@ -153,9 +153,18 @@ def pixel_lines(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     return lines
 
 
+def _size_text(found: Findings, shape: tuple[int, int, int]) -> str:
+    height, width = sample_size(shape, RULES.get().aspect)
+    text = f"{width} x {height}"
+    if (height, width) != shape[1:]:
+        text += f", which the networks see squeezed to {shape[2]} x {shape[1]}"
+    text += f"; the median image has {found.shape[2]} x {found.shape[1]}"
+    return text if found.aspect == SQUARE else f"{text}, and the median aspect is {found.aspect}"
+
+
 def _color_text(found: Findings, channels: int) -> str:
     if not found.colored:
-        some = "no image has color"
+        some = "no image has color" + (" beyond small marks" if found.marked else "")
     elif channels == 1 or found.colored <= max(20, FEW_SHARE * found.sizes.total()):
         some = f"{found.colored:,} of {found.sizes.total():,} files have color"
         if found.colored_example and found.colored < found.sizes.total():
@@ -227,8 +236,16 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     """Returns warnings about how the images differ from the plan, and about idle settings."""
     found, rules, lines = reading.found, RULES.get(), []
     total, (_, height, width) = found.sizes.total(), found.shape
-    if shape[0] == 1 and found.colored and rules.color != "gray":
-        lines.append(f"{found.colored:,} of {total:,} files lose their color, as the model is gray")
+    if shape[0] == 1 and (tinted := found.colored + found.marked) and rules.color != "gray":
+        remedy = "; with `site.color=color`, a new run keeps it" if found.shape[0] == 1 else ""
+        lines.append(
+            f"{tinted:,} of {total:,} files lose their color, as the model is gray{remedy}"
+        )
+    if rules.units and found.levels and units_of(found.units) != units_of(rules.units):
+        lines.append(
+            f"the run's samples have the units {rules.units} (`site.units`), but these images have "
+            f"{found.units or 'no common ones'}"
+        )
     if shape[0] == 3 and 0 < found.colored <= FEW_SHARE * total and rules.color == "auto":
         lines.append(
             f"only {found.colored:,} of {total:,} files have color; with `site.color=gray`, a new "
@@ -241,7 +258,8 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     if 2 * max(height, width) <= min(shape[1:]):
         lines.append(f"the images are enlarged from {width} x {height} to {shape[2]} x {shape[1]}")
     alone = {*_kinds(reading)} - {*reading.plan.windows, "windowed", "ct"}
-    if rules.is_private and len({one.declared for file in found.levels for one in file}) > 1:
+    declared = {one.declared if one.kind == "ct" else None for file in found.levels for one in file}
+    if rules.is_private and len(declared) > 1:
         alone.add("ct")
     if rules.is_private and rules.window == "auto" and alone:
         lines.append(

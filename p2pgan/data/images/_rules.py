@@ -68,6 +68,10 @@ class Rules(NamedTuple):
     """Whether that choice also spares the smaller ones, because they are pooled."""
     spares_classes: bool = True
     """Whether the limit holds for each class, and not only for the whole site."""
+    keeps_form: bool = False
+    """Whether images keep their proportions and gray scans stay gray, as from revision 7 on."""
+    aspect: str | None = None
+    units: str | None = None
 
     @property
     def is_planned(self) -> bool:
@@ -85,6 +89,7 @@ class Rules(NamedTuple):
         rules = (self.window, self.axis, self.channels, str(self.plan or ""))
         about = repr((*rules, self.is_private and not self.has_whole_files))
         about += " by structure" if self.is_by_structure else ""
+        about += " in their form" if self.keeps_form else ""
         return hashlib.sha256(about.encode()).hexdigest()[:8]
 
 

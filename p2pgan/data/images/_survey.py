@@ -4,32 +4,49 @@ The facts about each file are cached, so that only new files are opened at the n
 """
 
 import io
+import re
 import struct
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from statistics import median_high
 from typing import IO, Final
 
 import msgspec
 import numpy as np
 from PIL import Image
 
+from p2pgan.config._sample_form import aspect_text
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import _levels, dicom
+from p2pgan.data.images._color import FEW_COLORED, color_of, is_color_run
 from p2pgan.data.images._levels import Levels
-from p2pgan.data.images._pages import DEEP_MODES, UNREADABLE, frames_of, scans_of
+from p2pgan.data.images._pages import (
+    DEEP_MODES,
+    UNREADABLE,
+    frames_of,
+    is_negative,
+    is_oblong,
+    is_turned,
+    pixel_aspect,
+    scans_of,
+    tag,
+)
 from p2pgan.data.images._progress import PROGRESS, with_progress
 from p2pgan.data.images._rules import RULES, changed_rules, threads
+from p2pgan.data.images._units import common_units
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import private
 from p2pgan.data.images.fitting import CORES, silent
 from p2pgan.data.images.tree import ImageEntry, ImageTree
+from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole
+from p2pgan.seeds import EVERYONE, stream
 
 FEW_SHARE: Final = 0.05
 """Color in at most this share of the files may be a mistake, so that these files are counted."""
@@ -37,7 +54,18 @@ FEW_SHARE: Final = 0.05
 _AT_ONCE: Final = 32
 """The number of files that a thread opens in one task."""
 
-_THUMBNAIL: Final = 64
+_MANY: Final = 1_000
+"""With so many files in color, a site counts as colored once they are not among `FEW_COLORED`."""
+
+_ROWS_SEEN: Final = 256
+"""The number of an array's images that tell its share in color."""
+
+_WIDTH, _HEIGHT = 256, 257
+"""TIFF's tags of the stored size. Some versions of Pillow report the upright size instead."""
+
+_HEAD_BYTES: Final = 4_096
+_UNUSUAL_PNG: Final = re.compile(rb"eXIf|pHYs(....)(?!\1)", re.DOTALL)
+"""Matches the chunks that turn an image, or declare pixels that are not square."""
 
 _PNG: Final = struct.Struct(">16sIIBB")
 _PNG_START: Final = b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR"
@@ -56,6 +84,10 @@ class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     has_channels: bool = False
     slice_plane: str = ""
     """The plane of a DICOM file's slices, which cannot be cut anew."""
+    has_marks: bool = False
+    """Whether it is gray apart from small colored annotations."""
+    aspect: float = 1.0
+    """The height of a pixel over its width."""
 
 
 _Known = dict[str, tuple[tuple[int, int, int], _Facts]]
@@ -77,6 +109,12 @@ class Findings:
     with_channels: int = 0
     slice_planes: Counter[str] = field(default_factory=Counter)
     """The number of DICOM files by the plane of their slices."""
+    marked: int = 0
+    """The number of gray files with small colored annotations."""
+    ratios: Counter[float] = field(default_factory=Counter)
+    """The number of files by their width over their height, as they are shown."""
+    color_shares: list[tuple[int, float]] = field(default_factory=list)
+    """The number of files of each site, and the share of them with color."""
 
     def __add__(self, other: "Findings") -> "Findings":
         return Findings(
@@ -87,31 +125,67 @@ class Findings:
             self.planes + other.planes,
             self.with_channels + other.with_channels,
             self.slice_planes + other.slice_planes,
+            self.marked + other.marked,
+            self.ratios + other.ratios,
+            self.color_shares + other.color_shares,
         )
+
+    @property
+    def aspect(self) -> str:
+        """The median proportions, as a value of `site.aspect`."""
+        return aspect_text(median_high(self.ratios.elements()))
+
+    @property
+    def units(self) -> str | None:
+        """The value of `site.units` for these images, if they have common ones."""
+        return common_units(self.levels, self.sizes.total())
+
+    @property
+    def color_share(self) -> float:
+        return self.colored / max(1, self.sizes.total())
+
+    def as_site(self) -> "Findings":
+        """Returns these findings as those of one whole site."""
+        return replace(self, color_shares=[(self.sizes.total(), self.color_share)])
 
     @property
     def shape(self) -> tuple[int, int, int]:
         """The number of channels that `site.color` and the images ask for, and the median size."""
         rules = RULES.get()
         has_color = self.colored > (self.sizes.total() / 2 if rules.is_private else 0)
+        if rules.keeps_form and not rules.is_private:
+            has_color = is_color_run(self.color_shares)
         if rules.color != "auto":
             has_color = rules.color == "color"
-        # The shorter side decides, as it sets the side of the square that an image is cropped to.
+        # The shorter side decides, as it sets the side of the square that the networks see.
         sizes = sorted(self.sizes.elements(), key=lambda size: (min(size), max(size), size))
         height, width = sizes[len(sizes) // 2]  # of two middle sizes, the larger loses less
         return 3 if has_color else 1, int(height), int(width)
 
 
 def of_arrays(parts: Sequence[ArrayPart]) -> Findings:
-    """Returns the facts about arrays, whose shape declares their color."""
+    """Returns the facts about the arrays of a site."""
     found = Findings()
     for part in parts:
         count, channels, height, width = part.images.shape
         found.sizes[height, width] += count
-        if channels >= 3:
-            found.colored += count
+        found.ratios[width / height] += count
+        if channels >= 3 and count:
+            colored, marked = _color_shares(part.images)
+            found.colored += round(count * colored)
+            found.marked += round(count * marked)
         found.levels += [(row,) for row in part.levels]
-    return found
+    return found.as_site()
+
+
+def _color_shares(images: ImagesU8) -> tuple[float, float]:
+    """Returns the shares of an array's RGB images that have color, and only colored marks."""
+    if RULES.get().is_private or not RULES.get().keeps_form:
+        return 1, 0
+    rows = stream(0, EVERYONE, "images").permutation(len(images))[:_ROWS_SEEN]
+    seen = [color_of(Image.fromarray(images[row, :3].transpose(1, 2, 0))) for row in rows]
+    colored, marked = np.mean(seen, axis=0).tolist()
+    return colored, marked
 
 
 def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) -> Findings:
@@ -124,6 +198,8 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
         cache = kept and kept / f"{RULES.get().decoding}.facts"
         known = _read(cache)
         enough = max(20, FEW_SHARE * len(tree.files))
+        if RULES.get().keeps_form:
+            enough = max(min(_MANY, len(tree.files) / 2), FEW_COLORED * len(tree.files))
         if counts_color or RULES.get().is_private:
             enough = len(tree.files)
         found, fresh = Findings(), _Known()
@@ -131,7 +207,7 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
             _all_facts(tree, known, enough), len(tree.files), PROGRESS.get() or silent, "surveyed"
         )
         for file, facts in steps:
-            if facts is not None:
+            if facts is not None and facts.height and facts.width:
                 fresh[_name(file)] = file.stamp, facts
                 _add(found, file, facts)
     if cache and fresh != known:
@@ -139,7 +215,7 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
             out.write(msgspec.msgpack.encode(fresh))
         for other in {*cache.parent.glob("*.facts")} - {cache}:  # they may name removed files
             other.unlink(missing_ok=True)
-    return found
+    return found.as_site()
 
 
 def _name(file: ImageEntry) -> str:
@@ -155,6 +231,8 @@ def _read(cache: Path | None) -> _Known:
 
 def _add(found: Findings, file: ImageEntry, facts: _Facts) -> None:
     found.sizes[facts.height, facts.width] += 1
+    found.ratios[facts.width / facts.height / (facts.aspect if is_oblong(facts.aspect) else 1)] += 1
+    found.marked += facts.has_marks and not facts.has_color
     found.with_channels += facts.has_channels
     if facts.has_color is not False:
         found.colored += 1
@@ -213,32 +291,37 @@ def _opened(path: Path, archive: Archive | None) -> IO[bytes]:
 
 def _facts(path: Path, file: IO[bytes], looks: bool) -> _Facts:
     # A PNG file's header says all that is needed in a tenth of the time that Pillow takes.
-    start, width, height, bits, color = _PNG.unpack(file.read(_PNG.size).ljust(_PNG.size))
-    if start == _PNG_START and bits <= 8 and (color == 0 or (color == 2 and not looks)):
+    head = file.read(_HEAD_BYTES).ljust(_PNG.size)
+    start, width, height, bits, color = _PNG.unpack_from(head)
+    is_plain_png = start == _PNG_START and not _UNUSUAL_PNG.search(head)
+    if is_plain_png and bits <= 8 and (color == 0 or (color == 2 and not looks)):
         return _Facts(height, width, False if color == 0 else None)
     if (scans := scans_of(path, file)) is not None:
         return _of_scans(scans)
-    levels, has_color = [], False
+    levels, has_color, has_marks = [], False, False
     with Image.open(file) as opened:
-        width, height = opened.size
+        width, height = tag(opened, _WIDTH, opened.width), tag(opened, _HEIGHT, opened.height)
+        aspect = pixel_aspect(opened)
+        if not is_plain_png and is_turned(opened):
+            width, height = height, width
         for frame in frames_of(opened):
             if frame.mode in DEEP_MODES:
-                levels.append(_levels.measured(np.asarray(frame)))
+                measure = _levels.measured(np.asarray(frame))
+                levels.append(measure._replace(is_negative=is_negative(frame)))
             elif frame.mode not in ("1", "L", "LA") and not has_color:
                 if not looks and opened.format != "TIFF":
-                    return _Facts(height, width, None)
-                has_color = _has_color(frame)
-    return _Facts(height, width, has_color, tuple(levels))
+                    return _Facts(height, width, None, aspect=aspect)
+                has_color, has_marks = color_of(frame)
+    return _Facts(height, width, has_color, tuple(levels), has_marks=has_marks, aspect=aspect)
 
 
 def _of_scans(frames: Iterator[dicom.DicomFrame]) -> _Facts:
-    levels, has_color, frame = [], False, None
+    levels, has_color, has_marks, frame = [], False, False, None
     for frame in frames:
         if frame.levels:
             levels.append(frame.levels)
-        has_color = has_color or (
-            frame.values.ndim == 3 and _has_color(Image.fromarray(frame.values))
-        )
+        if frame.values.ndim == 3 and not has_color:
+            has_color, has_marks = color_of(Image.fromarray(frame.values))
         if frame.plane:  # the slices of a volume share one measure
             break
     if frame is None:
@@ -246,14 +329,5 @@ def _of_scans(frames: Iterator[dicom.DicomFrame]) -> _Facts:
     height, width = frame.values.shape[:2]
     has_channels = "channels" in frame.notes
     slice_plane = "" if frame.plane else next((one for one in PLANES if one in frame.notes), "")
-    return _Facts(height, width, has_color, tuple(levels), frame.plane, has_channels, slice_plane)
-
-
-def _has_color(image: Image.Image) -> bool:
-    """Returns whether more than a few stray pixels of an image have color."""
-    image.draft("RGB", (_THUMBNAIL, _THUMBNAIL))
-    if image.width * image.height > _THUMBNAIL**2:
-        image = image.resize((_THUMBNAIL, _THUMBNAIL), Image.Resampling.NEAREST)
-    red, green, blue = np.asarray(image.convert("RGB")).astype(np.int16).transpose(2, 0, 1)
-    tinted = np.count_nonzero(np.maximum(abs(red - green), abs(blue - green)) > 3)
-    return bool(tinted > max(2, red.size // 500))
+    facts = _Facts(height, width, has_color, tuple(levels), frame.plane, has_channels, slice_plane)
+    return msgspec.structs.replace(facts, has_marks=has_marks, aspect=float(frame.aspect))

@@ -3,6 +3,7 @@
 Pillow reads all other TIFF files, because it has more decoders and applies the orientation tag.
 """
 
+import io
 import math
 import re
 from collections.abc import Sequence
@@ -19,6 +20,7 @@ from p2pgan.data.images._deep_frames import leveled_frame
 from p2pgan.data.images._levels import BLANK, Values, measured
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, DicomFrame, UnreadableError
+from p2pgan.errors import ConfigError
 
 INSTALL: Final = "`pip install 'p2pgan[tiff]'` reads scientific TIFF files"
 
@@ -52,6 +54,19 @@ def is_installed() -> bool:
 
 def is_tiff(head: bytes) -> bool:
     return head[:4] in (b"II*\0", b"MM\0*", b"II+\0", b"MM\0+")
+
+
+def encoded_color(values_3HW: Values) -> bytes:
+    """Returns a TIFF file of a color image of more than 8 bits, which Pillow cannot write."""
+    if not is_installed():
+        message = "color images of more than 8 bits need the package `tifffile`"
+        hint = "run `pip install 'p2pgan[tiff]'`, or write a `.npy` file"
+        raise ConfigError(message=message, at="--source-units", hint=hint)
+    import tifffile
+
+    file = io.BytesIO()
+    tifffile.imwrite(file, values_3HW.transpose(1, 2, 0), photometric="rgb")
+    return file.getvalue()
 
 
 def frames(file: IO[bytes]) -> list[DicomFrame] | None:

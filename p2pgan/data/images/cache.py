@@ -198,6 +198,8 @@ def shape_name(shape: tuple[int, int, int]) -> str:
     assert math.prod(shape) > 0
     rules = RULES.get()
     name = "x".join(map(str, shape)) + ("" if rules.is_old else f"-{rules.fit}")
+    if rules.aspect:
+        name += f"-{rules.aspect.replace(':', 'to')}"
     return name + (f"-{rules.decoding}" if rules.is_planned else "") + SUFFIX
 
 

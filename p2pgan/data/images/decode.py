@@ -22,9 +22,10 @@ from p2pgan.data.images._pages import (
     UNREADABLE,
     byte_page,
     frames_of,
+    is_negative,
+    pixel_aspect,
     resized_image,
     scans_of,
-    tag,
 )
 from p2pgan.data.images._pages import MODES as MODES
 from p2pgan.data.images._pages import Page as Page
@@ -117,13 +118,6 @@ SUFFIXES: Final = frozenset(
 DIGEST_BYTES: Final = 16
 
 
-_PHOTOMETRIC: Final = 262
-_WHITE_IS_ZERO: Final = 0
-"""TIFF's photometric tag, and its value for negatives. Pillow applies it only to 8-bit images."""
-
-_ORIENTATION: Final = 274
-
-
 @dataclass(frozen=True, eq=False, slots=True)
 class ImageFile:
     """The decoded images of a file."""
@@ -134,15 +128,14 @@ class ImageFile:
 
 
 def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = None) -> ImageFile:
-    """Decodes every image of a file, rotates it by its EXIF tag, and crops and resizes it.
+    """Decodes every image of a file, rotates it by its EXIF tag, and fits it to a shape.
 
     Each page of a TIFF file and each frame of a DICOM file is an image. An animation gives only its
     first frame.
 
     Args:
         path: the file.
-        shape: `(C, H, W)` of the result, with C 1 or 3. Each image is center-cropped to these
-            proportions. Transparent pixels become white.
+        shape: `(C, H, W)` of the result, with C 1 or 3. Transparent pixels become white.
         content: its bytes, where `path` leads into an archive.
     Raises:
         dicom.PassedOverError: if it has nothing to train on.
@@ -220,19 +213,14 @@ def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
     channels, height, width = shape
     # Decode no more pixels of a JPEG file than resizing can use.
     frame.draft(MODES[channels], (2 * max(height, width),) * 2)
-    is_negative = tag(frame, _PHOTOMETRIC, 1) == _WHITE_IS_ZERO
-    aspect = 1.0
-    with suppress(*UNREADABLE):
-        across, down = map(float, frame.info.get("dpi") or frame.info["aspect"])
-        aspect = across / down
-        aspect **= -1 if frame.getexif().get(_ORIENTATION) in (5, 6, 7, 8) else 1
+    is_inverted, aspect = is_negative(frame), pixel_aspect(frame)
     frame.load()
     # Pillow rotates the image first, and may then fail to write unusual tags back.
     with suppress(*() if RULES.get().is_old else UNREADABLE):
         ImageOps.exif_transpose(frame, in_place=True)
     if frame.mode not in DEEP_MODES:
         return byte_page(frame, shape, aspect)
-    return _deep_page(np.asarray(frame), shape, aspect, is_negative=is_negative)
+    return _deep_page(np.asarray(frame), shape, aspect, is_negative=is_inverted)
 
 
 def _deep_page(

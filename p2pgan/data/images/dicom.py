@@ -347,7 +347,11 @@ def _deep_frame(stored: Values, values: Values, tags: "Dataset", number: int) ->
     is_ct = tags.get("Modality") == "CT" and (values is not stored or stored.dtype.kind == "i")
     keeps_window = not is_ct and window_of(RULES.get().window) is None
     if keeps_window and (shown := _windowed(values, display)) is not None:
-        return leveled_frame(shown, _levels.Levels("windowed", 0, 1), is_negative=is_negative)
+        is_curved = display.get("VOILUTSequence") or display.get("VOILUTFunction") == "SIGMOID"
+        levels = _levels.Levels(
+            "windowed", 0, 1, declared=None if is_curved else _declared(display)
+        )
+        return leveled_frame(shown, levels, is_negative=is_negative)
     if (padding := _value(tags, "PixelPaddingValue")) is not None:
         is_padding = stored == np.array(padding).astype(stored.dtype)
         if not is_padding.all():

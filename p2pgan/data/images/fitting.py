@@ -1,4 +1,4 @@
-"""Decodes, crops and resizes many images in parallel, with a cache.
+"""Decodes and resizes many images in parallel, with a cache.
 
 Threads suffice, since Pillow releases the GIL.
 """
@@ -17,6 +17,7 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image
 
+from p2pgan.config._sample_form import ratio_of
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import dicom
 from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
@@ -51,6 +52,9 @@ _NOTES: Final = {
     "transparent": "{} have a fourth channel that is read as transparency, which becomes white",
     "fourth": "warning: {} have a fourth channel that is not transparency; it is ignored",
     "cropped": "warning: {} lose over a quarter to cropping; `--set site.fit=pad` keeps all",
+    "padded": "{} get narrow black borders, as their proportions are not the run's (`site.fit`)",
+    "much padded": "warning: {} have other proportions than the run (`site.aspect`), and get wide "
+    "black borders that the model learns; `--set site.fit=stretch` fills them",
     "mask": "warning: {} have at most four shades, as masks do",
     "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
     "text": "warning: {} are ultrasound or other scans that often show a patient's name or number "
@@ -268,7 +272,7 @@ def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> Fi
 
 def _fit_all(images: ImagesU8, into: ImagesU8) -> list[tuple[str, ...]]:
     notes: list[tuple[str, ...]] = [()] * len(images)
-    if images.shape == into.shape:
+    if images.shape == into.shape and ratio_of(RULES.get().aspect) == 1:
         into[:] = images
         return notes
     channels, height, width = into.shape[1:]

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from p2pgan.config._sample_form import SQUARE
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
 from p2pgan.data.images import _survey
@@ -121,10 +122,17 @@ class Survey(NamedTuple):
     """The typical shape and the class counts of some images."""
 
     shape: tuple[int, int, int]
-    """The median `(C, H, W)`, in color if any image is."""
+    """The median `(C, H, W)`, with the channels that a model needs for them."""
     labels: Counter[str]
     """Images by class; empty without classes."""
     images: int = 0
+    aspect: str = SQUARE
+    units: str | None = None
+    """The values of `site.aspect` and `site.units` that suit them."""
+    color_share: float = 0.0
+
+    def _in_form_of(self, other: "Survey") -> "Survey":
+        return self._replace(shape=other.shape, aspect=other.aspect, units=other.units)
 
 
 def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
@@ -140,8 +148,12 @@ def survey_sites(places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
             source = _source(place)
             if (own := findings_of(source, RULES.get().scratch)).sizes:
                 found += own
-                surveys.append(Survey(own.shape, _labels(source), own.sizes.total()))
-    return [one._replace(shape=found.shape) for one in surveys]
+                labels, count = _labels(source), own.sizes.total()
+                surveys.append(Survey(own.shape, labels, count, color_share=own.color_share))
+    if not surveys:
+        return []
+    together = Survey(found.shape, Counter(), aspect=found.aspect, units=found.units)
+    return [one._in_form_of(together) for one in surveys]
 
 
 def _source(place: Path | Sequence[ArrayPart]) -> ImageTree | Arrays:

@@ -1,4 +1,4 @@
-"""Before a run begins, daemons tell each other the size, color and classes of their images.
+"""Before a run begins, daemons tell each other the form, color and classes of their images.
 
 Each node passes on all that it has heard, so that all come to the same findings and choose the same
 model and classes from them. A node that has heard of every site, or waits no longer, marks its
@@ -68,10 +68,12 @@ class Meeting:
         """Whether there is nothing left to wait for."""
         return self.findings.is_final or bool(self.running) or not self.unheard
 
-    def tell(self, images: SiteImages, classes: Iterable[str]) -> list[Send | Reply]:
+    def tell(
+        self, images: SiteImages, classes: Iterable[str], units: tuple[str, ...] = ()
+    ) -> list[Send | Reply]:
         """Adds the images of this node, which was `READING`, and returns the messages to send."""
         sites = tuple(images if one == self._node else None for one in self._nodes)
-        told = replace(self.findings, sites=sites, classes=_listed(classes))
+        told = replace(self.findings, sites=sites, classes=_listed(classes), units=units)
         return self._changed(self._merged(told))
 
     def conclude(self) -> list[Send | Reply]:
@@ -113,6 +115,7 @@ class Meeting:
             ours if ours and not ours.is_reading else theirs or ours
             for ours, theirs in zip(own.sites, heard.sites, strict=True)
         )
+        own = replace(own, units=tuple(sorted({*own.units, *heard.units})[:2]))
         if own.classes is None or heard.classes is None:
             return replace(own, sites=sites, classes=None)
         return replace(own, sites=sites, classes=_listed([*own.classes, *heard.classes]))

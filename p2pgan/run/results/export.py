@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -16,8 +17,10 @@ from torch import Tensor
 
 from p2pgan import __version__
 from p2pgan.compression.formats import words
+from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config.scorers import worded
 from p2pgan.data.datasets import OWN
+from p2pgan.data.images._units import encoded, in_units
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
@@ -69,12 +72,18 @@ def _names_folder(name: str) -> bool:
     return is_plain and "~" not in name and 0 < len(name.encode()) <= NAME_BYTES_MAX
 
 
-def write_folder(sampler: Sampler, wanted: Shares, out: Path, made: Callable[[int], None]) -> None:
+def write_folder(
+    sampler: Sampler,
+    wanted: Shares,
+    out: Path,
+    made: Callable[[int], None],
+    units: Units | None = None,
+) -> None:
     """Writes generated images as PNG files into the folder `out`, with a subfolder per class.
 
     `wanted` gives the number of images per class, and `made` is called with the size of each
     finished batch. A new folder appears only once it is complete. In a non-empty folder, files of
-    the same names are replaced and others are kept.
+    the same names are replaced and others are kept. With `units`, the files have 16 bits or more.
 
     Raises:
         CheckpointError: if a generator has diverged.
@@ -88,13 +97,18 @@ def write_folder(sampler: Sampler, wanted: Shares, out: Path, made: Callable[[in
             below = folder if label is None else folder / names[label]
             below.mkdir(parents=True, exist_ok=True)
             numbers = range(written[label], written[label] + len(part))
-            list(pool.map(_write, (below / f"{number:0{digits}}.png" for number in numbers), part))
+            paths = (below / f"{number:0{digits}}.png" for number in numbers)
+            list(pool.map(partial(_write, units), paths, part))
             written[label] += len(part)
             made(len(part))
 
 
-def _write(path: Path, image_CHW: np.ndarray) -> None:
-    path.write_bytes(png_sheet(image_CHW[None], 1))
+def _write(units: Units | None, path: Path, image_CHW: np.ndarray) -> None:
+    if units is None:
+        path.write_bytes(png_sheet(image_CHW[None], 1))
+    else:
+        suffix, content = encoded(in_units(image_CHW, units))
+        path.with_suffix(suffix).write_bytes(content)
 
 
 @contextmanager
@@ -144,7 +158,9 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         raise ConfigError(message=message, at=str(out), hint="export it as a `.safetensors` file")
     vector_P = checkpoint.generator.clone()
     run.model.family.anonymize(vector_P, digest_of)
-    generator = plain_generator(run.model, vector_P, conditional=config.train.conditional)
+    generator = plain_generator(
+        run.model, vector_P, conditional=config.train.conditional, aspect=config.site.aspect
+    )
     names, label = run.class_names, generator.first_label
     note = f"all of class {names[label]!r}" if names else ""
     scores = {"fid": taken.fid, "ms": taken.ms, "samples": taken.samples, "scorer": taken.scorer}
@@ -166,6 +182,10 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         "usage": usage(generator, Path(out.name), label, note).splitlines(),
         "p2pgan": __version__,
     }
+    if generator.size:
+        about["image_shape"] = (run.model.image_shape[0], *generator.size)
+    if units := units_of(config.site.units):
+        about["source_range"] = [units.black, units.white]
     about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run)}
     about["audit"] = audit_of(run, taken.node, about["digest"])
     if about["audit"] and about["audit"].get("outcome") == "leak":

@@ -16,6 +16,7 @@ import numpy as np
 from torch import nn
 
 from p2pgan import optional
+from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.toml import config_from, read_settings, without_code
@@ -26,6 +27,7 @@ from p2pgan.data.datasets import OWN
 from p2pgan.data.images.cache import remembered
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, unknown_name
+from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import Checkpoint, about_of, diverged, load, with_local
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.latents import images
@@ -92,7 +94,8 @@ def _made(run_toml: Path, path: Path, digest: str) -> SampleStrip | None:
         samples = images(model, saved.generator, count, noise, conditional=config.train.conditional)
     except P2PGanError:
         return None
-    return SampleStrip(png_sheet(samples.numpy(), count), count, saved.iterations)
+    shown = stretched(samples.numpy(), config.site.aspect)
+    return SampleStrip(png_sheet(shown, count), count, saved.iterations)
 
 
 PICTURED_NODES = 5
@@ -315,7 +318,10 @@ class Run:
             if not saved.generator.isfinite().all():
                 raise diverged(f"node `{node}`")
             return model.generator.with_weights(saved.generator).get_submodule("module")
-        return plain_generator(model, saved.generator, conditional=conditional).native
+        aspect = self.config.site.aspect
+        return plain_generator(
+            model, saved.generator, conditional=conditional, aspect=aspect
+        ).native
 
     def images(self, node: str, count: int, seed: int, label: int | None = None) -> np.ndarray:
         """Generates `count` images `(K, C, H, W)` in [-1, 1] with a node's saved generator.
@@ -325,7 +331,7 @@ class Run:
         Raises:
             RecordError, CheckpointError: if the node is unknown or its checkpoint cannot be read.
         """
-        return self.sampler([node], seed).images(count, label)
+        return self._user_sampler([node], seed).images(count, label)
 
     def real_images(self, data_dir: Path, count: int) -> np.ndarray:
         """Returns training images `(K, C, H, W)` in [-1, 1], if this machine has them."""
@@ -338,12 +344,33 @@ class Run:
             "data": place or self.config.data,
         }
         config = msgspec.structs.replace(without_code(self.config), **plain)
-        return prepare(config, data_dir).scoring.real_images(count).numpy()
+        real_KCHW = prepare(config, data_dir).scoring.real_images(count)
+        return stretched(real_KCHW.numpy(), config.site.aspect)
+
+    def _user_sampler(self, nodes: Sequence[str], seed: int, truncation: float = 1.0) -> Sampler:
+        """Like `sampler`, but its images have the proportions of the real ones."""
+        return replace(self.sampler(nodes, seed, truncation), aspect=self.config.site.aspect)
+
+    def _source_units(self, at: str) -> Units:
+        """Returns the units of the real images, or raises `ConfigError` for the option `at`."""
+        if units := units_of(self.config.site.units):
+            return units
+        why = "they have 8 bits, or were not all read through one window"
+        if self.config.revision < 7 or self.config.defaults == "plain":
+            why = "only runs with the tuned defaults of revision 7 record them"
+        raise ConfigError(
+            message=f"the units of the real images are not known: {why}",
+            at=at,
+            hint="leave it out, or train a new run on images of more than 8 bits with "
+            "`site.window=BLACK..WHITE`; if you know the values of black and white, add "
+            '`units = "BLACK..WHITE"` under `[site]` in the run\'s `run.toml`',
+        )
 
     def sampler(self, nodes: Sequence[str], seed: int, truncation: float = 1.0) -> Sampler:
         """Returns an object that generates images with the saved generators of `nodes`.
 
         `truncation` scales the latents; lower values give more typical, less varied images.
+        The images have the shape of the networks, as the run's loaded real images have.
 
         Raises:
             ConfigError: if `truncation` is outside [0, 1].

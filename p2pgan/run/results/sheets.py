@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 import torch
 from torch import Tensor
 
+from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.sampler import unknown_classes
 from p2pgan.inspect.pictures import image_rows
@@ -45,7 +46,8 @@ def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor)
     if not rows:
         images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _COLUMNS)
         rows = {str(n): row for n, row in enumerate(torch.split(images_KCHW, _COLUMNS), 1)}
-    image_rows({name: row.numpy() for name, row in rows.items()}, directory.path / _PREVIEW)
+    shown = {name: stretched(row.numpy(), plan.config.site.aspect) for name, row in rows.items()}
+    image_rows(shown, directory.path / _PREVIEW)
     return directory.path / _PREVIEW
 
 
@@ -97,4 +99,5 @@ def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
         rows[f"{names[site]}: real"] = to_float(plan.dataset.images[chosen])
         generated_KCHW = plan.scoring.part_of_all(plan.for_site(generator_P, site), site, _COLUMNS)
         rows[f"{names[site]}: generated"] = generated_KCHW.numpy()
-    image_rows(rows, directory.path / COMPARISON)
+    shown = {name: stretched(row, plan.config.site.aspect) for name, row in rows.items()}
+    image_rows(shown, directory.path / COMPARISON)

@@ -1,0 +1,70 @@
+"""Parses `site.aspect` and `site.units`, which give samples the form of the real images."""
+
+import itertools
+import re
+from typing import Final, NamedTuple
+
+from p2pgan.config._windows import window_of
+
+FORM_KEYS: Final = ("site.fit", "site.aspect", "site.units")
+"""The settings of the table `site` that a node takes over from the run that it joins."""
+
+SQUARE: Final = "1:1"
+
+RATIO_MAX: Final = 16
+"""How many times longer than the other one side of a sample may be."""
+
+_PRECISION: Final = 0.001
+"""The relative error of a worded ratio, which keeps sides of up to 500 pixels exact."""
+
+_FLOATS: Final = " floats"
+
+
+def is_aspect(text: str) -> bool:
+    """Returns whether `text` is `WIDTH:HEIGHT` in whole numbers, within `RATIO_MAX`."""
+    is_pair = re.fullmatch(r"[1-9][0-9]{0,5}:[1-9][0-9]{0,5}", text) is not None
+    return is_pair and 1 / RATIO_MAX <= ratio_of(text) <= RATIO_MAX
+
+
+def ratio_of(aspect: str | None) -> float:
+    """Returns the width over the height for a value of `site.aspect`."""
+    width, height = (aspect or SQUARE).split(":")
+    return int(width) / int(height)
+
+
+def aspect_text(ratio: float) -> str:
+    """Returns the simplest value of `site.aspect` for a width over a height."""
+    longer = min(max(ratio, 1 / ratio), RATIO_MAX)
+    short = next(
+        n for n in itertools.count(1) if abs(round(n * longer) / (n * longer) - 1) < _PRECISION
+    )
+    long = round(short * longer)
+    return f"{long}:{short}" if ratio > 1 else f"{short}:{long}"
+
+
+def sample_size(shape: tuple[int, ...], aspect: str | None) -> tuple[int, int]:
+    """Returns the height and width of samples, if the networks make images of this `shape`."""
+    (height, width), ratio = shape[-2:], ratio_of(aspect)
+    return round(height * max(1, 1 / ratio)), round(width * max(1, ratio))
+
+
+class Units(NamedTuple):
+    """The values that black and white have in the real images. In negatives, black is higher."""
+
+    black: float
+    white: float
+    are_floats: bool = False
+    """Whether whole numbers would be too coarse for them."""
+
+    def __str__(self) -> str:
+        return f"{self.black:.10g}..{self.white:.10g}{_FLOATS if self.are_floats else ''}"
+
+
+def units_of(text: str | None) -> Units | None:
+    """Parses a value of `site.units`. Returns `None` if it is unset or malformed."""
+    if text is None or "..." in text:
+        return None
+    black, _, white = text.removesuffix(_FLOATS).partition("..")
+    if not (window_of(f"{black}..{white}") or window_of(f"{white}..{black}")):
+        return None
+    return Units(float(black), float(white), text.endswith(_FLOATS))

@@ -1,0 +1,83 @@
+"""Finds the units of a data set's pixel values, and writes samples in them."""
+
+import io
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+from PIL import Image
+
+from p2pgan.config._sample_form import Units
+from p2pgan.config._windows import Plan, window_of
+from p2pgan.data.images import _levels, _tiff
+from p2pgan.data.images._levels import Levels, Values
+from p2pgan.data.images._rules import RULES, changed_rules
+
+_AGREEING_SHARE: Final = 0.95
+"""The share of all files that must have the same units, so that a few strays decide nothing."""
+
+_SIGNED: Final = {339: 2}
+"""TIFF's tag for the sample format, with its value for signed integers."""
+
+
+def common_units(files: Sequence[Sequence[Levels]], total: int) -> str | None:
+    """Returns the value of `site.units`, or `None` if a gray level stands for no single value.
+
+    `files` has the measures of those of the `total` files that have more than 8 bits.
+    """
+    rules = RULES.get()
+    if rules.is_private:
+        return _private_units(files, total)
+    windows = {**_levels.agreed(files), **(rules.plan.windows if rules.plan else {})}
+    with changed_rules(plan=Plan(windows)):
+        of_files = [{*map(_units_of_image, file)} for file in files]
+    votes = Counter(own.pop() for own in of_files if len(own) == 1)
+    for units, count in votes.most_common(1):
+        if units and count >= _AGREEING_SHARE * total:
+            return str(units)
+    return None
+
+
+def _private_units(files: Sequence[Sequence[Levels]], total: int) -> str | None:
+    """Returns the units that `site.window` and most files' headers give, whatever the pixels."""
+    window = window_of(RULES.get().window)
+    if window is None or 2 * len(files) <= total:
+        return None
+    are_negatives = 2 * sum(file[0].is_negative for file in files) > total
+    black, white = reversed(window) if are_negatives else window
+    return str(Units(black, white, are_floats=abs(white - black) < _levels.WHITES[0]))
+
+
+def _units_of_image(levels: Levels) -> Units | None:
+    window = levels.declared if levels.kind == "windowed" else _levels.window_for(levels)[0]
+    if window is None:
+        return None
+    black, white = reversed(window) if levels.is_negative else window
+    is_whole = levels.kind in ("ct", "integers") or levels.may_be_ct
+    return Units(black, white, not is_whole and abs(white - black) < _levels.WHITES[0])
+
+
+def in_units(images: Values, units: Units) -> Values:
+    """Converts images in [-1, 1] to 16-bit integers, or to float32 if those cannot hold `units`."""
+    values: Values = units.black + (images.clip(-1, 1) + 1) / 2 * (units.white - units.black)
+    low, high = sorted((units.black, units.white))
+    for kind in () if units.are_floats else (np.uint16, np.int16):
+        if np.iinfo(kind).min <= round(low) and high <= np.iinfo(kind).max + 1:
+            return values.round().clip(np.iinfo(kind).min, np.iinfo(kind).max).astype(kind)
+    return values.astype(np.float32)
+
+
+def encoded(values_CHW: Values) -> tuple[str, bytes]:
+    """Returns the suffix and content of a file for an image from `in_units`: PNG, or else TIFF."""
+    if len(values_CHW) > 1:
+        return ".tif", _tiff.encoded_color(values_CHW)
+    file, values = io.BytesIO(), np.ascontiguousarray(values_CHW[0])
+    if values.dtype == np.uint16:
+        Image.fromarray(values).save(file, "PNG")
+        return ".png", file.getvalue()
+    if values.dtype == np.int16:  # Pillow would widen them to 32 bits
+        Image.fromarray(values.view(np.uint16)).save(file, "TIFF", tiffinfo=_SIGNED)
+    else:
+        Image.fromarray(values).save(file, "TIFF")
+    return ".tif", file.getvalue()

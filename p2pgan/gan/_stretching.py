@@ -1,0 +1,26 @@
+"""Stretches the square images of the networks to the proportions of the real images."""
+
+import torch
+from torch import nn
+
+from p2pgan.config._sample_form import ratio_of, sample_size
+from p2pgan.pixels import Floats
+
+
+def stretching(layers: nn.Module, size: tuple[int, int]) -> nn.Module:
+    """Returns a module that resizes the images of `layers`, and keeps them in [-1, 1]."""
+    return nn.Sequential(layers, nn.Upsample(size, mode="bicubic"), nn.Hardtanh()).eval()
+
+
+def stretching_code(layers: str, size: tuple[int, int]) -> str:
+    """Returns the Python expression that builds the module of `stretching` in an export."""
+    return f'nn.Sequential({layers}, nn.Upsample({size}, mode="bicubic"), nn.Hardtanh())'
+
+
+def stretched(images_KCHW: Floats, aspect: str | None) -> Floats:
+    """Returns images, as the networks see or make them, in the proportions `site.aspect`."""
+    if ratio_of(aspect) == 1:
+        return images_KCHW
+    module = stretching(nn.Identity(), sample_size(images_KCHW.shape, aspect))
+    result: Floats = module(torch.tensor(images_KCHW)).numpy()
+    return result
