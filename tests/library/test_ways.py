@@ -5,6 +5,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import patch
 
+import numpy as np
 import pytest
 from typer.testing import CliRunner
 
@@ -248,6 +249,34 @@ def test_a_coordinator_without_images_learns_the_model_from_its_workers(sites, t
     assert len({(plan.run, experiment.architecture) for plan, experiment in nodes}) == 1
     assert nodes[0][1].model.image_shape == (1, 24, 24)
     assert nodes[0][0].config.classes == ("both", "north", "south")
+
+
+def write_strips(folder, **sizes):
+    """Writes each site's 12-bit images, given their number, height and width."""
+    for site, size in sizes.items():
+        np.save(folder / site, np.random.default_rng(size).integers(4000, size=size, dtype="u2"))
+    return {site: str(folder / f"{site}.npy") for site in sizes}
+
+
+def test_a_coordinator_and_workers_with_a_named_model_agree_on_the_form(tmp_path):
+    folders = {"coordinator": None} | write_strips(tmp_path, a=(40, 8, 20), b=(20, 12, 9))
+    overlay = write_overlay(tmp_path / "hub.json", [*folders])
+    options = {"algorithm": "fl-gan", "dataset": "own", "model": "joint-8-gray"}
+    options["train"] = {"conditional": False}
+    with ThreadPoolExecutor(3) as pool:
+        nodes = [*pool.map(lambda n: planned(tmp_path, overlay, n, folders[n], **options), folders)]
+    for plan, experiment in nodes:
+        assert (plan.config.site.aspect, plan.config.site.units) == ("5:2", "0..4095")
+        assert "5:2" in experiment.images_told
+
+
+def test_a_late_daemon_takes_the_proportions_of_the_running_one(tmp_path):
+    folders = write_strips(tmp_path, a=(20, 8, 20), b=(40, 12, 9))
+    overlay = write_overlay(tmp_path / "two.json", "ab")
+    common = {"overlay": overlay, "score": QUICK, "progress": False, "daemon": {"wait_s": 0}}
+    with p2pgan.Node("a", data=folders["a"], out=tmp_path / "a", **common) as first:
+        first.pause()
+        assert planned(tmp_path, overlay, "b", folders["b"])[0].config.site.aspect == "5:2"
 
 
 def test_a_late_daemon_with_a_new_class_names_the_option_that_settles_it(sites, tmp_path):
