@@ -266,7 +266,6 @@ class Run:
         label: str | int | None = None,
         truncation: float = 1.0,
         seed: int = 0,
-        source_units: bool = False,
     ) -> Tensor:
         """Returns generated images, `(count, C, H, W)` in [-1, 1].
 
@@ -277,9 +276,7 @@ class Run:
             label: the class of all images, as a name or an index into `classes`.
             truncation: scale of the latents, 0 to 1. Lower gives more typical, less varied images.
             seed: the seed of the latents; the same seed gives the same images.
-            source_units: return floats in the real images' units, such as Hounsfield units.
         """
-        units = self._saved._source_units("source_units") if source_units else None
         generators.check_count("count", count := plain("count", count))
         model = self._saved.model if self._saved.is_single else None
         if model is not None and model.step == "own" and has(layer_of(model).task, "sample"):
@@ -298,8 +295,17 @@ class Run:
         sampler, place = self._sampler(
             node=node, everybody=everybody, label=label, truncation=truncation, seed=seed
         )
-        images = sampler.finite_images(count, place)
-        return torch.from_numpy(in_units(images, units).astype(np.float32) if units else images)
+        return torch.from_numpy(sampler.finite_images(count, place))
+
+    def in_source_units(self, images: Tensor) -> Tensor:
+        """Converts generated images to floats in the real ones' units, such as Hounsfield units.
+
+        Raises:
+            ConfigError: if the real images have 8 bits, or no common window.
+        """
+        units = self._saved._source_units("in_source_units")
+        values = in_units(torch.as_tensor(images).float().numpy(force=True), units)
+        return torch.from_numpy(values.astype(np.float32))
 
     def interpolate(
         self,

@@ -429,7 +429,7 @@ class SiteImages(msgspec.Struct, frozen=True, array_like=True):
     """Whether the node is still reading its images, and will tell the other fields later."""
     is_small: bool = False
     """Whether none of its groups reaches `site.min_patients`, so that it follows the others."""
-    log_ratio: Annotated[int, msgspec.Meta(ge=-(2**15), lt=2**15)] = 0
+    log_ratio: Annotated[int, msgspec.Meta(ge=-(2**15), le=2**15)] = 0
     """10,000 times the logarithm of the median width over height, which takes only three bytes."""
     color_share: Annotated[int, msgspec.Meta(ge=0, le=120)] | None = None
     """The share of images with color in 120ths, if that and not `has_color` should decide."""

@@ -65,7 +65,7 @@ def test_one_option_writes_the_same_images_in_the_units_of_the_source(run, tmp_p
         assert deep.size == (20, 8)
         assert np.abs(np.asarray(deep) / 4095 * 255 - np.asarray(low)).max() < 0.6
     sample(run, tmp_path / "deep.npy", "--source-units")
-    assert (np.load(tmp_path / "deep.npy") == run.sample(2, source_units=True).numpy()).all()
+    assert (np.load(tmp_path / "deep.npy") == run.in_source_units(run.sample(2)).numpy()).all()
     assert "`.npy`" in str(sample(run, tmp_path / "sheet.png", "--source-units").exception)
 
 

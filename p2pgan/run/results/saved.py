@@ -361,7 +361,7 @@ class Run:
         raise ConfigError(
             message=f"the units of the real images are not known: {why}",
             at=at,
-            hint="leave it out, or train a new run on images of more than 8 bits with "
+            hint="train a new run on images of more than 8 bits with "
             "`site.window=BLACK..WHITE`; if you know the values of black and white, add "
             '`units = "BLACK..WHITE"` under `[site]` in the run\'s `run.toml`',
         )
