@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from p2pgan.config._windows import window_of
 
-FORM_KEYS: Final = ("site.fit", "site.aspect", "site.units")
+FORM_KEYS: Final[tuple[str, ...]] = ("site.fit", "site.aspect", "site.units")
 """The settings of the table `site` that a node takes over from the run that it joins."""
 
 SQUARE: Final = "1:1"

@@ -15,7 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import told_settings
 from p2pgan.daemon.joining import settings_of
 from p2pgan.errors import ConfigError
-from p2pgan.library._other_sites import _introduction, _surveys
+from p2pgan.library._other_sites import _introduction, _of_running, _surveys
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.links._meeting import READING, Meeting
@@ -135,8 +135,12 @@ def test_the_most_daemons_hear_that_their_units_differ(units):
     assert (met.aspect, met.units) == ("1:16", None)
 
 
-def test_a_newcomer_is_told_the_form_and_nothing_else_of_a_site():
+def test_a_newcomer_is_told_the_form_and_nothing_else_of_a_site(monkeypatch):
     form = {"fit": "pad", "aspect": "5:2", "units": "0..4095"}
-    told = told_settings(with_settings(RunConfig(), {"site": form | {"labels": "private.csv"}}))
+    given = {"model": "mlp-digits", "site": form | {"labels": "private.csv"}}
+    told = told_settings(with_settings(RunConfig(), given))
     charter = Charter(run="run", config=told, overlay="", members=())
     assert tomllib.loads(told)["site"] == settings_of(charter)["site"] == form
+    monkeypatch.setattr("p2pgan.daemon.joining.ask", lambda *_: charter)
+    (late,) = _of_running("a running node", None)
+    assert (late.aspect, late.units) == ("5:2", "0..4095")

@@ -270,15 +270,6 @@ def test_a_coordinator_and_workers_with_a_named_model_agree_on_the_form(tmp_path
         assert "5:2" in experiment.images_told
 
 
-def test_a_late_daemon_takes_the_proportions_of_the_running_one(tmp_path):
-    folders = write_strips(tmp_path, a=(20, 8, 20), b=(40, 12, 9))
-    overlay = write_overlay(tmp_path / "two.json", "ab")
-    common = {"overlay": overlay, "score": QUICK, "progress": False, "daemon": {"wait_s": 0}}
-    with p2pgan.Node("a", data=folders["a"], out=tmp_path / "a", **common) as first:
-        first.pause()
-        assert planned(tmp_path, overlay, "b", folders["b"])[0].config.site.aspect == "5:2"
-
-
 def test_a_late_daemon_with_a_new_class_names_the_option_that_settles_it(sites, tmp_path):
     overlay, (north, south) = write_overlay(tmp_path / "two.json", "ab"), sites["labeled"]
     common = {"overlay": overlay, "score": QUICK, "progress": False, "model": "pixel-24-gray"}
