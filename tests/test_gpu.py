@@ -2,6 +2,7 @@
 
 import json
 import re
+from contextlib import contextmanager
 
 import pytest
 import torch
@@ -10,6 +11,8 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
+from p2pgan.gan.hardware import has_bfloat16
+from p2pgan.gan.sites._joint.step import JointTask
 from p2pgan.mixing.algorithms import ALGORITHMS
 from tests.gpu import DeviceError, stand_in
 from tests.sites import write_shaded
@@ -147,6 +150,49 @@ def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, cl
     run = p2pgan.simulate(**SMALL | given, algorithm=algorithm, clock=clock)
     assert gpu.waits
     assert run.sample(2, label=1).isfinite().all()
+
+
+@pytest.mark.usefixtures("pretrained", "rough_site_models")
+def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monkeypatch, capsys):
+    waits, train = [], JointTask.train
+
+    def counted(*arguments):
+        before = gpu.waits
+        losses = train(*arguments)
+        waits.append(gpu.waits - before)
+        return losses
+
+    monkeypatch.setattr(JointTask, "train", counted)
+    monkeypatch.setattr("p2pgan.gan.sites._shared.shampoo.Shampoo._refresh", lambda *_: None)
+    # The second round has unpaired images, and images that are not described yet.
+    for name, value in {
+        "step.WARM_UP": 3,
+        "step._UNPAIRED_FROM": 0,
+        "step._UNPAIRED_BY": 1,
+    }.items():
+        monkeypatch.setattr(f"p2pgan.gan.sites._joint.{name}", value)
+    for name in ("_CLUSTERED_MAX", "_CLUSTERED_OF_CLASS_MIN"):
+        monkeypatch.setattr(f"p2pgan.gan.sites._joint.examples.{name}", 1)
+    given = FEATURES["site model"] | {"model": "joint-16-gray", "batch_size": 2}
+    p2pgan.simulate(**SMALL | given | {"iterations": 8, "exchange_every": 4})
+    assert 0 < max(waits[-2:]) <= 4
+    assert "only 8 iterations" in capsys.readouterr().err  # the site table has reached the GPU
+
+
+@pytest.mark.always
+def test_bfloat16_is_asked_of_the_gpu_in_use(monkeypatch):
+    current = [0]
+
+    @contextmanager
+    def selected(device):
+        current.append(device.index)
+        yield
+        current.pop()
+
+    monkeypatch.setattr(torch.cuda, "device", selected)
+    monkeypatch.setattr(torch.cuda, "current_device", lambda: current[-1])
+    monkeypatch.setattr(torch.cuda, "is_bf16_supported", lambda **_: current[-1] == 1)
+    assert [has_bfloat16(torch.device("cuda", n)) for n in range(3)] == [False, True, False]
 
 
 @pytest.mark.usefixtures("gpu", "pretrained")

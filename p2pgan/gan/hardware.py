@@ -76,7 +76,9 @@ def _switch(products: str, rounds_convolutions: bool) -> None:
 def has_bfloat16(device: torch.device) -> bool:
     """Returns whether a device supports bfloat16 natively. Emulation is slower than float32."""
     if device.type == "cuda":
-        return bool(torch.cuda.is_bf16_supported(including_emulation=False))
+        is_current = device.index in (None, torch.cuda.current_device())
+        with nullcontext() if is_current else torch.cuda.device(device):
+            return bool(torch.cuda.is_bf16_supported(including_emulation=False))
     capabilities: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()
     return bool(capabilities.get("avx512_bf16") or capabilities.get("amx_bf16"))
 

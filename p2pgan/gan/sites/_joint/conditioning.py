@@ -25,6 +25,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan.gan.latents import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._shared.backgrounds import background_of
 from p2pgan.gan.sites.networks import VIEW
@@ -75,10 +76,10 @@ class Describer:
     @torch.no_grad()
     def __call__(self, pixels: np.ndarray) -> Tensor:
         """Returns the descriptions `(B, D)` of uint8 images."""
-        generator, images = self._generator, torch.from_numpy(to_float(pixels)).to(self._device)
+        generator, images = self._generator, to_device(to_float(pixels), self._device)
         color, contrast = tone = _tone_of(images)
         plain = standardized(images, tone)
-        units = images.new_tensor(generator.COLOR_UNITS[: generator.channels])
+        units = generator.constant(generator.COLOR_UNITS[: generator.channels], images)
         channels, rows, columns, gains = generator.basis(images)
         amplitudes = ((opponent(generator, plain) @ columns * rows).sum(2) * channels).sum(1)
         margins = [background_of(one[None], generator.MARGIN_MAX)[1] for one in pixels]
@@ -87,7 +88,7 @@ class Describer:
             2 * (contrast.log().flatten(1) + generator.CONTRAST_SHIFT),
             amplitudes * gains / generator.side**2,
             (self._features(plain) - self._neutral) @ self._projection,
-            images.new_tensor(margins)[:, None] / 2,
+            to_device(np.array(margins, np.float32), self._device)[:, None] / 2,
         ]
         return torch.cat(pieces, 1)
 

@@ -13,10 +13,12 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.gan.latents import to_device
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages, standardized
 from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
+from p2pgan.gan.sites._joint.site_table import ClassMeans, class_means_of
 from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
 from p2pgan.gan.sites._shared.layers import pointwise
 from p2pgan.pixels import to_float
@@ -78,9 +80,9 @@ class Examples:
 
     @cached_property
     def sizes_K1(self) -> Tensor:
-        """The number of images in each class, rounded to a quarter octave."""
+        """The number of images in each class, rounded to a quarter octave, on the CPU."""
         counts = np.bincount(self.labels[self.shard], minlength=len(self.generator.sizes))
-        return (4 * torch.tensor(counts).log2()).round().div(4).exp2()[:, None].to(self.device)
+        return (4 * torch.tensor(counts).log2()).round().div(4).exp2()[:, None]
 
     @cached_property
     def _classes(self) -> tuple[list[np.ndarray], np.ndarray]:
@@ -117,6 +119,10 @@ class Examples:
         indices, chances = self.shard[places], np.repeat(self._classes[1] / counts, counts)
         values = torch.stack([self._descriptions[index] for index in indices.tolist()])
         return Clusters.of(values, self.labels[indices], self.patients[places], chances, self.least)
+
+    @cached_property
+    def class_means(self) -> ClassMeans:
+        return class_means_of(self.clusters)
 
     def _across_patients(self, places: np.ndarray, most: int) -> np.ndarray:
         """Returns up to `most` of the `places`, of as many patients as possible."""
@@ -159,9 +165,9 @@ class Examples:
             # One at a time, so that the rounding is the same in a resumed run.
             known[index] = self.describe(self.images[index : index + 1])[0]
         return Described(
-            torch.from_numpy(to_float(self.images[indices])).to(self.device),
+            to_device(to_float(self.images[indices]), self.device),
             torch.stack([known[index] for index in indices.tolist()]),
-            torch.from_numpy(self.labels[indices]).long().to(self.device),
+            to_device(self.labels[indices], self.device).long(),
         )
 
     def seen(

@@ -21,6 +21,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.hardware import arithmetic
+from p2pgan.gan.latents import to_device
 from p2pgan.gan.losses import Loss
 from p2pgan.gan.modules.game import Bound
 from p2pgan.gan.modules.layer import ModuleLayer, recordable
@@ -32,7 +33,7 @@ from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, pixel_distance
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Flow, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, Teacher
-from p2pgan.gan.sites._joint.site_table import ClassMeans, SiteTable, are_alike, class_means_of
+from p2pgan.gan.sites._joint.site_table import ClassMeans, SiteTable, are_alike
 from p2pgan.gan.sites._joint.step import Descent, descended, judged
 from p2pgan.gan.sites._joint.tuned import TunedGenerator
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
@@ -109,14 +110,15 @@ class JointCritic:
             judge._step(of_judge)
         wishes = self._blends.wishes(self.rng, len(images))
         flow = self.examples.clusters.flow(self.rng, FLOW_POINTS)
-        answer = Answer(gradient, self.examples.sizes_K1, wishes, flow, self._class_means_KD)
+        sizes_K1 = to_device(self.examples.sizes_K1, gradient.device)
+        answer = Answer(gradient, sizes_K1, wishes, flow, self._class_means_KD)
         return answer, loss_d.item(), loss_g.item()
 
     @cached_property
     def _class_means_KD(self) -> Tensor:
         examples = self.examples
         class_means_KD = torch.zeros(len(examples.sizes_K1), examples.generator.described)
-        for label, mean in class_means_of(examples.clusters).items():
+        for label, mean in examples.class_means.items():
             class_means_KD[label] = torch.tensor(mean)
         return class_means_KD
 

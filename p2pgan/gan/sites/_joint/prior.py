@@ -16,6 +16,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan.gan.latents import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 
 _CLUSTER_MAX: Final = 35
@@ -66,7 +67,7 @@ class Regression:
 
 def normal(rng: np.random.Generator, *shape: int, like: Tensor) -> Tensor:
     """Returns standard normal numbers on the device of `like`."""
-    return torch.from_numpy(rng.standard_normal(shape, np.float32)).to(like.device)
+    return to_device(rng.standard_normal(shape, np.float32), like.device)
 
 
 def times_of(rng: np.random.Generator, count: int, like: Tensor) -> Tensor:
@@ -125,8 +126,8 @@ class Clusters:
         A velocity is the exact mean over all paths through its point to its Gaussian, which is far
         less noisy than that of a single path.
         """
-        chosen = torch.from_numpy(rng.choice(len(self.chances_G), count, p=self.chances_G))
-        chosen = chosen.to(self.means_GD.device)
+        numbers = rng.choice(len(self.chances_G), count, p=self.chances_G)
+        chosen = to_device(numbers, self.means_GD.device)
         means_BD, variances_BD = self.means_GD[chosen], self.variances_GD[chosen]
         times_B1 = times_of(rng, count, means_BD)
         spread_BD = times_B1**2 * variances_BD + (1 - times_B1) ** 2

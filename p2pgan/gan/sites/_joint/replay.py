@@ -15,6 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.gan.latents import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Clusters, Flow, normal, times_of
 
@@ -95,25 +96,27 @@ def batches(
     rng: np.random.Generator,
 ) -> list[ReplayBatch]:
     """Prepares the replay batches of `count` iterations, on the images of the teacher's sites."""
-    slots = torch.tensor([*teacher.slots], device=sizes_KS.device)
+    slots, sizes_KS, like = torch.tensor([*teacher.slots]), sizes_KS.cpu(), teacher.weights["style"]
     # Every site gets as much replay, and its rare classes get more than their share.
     counts_KS = sizes_KS.maximum(sizes_KS * generator.POOL_SIZE / generator.SHARE)
-    chances_KS = counts_KS[:, slots].sqrt().cpu().numpy().astype(float)
+    chances_KS = counts_KS[:, slots].sqrt().numpy().astype(float)
     chances = (chances_KS / chances_KS.sum(0)).ravel()
     drawn = torch.from_numpy(rng.choice(len(chances), count * _POINTS, p=chances / chances.sum()))
-    labels, slots = (drawn // len(slots)).to(slots), slots[drawn % len(slots)]
+    labels, slots = drawn // len(slots), slots[drawn % len(slots)]
     slots = slots.masked_fill(sizes_KS[labels, slots] < 0, generator.SLOTS)
-    starts, others = normal(rng, 2, len(drawn), generator.described, like=sizes_KS)
+    labels, slots = to_device(torch.stack([labels, slots]), like.device).unbind()
+    starts, others = normal(rng, 2, len(drawn), generator.described, like=like)
     descriptions = generator.draw(teacher.weights, starts, labels, slots)
     times, codes = times_of(rng, len(drawn), starts), generator.codes(labels, slots)
     points = torch.lerp(others, descriptions, times)
     flow = Flow(points, times, codes, generator.velocity(teacher.weights, points, times, codes))
     noise = normal(rng, len(drawn), generator.NOISE, like=starts)
-    is_shown = torch.arange(len(drawn), device=starts.device) % _POINTS < IMAGES
+    is_shown = torch.arange(len(drawn)) % _POINTS < IMAGES
     if teacher.known is not None:
-        is_shown &= teacher.known.are_foreign(descriptions, labels)
-    shown = noise[is_shown], descriptions[is_shown], labels[is_shown]
-    images = generator.decode(teacher.weights, *shown) if is_shown.any() else noise[is_shown]
+        is_shown &= teacher.known.are_foreign(descriptions, labels).cpu()
+    rows = to_device(is_shown.nonzero().flatten(), like.device)
+    shown = noise[rows], descriptions[rows], labels[rows]
+    images = generator.decode(teacher.weights, *shown) if is_shown.any() else noise[rows]
     counts = is_shown.view(count, -1).sum(1).tolist()
     flows = map(Flow._make, zip(*(torch.split(part, _POINTS) for part in flow), strict=True))
     parts = [torch.split(part, counts) for part in (*shown, images)]

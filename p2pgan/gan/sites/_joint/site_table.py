@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 import torch
 from torch import Tensor
 
+from p2pgan.gan.latents import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, iterations_of
@@ -65,6 +66,17 @@ class SiteTable(NamedTuple):
             counts
         )
         return cls(age, clocks_S, editions_S, presence_S, sizes.view(shape))
+
+    def on_cpu(self) -> "SiteTable":
+        """Returns this table, or a copy of it if it is on a GPU, for which each read would wait."""
+        if self.age.is_cpu:
+            return self
+        return SiteTable.of(torch.cat([one.flatten() for one in self]).cpu(), self.sizes_KS1.shape)
+
+    def assign(self, other: "SiteTable") -> None:
+        """Takes all values of a table on any device."""
+        for own, values in zip(self, other, strict=True):
+            own.copy_(to_device(values, own.device))
 
     def by_slot(self) -> tuple[Tensor, ...]:
         """Returns views of the rows with the slot as their first dimension, the versions first."""

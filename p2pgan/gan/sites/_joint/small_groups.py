@@ -22,6 +22,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.gan.latents import to_device
 from p2pgan.gan.sites._joint.examples import Examples
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Clusters, normal
@@ -60,7 +61,8 @@ class SmallGroups:
 
     def slots(self, labels: Tensor) -> Tensor:
         """Returns the slots under which the site teaches the prior these classes."""
-        is_pooled = torch.isin(labels, labels.new_tensor([*self.whole.shares]))
+        pooled = to_device(np.array([*self.whole.shares], np.int64), labels.device)
+        is_pooled = torch.isin(labels, pooled)
         return torch.full_like(labels, self._slot).masked_fill(is_pooled, JointGenerator.SLOTS)
 
 
@@ -74,8 +76,9 @@ def taught_clusters(
         return own
     means_GD, variances_GD = own.means_GD.clone(), own.variances_GD.clone()
     axes_GDD, is_full_K = own.axes_GDD.clone(), generator.offered(sizes_KS)[:, -1] > 0
+    of_clusters = own.labels_G.tolist()
     for label, share in examples.shares.items():
-        cluster = own.labels_G.tolist().index(label)  # it is too small to have been divided
+        cluster = of_clusters.index(label)  # it is too small to have been divided
         slot = generator.SLOTS if is_full_K[label] else int(sizes_KS[label].argmax())
         noise_BD = normal(rng, _DRAWS // 2, generator.described, like=means_GD)
         noise_BD = torch.cat([noise_BD, -noise_BD]) / generator.TEMPERATURE
@@ -88,7 +91,7 @@ def taught_clusters(
         spread_D += (1 - pull) * offset_D.square()
         means_GD[cluster] = mean_D + pull * offset_D
         variances_GD[cluster] = variance_D.clamp(max=_VARIANCE_MAX).lerp(spread_D, pull)
-        axes_GDD[cluster] = torch.eye(generator.described)
+        axes_GDD[cluster] = torch.eye(generator.described, device=axes_GDD.device)
     return replace(own, means_GD=means_GD, variances_GD=variances_GD, axes_GDD=axes_GDD)
 
 

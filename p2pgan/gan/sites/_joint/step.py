@@ -34,7 +34,7 @@ from p2pgan.gan.sites._joint.momentum import OuterMomentum
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Clusters, Flow, Regression, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, ReplayBatch, Teacher
-from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, class_means_of
+from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure
 from p2pgan.gan.sites._joint.small_groups import SmallGroups, taught_clusters
 from p2pgan.gan.sites._shared.ages import WARM_UP
 from p2pgan.gan.sites._shared.distances import relative_errors, total
@@ -226,22 +226,23 @@ class JointTask:
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
         learner, player = self._learners[index], block.generator
-        table = SiteTable(*(tensor[0] for tensor in player.tensors[len(self.entries) :]))
+        table = self._table(player).on_cpu()
         if self.table.is_trusting:  # a robust rule keeps the rows whole (`SizeTable.guarded`)
             table.restore()
         self.table.write(table.sizes_KS1, self.nodes[index], learner.small.whole.sizes_K1)
         learner.small.announce(table.sizes_KS1[..., 0])
         if (examples := learner.small.admitted(table.sizes_KS1[..., 0])) is None:
             table.enter(learner.slot)
+            self._table(player).assign(table)
             return self._wait(learner, block, feed, iterations)
         if examples is not learner.examples:
             learner.examples, learner.taught = examples, None
         with (
             torch.inference_mode(False),
             torch.enable_grad(),
-            lanes_on(table.age.device, iterations if self.batch < _WIDE_BATCH else 1) as lanes,
+            lanes_on(examples.device, iterations if self.batch < _WIDE_BATCH else 1) as lanes,
         ):
-            class_means = class_means_of(learner.small.whole.clusters)
+            class_means = learner.small.whole.class_means
             with torch.inference_mode():
                 learner.tenure.note(table, learner.slot, class_means, learner.descent.steps)
             networks = player, self._trained(player), self._judge(block)
@@ -270,6 +271,9 @@ class JointTask:
                 self._gradients(learner, tensors, judge, drawn)
         learner.taught, nothing = None, learner.drift_P.new_zeros(())
         return Losses.mean_of([(nothing, nothing)])
+
+    def _table(self, player: Player) -> SiteTable:
+        return SiteTable(*(tensor[0] for tensor in player.tensors[len(self.entries) :]))
 
     def _judge(self, block: Block) -> Bound:
         self._heads = self._heads or Bound(block.critics.player)
@@ -317,6 +321,7 @@ class JointTask:
             learner.drift_P += descent.change_P
             with torch.inference_mode():
                 table.sign(learner.slot, descent.steps, learner.tenure.began)
+                self._table(player).assign(table)
                 player.correct()
                 player.follow()
         return [(gradients.loss_d, gradients.loss_g) for gradients in found]
