@@ -12,8 +12,10 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.gan.hardware import has_bfloat16
+from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._joint.step import JointTask
 from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.run.results.saved import Run
 from tests.gpu import DeviceError, stand_in
 from tests.sites import write_shaded
 
@@ -153,7 +155,7 @@ def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, cl
 
 
 @pytest.mark.usefixtures("pretrained", "rough_site_models")
-def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monkeypatch, capsys):
+def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monkeypatch):
     waits, train = [], JointTask.train
 
     def counted(*arguments):
@@ -174,9 +176,10 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
     for name in ("_CLUSTERED_MAX", "_CLUSTERED_OF_CLASS_MIN"):
         monkeypatch.setattr(f"p2pgan.gan.sites._joint.examples.{name}", 1)
     given = FEATURES["site model"] | {"model": "joint-16-gray", "batch_size": 2}
-    p2pgan.simulate(**SMALL | given | {"iterations": 8, "exchange_every": 4})
+    run = p2pgan.simulate(**SMALL | given | {"iterations": 8, "exchange_every": 4})
     assert 0 < max(waits[-2:]) <= 4
-    assert "only 8 iterations" in capsys.readouterr().err  # the site table has reached the GPU
+    saved = Run.open(run.path)
+    assert SiteTable.of(saved.checkpoint("0").generator, saved.model.sites).iterations() == 8
 
 
 @pytest.mark.always

@@ -209,11 +209,10 @@ def latent_parts(
 @torch.no_grad()
 def generated(model: Model, vector_P: Tensor, z_KZ: Tensor) -> Iterator[Tensor]:
     """Yields a generator's images for these latents in chunks, on the CPU."""
-    views = model.generator.views(vector_P.unsqueeze(0))
     pixels = _CPU_PIXELS_AT_ONCE if vector_P.is_cpu and model.sites else PIXELS_AT_ONCE
     at_once = max(1, pixels // math.prod(model.image_shape))
-    for z_BZ in torch.split(z_KZ.to(vector_P.device), at_once):
-        yield model.generator.apply(views, z_BZ[None], training=False)[0].cpu()
+    for images_BCHW in model.family.images(vector_P, z_KZ.to(vector_P.device), at_once):
+        yield images_BCHW.cpu()
 
 
 def _parts(count: int) -> list[int]:

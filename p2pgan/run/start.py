@@ -179,7 +179,7 @@ def _real_fid(experiment: Experiment, nodes: Sequence[str]) -> float:
     If nodes have their own test images, it is the mean of the FIDs against each node's.
     """
     scored = [node for node in nodes if node in experiment.generators and node in experiment.tests]
-    if not scored:
+    if not scored or experiment.scoring.has_all_sites:
         return experiment.score_real().fid
     real_KCHW = experiment.scoring.real_images(experiment.config.score.samples)
     return fmean(

@@ -96,6 +96,12 @@ class Family:
             rng = stream(setup.config.seed, node, "clusters")
             yield Groups.of(data.images, labels, shard, shape, rng, _clustering=way)
 
+    def images(self, generator_V: Tensor, latents: Tensor, at_once: int) -> Iterator[Tensor]:
+        """Yields the images of some latents, so many at a time."""
+        views = self.model.generator.views(generator_V[None])
+        for piece in torch.split(latents, at_once):
+            yield self.model.generator.apply(views, piece[None], training=False)[0]
+
     # Training
 
     def task(self, setup: Setup) -> Task | None:

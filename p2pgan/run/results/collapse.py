@@ -49,7 +49,9 @@ def failure(
     """
     measure, count = variety, VARIETY_IMAGES
     if plan.model.sites:
-        measure, count = _spacing, 4 * VARIETY_IMAGES
+        # Most images must share their code with another one.
+        codes = int(plan.model.family.sizes(vector_P).count_nonzero())
+        measure, count = _spacing, min(max(count, 2 * codes), 4 * count)
     images_KCHW = plan.scoring.part_of_all(vector_P, node, count)
     if not images_KCHW.isfinite().all():
         return "diverged"

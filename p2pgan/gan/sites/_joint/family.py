@@ -60,6 +60,11 @@ class JointFamily(NamedFamily):
     def _tuned(self) -> TunedGenerator:
         return TunedGenerator(cast(JointGenerator, self.layer.module))
 
+    def images(self, generator_V: Tensor, latents: Tensor, at_once: int) -> Iterator[Tensor]:
+        module = cast(ModuleNetwork, self.model.generator).with_weights(generator_V)
+        generator = TunedGenerator(cast(JointGenerator, module.to(latents.device)))
+        return generator.in_pieces(latents, at_once)
+
     def task(self, setup: Setup) -> JointTask:
         config = setup.config
         assert config.batch_size is not None

@@ -137,11 +137,15 @@ class JointGenerator(nn.Module):
     def forward(self, latents: Tensor) -> Tensor:
         """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
         latent are a one-hot class, or zeros for any class."""
-        weights, end = dict(self.weights.items()), self.CHOOSERS + self.NOISE
-        labels, slots = self.choices(latents)
+        weights = dict(self.weights.items())
+        noise, descriptions, labels = self.planned(weights, latents)
+        return self.flattened(self.decode(weights, noise, descriptions, labels), descriptions)
+
+    def planned(self, weights: dict[str, Tensor], latents: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+        """Returns the noise, the description and the class of each latent's image."""
+        (labels, slots), end = self.choices(latents), self.CHOOSERS + self.NOISE
         descriptions = self.draw(weights, latents[:, end : end + self.described], labels, slots)
-        images = self.decode(weights, latents[:, self.CHOOSERS : end], descriptions, labels)
-        return self.flattened(images, descriptions)
+        return latents[:, self.CHOOSERS : end], descriptions, labels
 
     def choices(self, latents: Tensor) -> tuple[Tensor, Tensor]:
         """Picks a class and a site for each latent, whose first values serve as random numbers."""
@@ -386,8 +390,11 @@ class JointGenerator(nn.Module):
         """
         step = math.ceil(self.side / 16)
         pixels = images[..., ::step, ::step].flatten(2)
-        gaps = (pixels[..., None] - pixels[:, :, None]).abs().amax(1)
-        best = torch.exp(-127.5 * gaps).sum(2).argmax(1)
+        gaps, *others = ((one[..., None] - one[:, None]).abs_() for one in pixels.unbind(1))
+        for other in others:
+            gaps = gaps.maximum(other)
+        # Wider gaps add nothing to the sum, and an exponential that underflows is slow.
+        best = (-127.5 * gaps).clamp_(min=-40.0).exp_().sum(2).argmax(1)
         colors = pixels.gather(2, best[:, None, None].expand(-1, self.channels, 1))[..., None]
         margins = (2 * descriptions[:, -1]).round().clamp(1e-4, float(self.MARGIN_MAX)) / 127.5
         offsets = images - colors

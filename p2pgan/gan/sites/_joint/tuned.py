@@ -1,11 +1,11 @@
-"""The generator's arithmetic as training runs it, on batches of a few images.
+"""The generator's arithmetic as a run uses it, on batches of a few images.
 
 `JointGenerator` is exported, so it keeps no constants and uses only portable operations. With so
 few images, building the constants would take a third of the decoder's time.
 """
 
-from collections.abc import Callable, Hashable
-from functools import partial
+from collections.abc import Callable, Hashable, Iterator
+from functools import lru_cache, partial
 from typing import Any, TypeVar, cast
 
 import torch
@@ -18,30 +18,40 @@ _T = TypeVar("_T")
 
 
 class TunedGenerator(JointGenerator):
-    """Computes what a `generator` does, on one device, and builds each constant only once."""
+    """Computes what a `generator` does, and builds each constant only once."""
 
     def __init__(self, generator: JointGenerator) -> None:
         vars(self).update(vars(generator))
-        self._constants: dict[Hashable, Any] = {}
+        self._constants = _constants_of(self.channels, self.side, self.classes)
 
-    def _kept(self, key: Hashable, build: Callable[[], _T]) -> _T:
+    def _kept(self, name: Hashable, like: Tensor, build: Callable[[], _T]) -> _T:
+        key = name, like.device, like.dtype
         if key not in self._constants:
             with torch.inference_mode(False):
                 self._constants[key] = build()
         return cast(_T, self._constants[key])
 
+    def in_pieces(self, latents: Tensor, at_once: int) -> Iterator[Tensor]:
+        """Yields the images of `forward`, a few at a time. The prior takes all latents at once."""
+        weights = dict(self.weights.items())
+        pieces = (torch.split(one, at_once) for one in self.planned(weights, latents))
+        for noise, descriptions, labels in zip(*pieces, strict=True):
+            yield self.flattened(self.decode(weights, noise, descriptions, labels), descriptions)
+
     def constant(self, values: tuple[object, ...], like: Tensor) -> Tensor:
-        return self._kept((values, like.dtype), partial(super().constant, values, like))
+        return self._kept(values, like, partial(super().constant, values, like))
 
     def basis(self, like: Tensor) -> tuple[Tensor, Tensor, Tensor, Tensor]:
-        return self._kept("basis", partial(super().basis, like))
+        return self._kept("basis", like, partial(super().basis, like))
 
     def grain_waves(self, side: int, like: Tensor) -> tuple[Tensor, Tensor, Tensor]:
-        return self._kept(("grain", side), partial(super().grain_waves, side, like))
+        return self._kept(("grain", side), like, partial(super().grain_waves, side, like))
 
     def code(self, numbers: Tensor) -> Tensor:
         code, count = super().code, max(self.classes, self.SLOTS + 1)
-        codes = self._kept("codes", lambda: code(torch.arange(count, device=numbers.device)))
+        codes = self._kept(
+            "codes", numbers, lambda: code(torch.arange(count, device=numbers.device))
+        )
         return codes.index_select(0, numbers)
 
     def enlarged(self, maps: Tensor, side: int) -> Tensor:
@@ -49,9 +59,15 @@ class TunedGenerator(JointGenerator):
         if maps.device.type != "cpu":
             return super().enlarged(maps, side)
         small = maps.shape[3]
-        matrix = self._kept(("enlarging", small, side), partial(_enlarging, small, side))
+        matrix = self._kept(("enlarging", small, side), maps, partial(_enlarging, small, side))
         with torch.autocast("cpu", enabled=False):
             return matrix.T.expand(*maps.shape[:2], -1, -1) @ (maps.contiguous() @ matrix)
+
+
+@lru_cache(maxsize=4)
+def _constants_of(*sizes: int) -> dict[Hashable, Any]:
+    """Returns the constants that all generators with these sizes share."""
+    return {}
 
 
 def _enlarging(small: int, side: int) -> Tensor:
