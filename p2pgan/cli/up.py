@@ -109,12 +109,13 @@ def _config_and_directory(
     """
     if resume is None:
         from p2pgan.cli.terminal import say
-        from p2pgan.library._batch_in_time import with_batch_in_time
+        from p2pgan.config.toml import flat
+        from p2pgan.library._batch_in_time import daemons_in_time
         from p2pgan.library.briefing import brief
         from p2pgan.library.starting import new_config
 
         config = new_config(sources.config(), sources, "daemons", say)
-        return brief(with_batch_in_time(config, sources.given()), say), None
+        return brief(daemons_in_time(config, flat(sources.given())), say), None
     from p2pgan.daemon.up.supervisor import config_of
     from p2pgan.record.rundir import RunDirectory
 

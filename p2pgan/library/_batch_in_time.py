@@ -1,20 +1,25 @@
-"""Takes back the large batch of a long run if a time limit leaves too few iterations for it."""
+"""Takes back the large batch and the scores of a long run if a time limit is too short for them."""
 
 from collections.abc import Collection
 
 from p2pgan.config.run import RunConfig
 from p2pgan.library.briefing import Forecast, survey_run
-from p2pgan.run._situation import LONG_ITERATIONS, LONG_MINUTES
+from p2pgan.run._scoring_time import sample_s, scores_in_time
+from p2pgan.run._situation import LONG_ITERATIONS
 from p2pgan.run.defaults import is_built_in, with_settings
 from p2pgan.run.images import unheard
 
 
-def with_batch_in_time(config: RunConfig, given: Collection[str]) -> RunConfig:
-    """Applies `smaller_batch` to the settings of daemons that share this machine's cores."""
-    if not config.minutes or config.minutes < LONG_MINUTES or is_built_in(config):
+def daemons_in_time(config: RunConfig, given: Collection[str]) -> RunConfig:
+    """Fits the batch and the scores of daemons that share this machine's cores to their time."""
+    if not config.minutes or is_built_in(config):
         return config
-    batch = smaller_batch(survey_run(config, unheard), 60 * config.minutes, given)
-    return with_settings(config, batch)
+    forecast, limit_s = survey_run(config, unheard), 60 * config.minutes
+    plan = forecast.experiment
+    each_s = sample_s(plan) / min(plan.threads, len(plan.generators))
+    # The last scores come after the limit, so they can keep their images.
+    scores = scores_in_time(config.score, each_s, limit_s, {*given, "score.samples"})
+    return with_settings(config, scores | smaller_batch(forecast, limit_s, given))
 
 
 def smaller_batch(forecast: Forecast, seconds: float, given: Collection[str]) -> dict[str, int]:

@@ -21,7 +21,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import RANDOM
 from p2pgan.config.toml import config_from, flat, value_of
 from p2pgan.errors import ConfigError
-from p2pgan.library._comparing_time import checked_minutes, length_line, timed
+from p2pgan.library._comparing_time import checked_minutes, length_line, shortness_lines, timed
 from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
@@ -94,6 +94,9 @@ class Planner:
         self._tell([*new.values()], grid, left_out, minutes)
         for group, run in new.items():
             cells[group] = timed(run, minutes).cell if minutes else run.cell
+        if minutes and self.say is not None and makes_own_images(base):
+            for line in shortness_lines(cells[group] for group in new):
+                self.say(line)
         runs = [self._like(run, cell) for run in runs if (cell := cells.get(_group_of(run.cell)))]
         return base, Design(grid, runs, self._given, left_out)
 

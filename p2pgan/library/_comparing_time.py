@@ -2,20 +2,21 @@
 
 import math
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
 from p2pgan.comparison._design import in_run, with_defaults
-from p2pgan.comparison.directory import Manifest
+from p2pgan.comparison.directory import Cell, Manifest
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.inspect.progress import left_text
 from p2pgan.library._batch_in_time import smaller_batch
-from p2pgan.library.briefing import Forecast
+from p2pgan.library.briefing import Forecast, too_short
 from p2pgan.library.paths import data_dir
+from p2pgan.run._scoring_time import sample_s, scores_in_time
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare_all
 
@@ -74,8 +75,24 @@ def timed(run: PlannedRun, minutes: float) -> PlannedRun:
     values = {"iterations": iterations}
     if config.score.every is None:
         rounds = iterations / forecast.experiment.exchange_every
-        values["score.every"] = max(1, round(rounds / config.score.times))
+        values["score.every"] = max(1, round(rounds / _score_times(run, forecast)))
     return with_defaults(run, values)
+
+
+def _score_times(run: PlannedRun, forecast: Forecast) -> int:
+    """Returns how often a timed run scores. All runs keep their samples, to stay comparable."""
+    score, limit_s = run.config.score, 60 * run.cell.minutes
+    if "score.times" not in run.cell.defaults:
+        return score.times
+    fewer = scores_in_time(score, sample_s(forecast.experiment), limit_s, given=())
+    return max(2, fewer.get("score.times", score.times))  # a curve needs two points
+
+
+def shortness_lines(cells: Iterable[Cell]) -> list[str]:
+    """Returns a warning if the time is too short for one of the `timed` runs on a user's images."""
+    planned = [(cell.defaults.get("iterations", math.inf), cell.minutes) for cell in cells]
+    iterations, minutes = min(planned, default=(math.inf, 0))
+    return too_short(minutes, iterations)
 
 
 def length_line(runs: Sequence[PlannedRun], seeds: int, minutes: float) -> str:

@@ -11,6 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.library._batch_in_time import smaller_batch
 from p2pgan.library.briefing import Forecast, survey_run
+from p2pgan.run._scoring_time import sample_s, scores_in_time
 from p2pgan.run.defaults import is_built_in, with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, unheard
@@ -51,7 +52,7 @@ def keeping_time(
 
 
 def fitted(config: RunConfig, minutes: float, given: Collection[str], say: Say) -> Forecast:
-    """Prepares a new run with the batch and the iterations that should fit into `minutes`.
+    """Prepares a new run with the batch, scores and iterations that should fit into `minutes`.
 
     `given` has the keys that the user has set, and `say` is told of the images.
     """
@@ -66,9 +67,14 @@ def fitted(config: RunConfig, minutes: float, given: Collection[str], say: Say) 
         every = max(4, min(every, fitting // 4 * 4))
     rounds = max(2, round(forecast._fitting(60 * minutes) / every))
     planned = {"exchange_every": every, "iterations": rounds * every}
+    planned |= scores_in_time(config.score, sample_s(forecast.experiment), 60 * minutes, given)
+    if samples := planned.get("score.samples"):
+        say(f"scores: {samples} images each, to leave the time to training (`score.samples`)")
     # The small networks of built-in data train much faster together than the forecast says.
     if config.score.every is None and not is_built_in(config):
-        planned["score.every"] = max(1, round(rounds / config.score.times))
+        # A run that is a little faster than planned should not score again just before its end.
+        times = planned.get("score.times", config.score.times) - 0.5
+        planned["score.every"] = max(1, round(rounds / times))
     return _changed(forecast, planned)
 
 
@@ -78,7 +84,7 @@ def brief_in_time(
     """Does what `brief` does, for a new run that is to take `minutes`."""
     say = unheard if is_built_in(config) else say
     forecast = fitted(config, minutes, given, lambda line: say(printable(line)))
-    for line in forecast.lines():
+    for line in forecast._lines_in(minutes):
         say(line)
     experiment = forecast.experiment
     if experiment.streams:  # the trial has read from them, so the run must open them anew

@@ -10,11 +10,13 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.inspect.progress import left_text
 from p2pgan.library.paths import data_dir
+from p2pgan.record._young import ITERATIONS_MIN
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, has_own
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.privacy_notice import notice
+from p2pgan.run.results._gaps import shortness
 from p2pgan.run.traffic_formulas import communication
 from p2pgan.text.wording import bytes_text, count_text, printable
 
@@ -25,6 +27,9 @@ _LISTED_CLASSES: Final = 10
 
 _TWIN_COST: Final = 1.5
 """How much longer an iteration of a `parts-` model takes with twins than with pairs."""
+
+_TRAINING_SHARE: Final = 0.88
+"""The share of a time limit that the start, scores, previews and checkpoints leave to training."""
 
 
 class Forecast(NamedTuple):
@@ -67,6 +72,17 @@ class Forecast(NamedTuple):
         """Returns how many more iterations take `iteration_s`, before twins double the batch."""
         plan = self.experiment
         return max(0, plan.model.family.cheap_iterations(plan.config, plan.shards.values()) - done)
+
+    def _lines_in(self, minutes: float, done: int = 0) -> list[str]:
+        """Returns the `lines` of a run in lockstep that has so much time left."""
+        fitting = self._fitting(60 * minutes, done)
+        return self.lines(math.ceil(fitting), _done=done) + self._too_short(minutes, fitting, done)
+
+    def _too_short(self, minutes: float, iterations: float, done: int = 0) -> list[str]:
+        """Returns the warning of `too_short`, for a model that counts its iterations from 0."""
+        plan = self.experiment
+        is_new = not plan.config.start_from and shortness(plan.model, plan.random_vectors["G"])
+        return too_short(minutes, iterations, done) if is_new else []
 
     def lines(self, iterations: int | None = None, *, _done: int = 0) -> list[str]:
         """Returns lines for the user on the model and the expected time and traffic.
@@ -111,7 +127,22 @@ class Forecast(NamedTuple):
             expected += f"; each node sends about {bytes_text(sent)} ({rate})"
             if config.final == "average":
                 expected += _final_traffic(experiment)
-        return [*lines, expected, *notice(experiment)]
+        lines.append(expected)
+        if is_timed:
+            lines += self._too_short(experiment.limit_s / 60, self._fitting(experiment.limit_s))
+        return [*lines, *notice(experiment)]
+
+
+def too_short(minutes: float, iterations: float, done: int = 0) -> list[str]:
+    """Returns a warning if the `iterations` that fit into `minutes` are too few for images."""
+    if done + iterations >= ITERATIONS_MIN:
+        return []
+    enough = math.ceil(minutes * (ITERATIONS_MIN - done) / iterations / _TRAINING_SHARE)
+    warning = (
+        f"warning: the time is too short for the {ITERATIONS_MIN} iterations that images need to "
+        f"become recognizable; give at least `--minutes {enough}`"
+    )
+    return [warning if done else f"{warning}, or a smaller `--size`"]
 
 
 def _table_warnings(experiment: Experiment) -> Iterator[str]:
@@ -176,10 +207,14 @@ def brief(config: RunConfig, say: Say, *, is_virtual: bool = False) -> RunConfig
     """
     if config.virtual.train == "networks" and not is_built_in(config):
         forecast = survey_run(config, lambda line: say(printable(line)))
-        experiment, iterations = forecast.experiment, None
+        experiment = forecast.experiment
         if is_virtual and config.minutes:
-            iterations = math.ceil(experiment.limit_s / config.virtual.iteration_s)
-        lines = forecast.lines(iterations)
+            fitting = experiment.limit_s / config.virtual.iteration_s
+            lines = forecast.lines(math.ceil(fitting)) + forecast._too_short(
+                config.minutes, fitting
+            )
+        else:
+            lines = forecast.lines()
     elif model_kind(config.model).is_fitted:
         experiment = prepare_all(config, data_dir())
         lines = notice(experiment)

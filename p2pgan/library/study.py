@@ -136,6 +136,9 @@ def found(
     if has_limit and (batch := smaller_batch(forecast, limit_s, given)):
         plan = _prepared(with_settings(founding, batch), site, None)
         forecast = Forecast.of(plan, is_one_node=True)
+    if has_limit:
+        for line in forecast._too_short(limit_s / 60, forecast._fitting(limit_s)):
+            say(line)
     iterations, every, rotates = rounds_of(plan, given, sites, forecast._fitting(limit_s))
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
     found = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}

@@ -2,6 +2,7 @@
 
 import math
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -38,6 +39,8 @@ from p2pgan.sim.lockstep.simulation import Simulation
 
 _MINUTES: Final = 10.0
 _PREVIEW_EVERY_S: Final = 30.0
+_PREVIEW_SHARE: Final = 0.02
+"""Previews come less often if they would take more than this share of the time."""
 
 
 @with_settings
@@ -113,8 +116,7 @@ def train_sites(
         forecast = survey_run(config, say)
     if minutes or not resume:
         done = config.iterations if resume else 0
-        more = math.ceil(forecast._fitting(60 * minutes, done)) if minutes and resume else None
-        for line in forecast.lines(more, _done=done):
+        for line in forecast._lines_in(minutes, done) if minutes else forecast.lines():
             say(line)
     previews, limit = _Previews(say), WallLimit(minutes or 0, start_s)
 
@@ -123,6 +125,7 @@ def train_sites(
         limit.after_round(simulation)
 
     finished = run_lockstep(forecast.experiment, place, tracking, is_shown, watch=watch)
+    previews.draw()
     sheets.draw_comparison(forecast.experiment, finished.directory)
     run = saved.Run.open(finished.directory.path)
     with suppress(CheckpointError, RecordError):  # the summary reports a run without a result
@@ -141,15 +144,17 @@ class _Previews:
     """Saves a picture of samples now and then."""
 
     def __init__(self, say: Say) -> None:
-        self._say, self._previewed_s = say, -math.inf
+        self._say, self._due_s = say, -math.inf
+        self.draw: Callable[[], Path | None] = lambda: None
+        """Saves the picture of the latest generator."""
 
     def after_round(self, simulation: Simulation) -> None:
-        now_s = time.monotonic()
-        is_last = simulation.round >= simulation.experiment.rounds
-        if is_last or now_s >= self._previewed_s + _PREVIEW_EVERY_S:
-            path = sheets.draw_preview(
-                simulation.experiment, simulation.directory, simulation.generator
-            )
-            if self._previewed_s < 0:
-                self._say(f"samples so far, updated every {_PREVIEW_EVERY_S:g} seconds: {path}")
-            self._previewed_s = now_s
+        plan, start_s = simulation.experiment, time.monotonic()
+        self.draw = lambda: sheets.draw_preview(plan, simulation.directory, simulation.generator)
+        is_first = self._due_s == -math.inf
+        if is_first or (start_s >= self._due_s and simulation.round < plan.rounds):
+            path = self.draw()
+            if is_first:
+                self._say(f"samples so far, updated now and then: {path}")
+            spent_s = time.monotonic() - start_s
+            self._due_s = start_s + max(_PREVIEW_EVERY_S, spent_s / _PREVIEW_SHARE)

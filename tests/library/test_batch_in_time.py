@@ -1,5 +1,6 @@
 """A run gets the large batch exactly if it has the iterations, or the time, for it."""
 
+import re
 import tomllib
 from pathlib import Path
 
@@ -51,6 +52,7 @@ def begun(tmp_path, monkeypatch):
 
     def settings(words):
         result = CliRunner().invoke(app, [*words.split(), "--set", "score.scorer=random"])
+        settings.output = result.output
         if words.startswith("study"):
             assert result.exit_code == 0, result.output
             return config_from(
@@ -71,6 +73,7 @@ def test_a_time_limit_is_filled_with_the_batch_that_suits_it(begun, command, fit
     seconds = ITERATION_S[24] * np.random.default_rng(len(command)).uniform(*fitting)
     config = begun(f"{COMMANDS[command]} --minutes {seconds / 60}")
     assert config.batch_size == batch
+    assert config.iterations < 308 or "too short" not in begun.output
     assert config.iterations == pytest.approx(seconds / ITERATION_S[batch], abs=8)
 
 
@@ -112,3 +115,11 @@ def test_only_a_site_that_cannot_fill_the_small_batch_is_warned(
     prepare(begun(f"train few -i {iterations} --set site.min_patients=3"), Path(), told.append)
     assert sum("fewer than a batch" in line for line in told) == warnings
     assert not any("a batch of" in line for line in told)
+
+
+@pytest.mark.parametrize("command", ["train", "simulate", "study"])
+def test_a_short_run_names_at_its_start_a_time_that_suffices(begun, command):
+    minutes = np.random.default_rng(len(command)).uniform(0.1, 1.4)
+    begun(f"{COMMANDS[command]} --minutes {minutes} --set batch_size=24")
+    (enough,) = re.findall(r"too short .* `--minutes (\d+)`", begun.output)
+    assert 300 <= 60 * int(enough) / ITERATION_S[24] < 600

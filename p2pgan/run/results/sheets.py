@@ -23,6 +23,8 @@ COMPARISON: Final = "real-and-generated.png"
 """It is kept outside `pictures/`, which is meant for sharing, because it shows real images."""
 
 _COLUMNS, _SITES_MAX, _ROWS_MAX = 10, 6, 12
+_WIDTH_MAX: Final = 1280
+"""A row of large images has fewer columns, so that it has at most so many pixels."""
 
 
 class _Kind(NamedTuple):
@@ -40,15 +42,19 @@ def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor)
     """
     kinds = _kinds(plan, generator_P)
     rows = {
-        name: plan.scoring.part_of_all(kind.weights_P, kind.site, _COLUMNS, _label=kind.label)
+        name: plan.scoring.part_of_all(kind.weights_P, kind.site, _columns(plan), _label=kind.label)
         for name, kind in kinds.items()
     }
     if not rows:
-        images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _COLUMNS)
-        rows = {str(n): row for n, row in enumerate(torch.split(images_KCHW, _COLUMNS), 1)}
+        images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _columns(plan))
+        rows = {str(n): row for n, row in enumerate(torch.split(images_KCHW, _columns(plan)), 1)}
     shown = {name: stretched(row.numpy(), plan.config.site.aspect) for name, row in rows.items()}
     image_rows(shown, directory.path / _PREVIEW)
     return directory.path / _PREVIEW
+
+
+def _columns(plan: Experiment) -> int:
+    return max(1, min(_COLUMNS, _WIDTH_MAX // plan.model.image_shape[-1]))
 
 
 def _kinds(plan: Experiment, generator_P: Tensor) -> dict[str, _Kind]:
@@ -95,9 +101,13 @@ def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
     plan.read_local_states(dict.fromkeys(plan.nodes, directory.checkpoint(node)))
     names, rows = site_names(plan.config, plan.nodes), {}
     for site in spread_out(plan.nodes, _SITES_MAX):
-        chosen = stream(plan.config.seed, site, "sheet").permutation(plan.shards[site])[:_COLUMNS]
+        chosen = stream(plan.config.seed, site, "sheet").permutation(plan.shards[site])[
+            : _columns(plan)
+        ]
         rows[f"{names[site]}: real"] = to_float(plan.dataset.images[chosen])
-        generated_KCHW = plan.scoring.part_of_all(plan.for_site(generator_P, site), site, _COLUMNS)
+        generated_KCHW = plan.scoring.part_of_all(
+            plan.for_site(generator_P, site), site, _columns(plan)
+        )
         rows[f"{names[site]}: generated"] = generated_KCHW.numpy()
     shown = {name: stretched(row, plan.config.site.aspect) for name, row in rows.items()}
     image_rows(shown, directory.path / COMPARISON)

@@ -9,6 +9,7 @@ import time
 from typing import Final
 
 from p2pgan.protocol._time_limit import TimeLimit
+from p2pgan.run._scoring_time import CLOSING_SCORINGS, sample_s
 from p2pgan.sim.lockstep.simulation import Simulation
 
 _SLACK: Final = 0.1
@@ -47,18 +48,21 @@ class ProcessorLimit:
 class WallLimit(ProcessorLimit):
     """Ends a run `minutes` after the monotonic time `start_s`, or else from now.
 
-    Time for three scorings is reserved for the end of the run, but at most half of the limit.
+    Time for a few scorings is reserved for the end of the run, but at most half of the limit.
     """
 
     def __init__(self, minutes: float, start_s: float | None = None) -> None:
         super().__init__(minutes, time.monotonic() if start_s is None else start_s)
         self._score_s = 0.0
-        """How long the latest scoring took."""
+        """How long the latest scoring took, or an estimate before the first."""
         self._scores_s: float | None = None
 
     def _times_s(self, simulation: Simulation) -> tuple[float, float]:
-        if self._scores_s is not None:
+        if self._scores_s is None:
+            experiment = simulation.experiment
+            self._score_s = sample_s(experiment) * experiment.config.score.samples
+        else:
             self._score_s = simulation.costs.score_s - self._scores_s or self._score_s
         self._scores_s = simulation.costs.score_s
-        reserved_s = min(3 * self._score_s, self._limit.limit_s / 2)
+        reserved_s = min(CLOSING_SCORINGS * self._score_s, self._limit.limit_s / 2)
         return simulation.busy_s, self._limit.left_s(time.monotonic()) - reserved_s

@@ -22,3 +22,8 @@ def test_images_and_gradients_are_the_same(channels, side, classes):
     torch.testing.assert_close(
         *(torch.autograd.grad(one.mean(), weights["out0"]) for one in images)
     )
+    plain.sizes.uniform_(generator=rng)
+    latents = torch.randn(
+        5, plain.CHOOSERS + plain.NOISE + plain.described + classes, generator=rng
+    )
+    torch.testing.assert_close(torch.cat([*tuned.in_pieces(latents, 2)]), plain(latents))

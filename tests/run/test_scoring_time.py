@@ -1,0 +1,27 @@
+"""Scores keep to their share of a time limit, and what a user has set stays."""
+
+import numpy as np
+from msgspec.structs import replace
+
+from p2pgan.config.training import ScoreConfig
+from p2pgan.run._scoring_time import CLOSING_SCORINGS, scores_in_time
+
+USUAL = ScoreConfig(times=4, samples=256)
+
+
+def test_scores_are_cut_only_as_far_as_the_time_demands():
+    for each_s, limit_s in 10 ** np.random.default_rng(0).uniform((-3, 1), (0, 5), (300, 2)):
+        values = scores_in_time(USUAL, each_s, limit_s, ())
+        score = replace(USUAL, **{key.removeprefix("score."): n for key, n in values.items()})
+        before, after = (
+            (one.times - 1 + CLOSING_SCORINGS) * one.samples * each_s / limit_s
+            for one in (USUAL, score)
+        )
+        assert bool(values) == (before > 0.05)
+        assert after <= 0.05 or (score.times, score.samples) == (1, 64)
+        assert score.samples == 256 or score.times == 1
+        assert not scores_in_time(USUAL, each_s, limit_s, ("score.times", "score.samples"))
+
+
+def test_early_stopping_keeps_its_scorings():
+    assert "score.times" not in scores_in_time(replace(USUAL, patience=2), 1, 60, ())
