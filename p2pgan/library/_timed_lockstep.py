@@ -72,8 +72,7 @@ def fitted(config: RunConfig, minutes: float, given: Collection[str], say: Say) 
         say(f"scores: {samples} images each, to leave the time to training (`score.samples`)")
     # The small networks of built-in data train much faster together than the forecast says.
     if config.score.every is None and not is_built_in(config):
-        # A run that is a little faster than planned should not score again just before its end.
-        times = planned.get("score.times", config.score.times) - 0.5
+        times = planned.get("score.times", config.score.times)
         planned["score.every"] = max(1, round(rounds / times))
     return _changed(forecast, planned)
 

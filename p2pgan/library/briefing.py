@@ -47,7 +47,7 @@ class Forecast(NamedTuple):
         if experiment.model.kind.is_fitted:
             return cls(experiment, 0.1 * len(experiment.nodes))
         cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
-        experiment.model.family.skip_warm_up(cohort)  # it is cheaper than later iterations
+        experiment.model.family.skip_start(cohort)
         cohort.train(1)
         count, start_s = 0, time.thread_time()
         while (spent_s := time.thread_time() - start_s) < _TRIAL_S:
@@ -75,7 +75,7 @@ class Forecast(NamedTuple):
 
     def _lines_in(self, minutes: float, done: int = 0) -> list[str]:
         """Returns the `lines` of a run in lockstep that has so much time left."""
-        fitting = self._fitting(60 * minutes, done)
+        fitting = self._fitting(_TRAINING_SHARE * 60 * minutes, done)
         return self.lines(math.ceil(fitting), _done=done) + self._too_short(minutes, fitting, done)
 
     def _too_short(self, minutes: float, iterations: float, done: int = 0) -> list[str]:
@@ -129,7 +129,8 @@ class Forecast(NamedTuple):
                 expected += _final_traffic(experiment)
         lines.append(expected)
         if is_timed:
-            lines += self._too_short(experiment.limit_s / 60, self._fitting(experiment.limit_s))
+            fitting = self._fitting(_TRAINING_SHARE * experiment.limit_s)
+            lines += self._too_short(experiment.limit_s / 60, fitting)
         return [*lines, *notice(experiment)]
 
 
@@ -137,7 +138,7 @@ def too_short(minutes: float, iterations: float, done: int = 0) -> list[str]:
     """Returns a warning if the `iterations` that fit into `minutes` are too few for images."""
     if done + iterations >= ITERATIONS_MIN:
         return []
-    enough = math.ceil(minutes * (ITERATIONS_MIN - done) / iterations / _TRAINING_SHARE)
+    enough = math.ceil(minutes * (ITERATIONS_MIN - done) / iterations)
     warning = (
         f"warning: the time is too short for the {ITERATIONS_MIN} iterations that images need to "
         f"become recognizable; give at least `--minutes {enough}`"

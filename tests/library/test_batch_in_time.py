@@ -73,7 +73,7 @@ def test_a_time_limit_is_filled_with_the_batch_that_suits_it(begun, command, fit
     seconds = ITERATION_S[24] * np.random.default_rng(len(command)).uniform(*fitting)
     config = begun(f"{COMMANDS[command]} --minutes {seconds / 60}")
     assert config.batch_size == batch
-    assert config.iterations < 308 or "too short" not in begun.output
+    assert config.iterations < 350 or "too short" not in begun.output
     assert config.iterations == pytest.approx(seconds / ITERATION_S[batch], abs=8)
 
 

@@ -110,6 +110,10 @@ class Family:
     def skip_warm_up(self, cohort: Cohort) -> None:
         """Marks the warm-up of a new cohort as done, for trials that measure the step after it."""
 
+    def skip_start(self, cohort: Cohort) -> None:
+        """Makes the next iterations of a new cohort take as long as later ones, to time them."""
+        self.skip_warm_up(cohort)
+
     def cheap_iterations(self, config: RunConfig, shards: Collection[np.ndarray]) -> float:
         """Returns for how long the step of a new run stays as cheap as after its warm-up."""
         return math.inf

@@ -116,6 +116,10 @@ class JointFamily(NamedFamily):
         for generator_V in cohort.vectors["G"]:
             self.site_table(generator_V).age.clamp_(min=WARM_UP / AGE_UNIT)
 
+    def skip_start(self, cohort: Cohort) -> None:
+        super().skip_start(cohort)
+        cast(JointTask, cohort.task).skip_early_steps()
+
     def probe(self, generator_V: Tensor) -> Tensor:
         """Returns images, since Shampoo magnifies rounding in directions that no image shows."""
         network = cast(ModuleNetwork, self.model.generator)

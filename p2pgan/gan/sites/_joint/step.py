@@ -207,6 +207,11 @@ class JointTask:
             learner.momentum = OuterMomentum()  # it stays at rest if the state has none
             restored(learner, {"momentum": vars(learner.momentum)} | saved)
 
+    def skip_early_steps(self) -> None:
+        """Skips the optimizer's first steps, which cost a third more than later ones."""
+        for learner in self._learners:
+            learner.descent.steps = WARM_UP
+
     def begin_round(self, iterations: int) -> None:
         """Begins a round of this length, in a run whose rounds vary."""
         for learner in self._learners:
