@@ -13,7 +13,7 @@ from p2pgan.seeds import EVERYONE
 CLOSING_SCORINGS: Final = 4
 """What a run's end costs: scores before and after the last step, the summary and the pictures."""
 
-_SHARE: Final = 0.05
+_SHARE: Final = 0.04
 """The share of the time for all scores."""
 
 _SAMPLES_MIN: Final = 64

@@ -17,8 +17,8 @@ def test_scores_are_cut_only_as_far_as_the_time_demands():
             (one.times - 1 + CLOSING_SCORINGS) * one.samples * each_s / limit_s
             for one in (USUAL, score)
         )
-        assert bool(values) == (before > 0.05)
-        assert after <= 0.05 or (score.times, score.samples) == (1, 64)
+        assert bool(values) == (before > 0.04)
+        assert after <= 0.04 or (score.times, score.samples) == (1, 64)
         assert score.samples == 256 or score.times == 1
         assert not scores_in_time(USUAL, each_s, limit_s, ("score.times", "score.samples"))
 
