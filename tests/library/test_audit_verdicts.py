@@ -9,6 +9,7 @@ import torch
 
 from p2pgan.cli import results
 from p2pgan.config._model_kind import model_kind
+from p2pgan.config.training import SiteConfig
 from p2pgan.gan.scoring._copies import FoundCopies
 from p2pgan.gan.scoring.leaks import Attack, Estimate
 from p2pgan.library import audit
@@ -153,7 +154,9 @@ def test_the_answer_claims_differential_privacy_only_if_this_site_has_it(privacy
 @pytest.fixture
 def run(tmp_path):
     return SimpleNamespace(
-        config=SimpleNamespace(seed=0, algorithm="gossip", scorer="random", score=None),
+        config=SimpleNamespace(
+            seed=0, algorithm="gossip", scorer="random", score=None, site=SiteConfig()
+        ),
         directory=SimpleNamespace(path=tmp_path),
         model=SimpleNamespace(kind=model_kind("mlp-digits"), name="mlp-digits"),
         overlay=SimpleNamespace(nodes=["0", "1", COORDINATOR]),
