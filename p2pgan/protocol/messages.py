@@ -376,6 +376,8 @@ class Speed(msgspec.Struct, frozen=True, array_like=True):
     node: Name
     round: Count
     iteration_s: Seconds
+    length: Count = 0
+    """The iterations of the round that suits the node; 0 stands for `exchange_every`."""
 
 
 class Offer(_Message, frozen=True, kw_only=True, tag="offer"):
@@ -390,8 +392,10 @@ class Offer(_Message, frozen=True, kw_only=True, tag="offer"):
     """Whether the receiver's networks have arrived slowly, so that it should send changes."""
     iteration_s: Seconds = 0.0
     """The time of one of the sender's iterations; 0 if it is unknown."""
+    length: Count = 0
+    """The iterations of the round that suits the sender, as in `Speed`."""
     fastest: Speed | None = None
-    """The fastest other machine that the sender knows of, in a run with a time limit."""
+    """The other node with the shortest such round that the sender knows of, in a timed run."""
     used_s: Seconds = 0.0
     """For how long the run has trained."""
 

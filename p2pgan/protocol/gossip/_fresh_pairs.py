@@ -143,7 +143,7 @@ class FreshPairs(Strategy):
 
     def trained(self, iterations: int) -> None:
         """Adds a round of this length to the progress of the node's networks."""
-        gain = min(ROUND, ROUND * iterations // self.settings.exchange_every)
+        gain = min(ROUND, ROUND * iterations // self._pace.agreed.length)
         for group, unmerged in enumerate(self._unmerged):
             self.progress[group] += gain if unmerged < _ALONE_MEETINGS else gain // 2
 
@@ -239,6 +239,7 @@ class FreshPairs(Strategy):
                 group=group,
                 is_slow=self.round < self._partners[key].slow_until,
                 iteration_s=pace.iteration_s,
+                length=pace.proposal.length,
                 fastest=pace.fastest,
                 used_s=min(pace.limit.used_s(self.core.now), MAX_SECONDS),
             )
@@ -252,7 +253,7 @@ class FreshPairs(Strategy):
         partner = self._partners[key]
         partner.offer, partner.heard_s = offer, self.core.now
         self._pace.hear(offer.fastest)
-        self._pace.hear(Speed(peer, offer.round, offer.iteration_s))
+        self._pace.hear(Speed(peer, offer.round, offer.iteration_s, offer.length))
         if offer.used_s:
             self._pace.limit.hear(offer.used_s, self.core.now)
         is_sought = key in self._awaited and key not in self._transfers
@@ -378,6 +379,7 @@ class FreshPairs(Strategy):
         partner.transfers_s = (*partner.transfers_s[-1:], self.core.now - transfer.sent_s)
         if self._is_slow(partner):
             partner.slow_until = self.round + SLOW_ROUNDS
+        self._pace.transfer_s = min(t for one in self._partners.values() for t in one.transfers_s)
         self._awaited.pop(key, None)
 
     def take_late(self) -> Mix | None:

@@ -1,13 +1,16 @@
 """How many iterations a peer makes in a round, so that unequal machines train together.
 
 With a number of iterations, all rounds have the same length and fast nodes wait for slow ones. With
-a time limit, a round lasts as long as the fastest machine needs for `exchange_every` iterations,
-and every other node makes as many as fit. Nodes pass on the fastest machine's own measurement, and
-never a time derived from it, because noise would then shorten the rounds again and again.
+a time limit, each node proposes a round: `exchange_every` iterations, or more to suit its links and
+its slower neighbors. The proposal that takes the least time holds, and every node makes as many
+iterations as fit. Nodes pass on that proposal as it was made, and never a time derived from it,
+because noise would then shorten the rounds again and again.
 """
 
 import math
 from typing import Final
+
+from msgspec.structs import replace
 
 from p2pgan.protocol._time_limit import TimeLimit
 from p2pgan.protocol.messages import MAX_SECONDS, Speed
@@ -25,7 +28,13 @@ _UNSCORED_MIN: Final = 4
 """The fewest rounds between two timed scorings, so that a slow machine still gets to train."""
 
 CATCH_UP_MAX: Final = 4
-"""The longest round, in usual ones, of a node that makes up for the rounds that it has missed."""
+"""The longest round, in usual ones, of a node that makes up for missed rounds or has slow links."""
+
+_TRANSFERS_IN_ROUND: Final = 3
+"""A round should train for so many times the transfer on the node's best link."""
+
+_FOR_A_NEIGHBOR_MAX: Final = 2
+"""The longest round, in usual ones, that lets a slow neighbor make one iteration in it."""
 
 _MEASURED_S: Final = 2.0
 """A speed is a mean over about this time, or over two rounds if they take longer."""
@@ -38,7 +47,8 @@ class Pace:
     """Decides how long a node's rounds are, when it scores, and when its time is over."""
 
     __slots__ = ("_measured", "_rounds", "_scores", "_settings", "_speeds", "_unscored",
-                 "is_regular", "is_scored", "iteration_s", "limit", "used_s")  # fmt: skip
+                 "is_regular", "is_scored", "iteration_s", "limit", "transfer_s",
+                 "used_s")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
         self._settings, self.limit = settings, TimeLimit(settings.limit_s)
@@ -57,17 +67,34 @@ class Pace:
         """The iterations that this time is a mean of, with older ones discounted."""
         self._speeds: dict[str, Speed] = {}
         """The latest speeds of the fastest other machines, in a run with a time limit."""
+        self.transfer_s = 0.0
+        """The recent time of a transfer on the node's best link."""
 
     @property
     def fastest(self) -> Speed | None:
-        """The speed of the fastest other machine that the node has lately heard of."""
-        return min(self._speeds.values(), key=_slowness, default=None)
+        """The shortest proposal of another node that this one has lately heard of."""
+        return min(self._speeds.values(), key=_round_s, default=None)
+
+    @property
+    def proposal(self) -> Speed:
+        """The round that suits this node."""
+        length = usual = self._settings.exchange_every
+        if self.limit.is_set and self.iteration_s:
+            ratios = (one.iteration_s / (SLACK * self.iteration_s) for one in self._speeds.values())
+            for_neighbors = [one for one in ratios if one <= _FOR_A_NEIGHBOR_MAX * usual]
+            for_link = _TRANSFERS_IN_ROUND * self.transfer_s / self.iteration_s
+            length = math.ceil(min(max(usual, for_link, *for_neighbors), CATCH_UP_MAX * usual))
+        return Speed(self._settings.identity.node, self._rounds, self.iteration_s, length)
+
+    @property
+    def agreed(self) -> Speed:
+        """The proposal that holds."""
+        return min([self.proposal, *self._speeds.values()], key=_round_s)
 
     @property
     def round_s(self) -> float:
         """The time for which a round should train; 0 until it is known."""
-        fastest_s = min([self.iteration_s, *map(_slowness, self._speeds.values())])
-        return self._settings.exchange_every * fastest_s
+        return _round_s(self.agreed)
 
     @property
     def is_out_of_time(self) -> bool:
@@ -109,9 +136,11 @@ class Pace:
         if speed is None or not self.limit.is_set or not self._is_valid(speed):
             return
         if speed.round >= self._speeds.get(speed.node, speed).round:
-            self._speeds[speed.node] = speed
+            usual = self._settings.exchange_every
+            length = min(max(usual, speed.length), CATCH_UP_MAX * usual)
+            self._speeds[speed.node] = replace(speed, length=length)
         if len(self._speeds) > _SPEEDS_KEPT:
-            del self._speeds[max(self._speeds.values(), key=_slowness).node]
+            del self._speeds[max(self._speeds.values(), key=_round_s).node]
 
     def _is_valid(self, speed: Speed) -> bool:
         is_known = speed.iteration_s > 0 and speed.node != self._settings.identity.node
@@ -130,12 +159,12 @@ class Pace:
         elif self.limit.is_set:
             # A machine may be very slow, so a single iteration measures it first.
             fitting = int(SLACK * self.round_s / self.iteration_s) if self.iteration_s else 1
-            length = max(1, min(usual, fitting))
+            length = max(1, min(self.agreed.length, fitting))
         else:
             due = math.ceil(left / (settings.rounds - rounds)) if rounds < settings.rounds else 0
             length = min(max(usual, due), CATCH_UP_MAX * usual)
         return min(length, left)
 
 
-def _slowness(speed: Speed) -> float:
-    return speed.iteration_s
+def _round_s(speed: Speed) -> float:
+    return speed.length * speed.iteration_s

@@ -54,3 +54,18 @@ def test_distant_nodes_follow_the_fastest_machine_only_while_it_is_fast():
     lengths = lengths_on_a_ring(iterations_s)
     assert lengths[29].tolist() == [PERIOD, *[PERIOD // 4] * 9]
     assert lengths[-1].tolist() == [PERIOD] * 10
+
+
+@pytest.mark.parametrize(("slowness", "length"), [(10, PERIOD), (30, 28), (100, PERIOD)])
+def test_a_round_grows_a_little_so_that_a_slow_neighbor_can_take_part(slowness, length):
+    assert lengths_on_a_ring(np.tile([1.0, slowness], (5, 1)))[-1, 0] == length
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_no_claim_and_no_link_makes_a_round_longer_than_four_usual_ones(seed):
+    rng, pace = np.random.default_rng(seed), pace_of(0)
+    for _ in range(50):
+        own_s, other_s, pace.transfer_s = (10 ** rng.uniform(-6, 6, 3)).tolist()
+        pace.trained(1, own_s)
+        pace.hear(Speed(str(rng.integers(3)), 1, other_s, int(rng.integers(10**6))))
+        assert 1 <= pace.length(1, 0) <= 4 * PERIOD

@@ -98,6 +98,16 @@ def test_with_minutes_each_node_does_what_it_can_and_all_end_together(speed):
     assert played.agree
 
 
+@pytest.mark.parametrize("transfer", [0.45, 1.0])
+def test_with_minutes_rounds_grow_until_all_links_carry_fresh_networks(transfer):
+    graph = four()
+    nx.set_edge_attributes(graph, transfer, "transfer")
+    played = play(graph, minutes=2.0)
+    assert not any(one.base for one in merges(played, "0")[5:])
+    assert iterations(played, "0") > 0.72 * 120 * PERIOD / ROUND_S
+    assert played.agree
+
+
 @LENGTHS
 def test_a_slow_link_is_used_and_does_not_hold_up_the_others(length):
     played = play(four(transfer=8), **length)
