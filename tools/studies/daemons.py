@@ -195,7 +195,7 @@ def on_images(trial: Trial, source: Path, side: int, seed: int, out: Path) -> Re
     else:  # each class that some site has taught gets its true share
         held = training.labels[np.concatenate(shards)]
         makers, labels = [run], [held[np.isin(held, np.concatenate(labels))]]
-    samples = gossip.samples_of(makers, labels, has_labels=has_labels).some(slice(IMAGES))
+    samples = gossip.samples_of(makers, labels, has_labels=has_labels, total=IMAGES)
     verdict = StoredJudge(test, out.parent / "real.npy")(samples.pixels)
     shown = samples.labels if has_labels else verdict.labels
     gossip.draw(samples.pixels, shown, test, out / "samples.png")

@@ -167,9 +167,15 @@ def runs_of(
             yield p2pgan.train(*group, **given)
 
 
-def samples_of(runs: list[p2pgan.Run], labels: list[np.ndarray], *, has_labels: bool) -> Images:
+def samples_of(
+    runs: list[p2pgan.Run],
+    labels: list[np.ndarray],
+    *,
+    has_labels: bool,
+    total: int = worth.SAMPLES,
+) -> Images:
     """Returns shuffled samples of some runs, in the shares of each run's `labels`."""
-    factor, parts = worth.SAMPLES / sum(map(len, labels)), []
+    factor, parts = total / sum(map(len, labels)), []
     for run, own in zip(runs, labels, strict=True):
         for label, count in zip(*np.unique(own * has_labels, return_counts=True), strict=True):
             name = f"class{label}" if has_labels else None
