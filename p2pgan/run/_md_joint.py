@@ -197,6 +197,7 @@ class JointCoordinator:
             merge=None if rule is None else partial(aggregate, rule),
             steps_per_iteration=parties.discriminators if config.md.asynchronous else 1,
             slows_stale=config.md.staleness == "delay",
+            adapts=config.revision > 6,
         )
 
     @recording()

@@ -1,6 +1,6 @@
 """One site's images as the step of a `joint-` model sees them: described, balanced and clustered.
 
-Shape letters: B batch, D description, K classes.
+Shape letters: B batch, D description, G clusters, K classes.
 """
 
 import itertools
@@ -18,6 +18,7 @@ from p2pgan.gan.sites._joint.conditioning import Describer, Stages, standardized
 from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
+from p2pgan.gan.sites._joint.rates import softness_of
 from p2pgan.gan.sites._joint.site_table import ClassMeans, class_means_of
 from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
 from p2pgan.gan.sites._shared.layers import pointwise
@@ -123,6 +124,14 @@ class Examples:
     @cached_property
     def class_means(self) -> ClassMeans:
         return class_means_of(self.clusters)
+
+    @cached_property
+    def softness(self) -> float:
+        """How much the shapes of the site's images vary within their clusters, from 0 to 1."""
+        clusters = self.clusters
+        variances_GD = (clusters.axes_GDD.square() @ clusters.variances_GD[..., None])[..., 0]
+        chances_G = variances_GD.new_tensor(clusters.chances_G)
+        return softness_of(self.generator, chances_G @ variances_GD)
 
     def _across_patients(self, places: np.ndarray, most: int) -> np.ndarray:
         """Returns up to `most` of the `places`, of as many patients as possible."""

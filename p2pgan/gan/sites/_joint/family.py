@@ -80,6 +80,7 @@ class JointFamily(NamedFamily):
             batch=config.batch_size,
             period=config.exchange_every,
             precision=config.train.precision,
+            adapts=config.revision > 6,
         )
 
     def describer(self, config: RunConfig, device: torch.device) -> tuple[Describer, Stages]:

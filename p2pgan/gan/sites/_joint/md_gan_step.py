@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import IntEnum
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Final, NamedTuple, cast
 
 import numpy as np
@@ -26,15 +26,16 @@ from p2pgan.gan.losses import Loss
 from p2pgan.gan.modules.game import Bound
 from p2pgan.gan.modules.layer import ModuleLayer, recordable
 from p2pgan.gan.players import Player
-from p2pgan.gan.sites._joint import replay
+from p2pgan.gan.sites._joint import rates, replay
 from p2pgan.gan.sites._joint.blends import Blends
+from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.gan.sites._joint.examples import Described, Examples
 from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, pixel_distance
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Flow, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, Teacher
 from p2pgan.gan.sites._joint.site_table import ClassMeans, SiteTable, are_alike
-from p2pgan.gan.sites._joint.step import Descent, descended, judged
+from p2pgan.gan.sites._joint.step import descended, judged
 from p2pgan.gan.sites._joint.tuned import TunedGenerator
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
 from p2pgan.gan.sites._shared.distances import relative_errors
@@ -153,6 +154,8 @@ class JointSource:
     steps_per_iteration: int
     slows_stale: bool
     """Whether a step is divided by the number of steps since its batch was made."""
+    adapts: bool = False
+    """Whether the step is fitted to the workers' images (`rates.py`)."""
 
     def __post_init__(self) -> None:
         layer = cast(ModuleLayer, self.player.network.layers[0])
@@ -196,7 +199,8 @@ class JointSource:
             gradient_P = gradient_P + self._replayed()
         delay = max(1, descent.steps - min(self._sent_at.get(one, 0) for one in answers))
         rate = self.rate / delay if self.slows_stale else self.rate
-        descent.step(self._tensors, descent.views(gradient_P), rate, Lanes(1, None))
+        factor = partial(rates.factor, softness=self._softness(answers)) if self.adapts else None
+        descent.step(self._tensors, descent.views(gradient_P), rate, Lanes(1, None), factor)
         self._recorded.clear()
         for worker, answer in answers.items():
             self._wishes[worker] = answer.wishes
@@ -211,6 +215,14 @@ class JointSource:
             self.player.follow()
         if self._attendance.note(site_table.clocks(), descent.steps):
             self._kept_P = _flat([*map(recordable, self.player.means[: len(self._tensors)])])
+
+    def _softness(self, answers: Mapping[str, Answer]) -> float:
+        """Estimates from the workers' wishes how much the shapes of their images vary."""
+        offsets = []
+        for answer in answers.values():
+            wished_BD, labels_B = answer.wishes
+            offsets.append(wished_BD - answer.class_means_KD.to(wished_BD)[labels_B])
+        return rates.softness_of(self._generator, torch.cat(offsets).square().mean(0))
 
     def _note_images(self, worker: str, answer: Answer) -> None:
         """Begins a new edition of a worker's row if it has restarted with other images."""

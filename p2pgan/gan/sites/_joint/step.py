@@ -11,7 +11,7 @@ made from a drawn description, and need not have the layout of any real one.
 Shape letters: B batch, P trained values of the generator, Z noise.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
@@ -27,32 +27,25 @@ from p2pgan.gan.modules.layer import recordable
 from p2pgan.gan.modules.state import Entry
 from p2pgan.gan.players import Player
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites._joint import replay
+from p2pgan.gan.sites._joint import rates, replay
+from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, Examples
 from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, feature_distances, pixel_distance
 from p2pgan.gan.sites._joint.momentum import OuterMomentum
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
-from p2pgan.gan.sites._joint.prior import Clusters, Flow, Regression, normal, prior_loss
+from p2pgan.gan.sites._joint.prior import Clusters, Flow, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, ReplayBatch, Teacher
 from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure
 from p2pgan.gan.sites._joint.small_groups import SmallGroups, taught_clusters
 from p2pgan.gan.sites._shared.ages import WARM_UP
 from p2pgan.gan.sites._shared.distances import relative_errors, total
 from p2pgan.gan.sites._shared.lanes import Gradients, Lanes, lanes_on
-from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
 
 _PATIENCE_MIN, _PATIENCE_ROUNDS = 64, 8
 """The iterations, and the rounds, without news after which another site counts as silent."""
-
-_PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
-"""The factor on the prior's learning rate at a site's start, and the steps within which it falls to
-1. The prior's gradients are nearly exact, so it can learn a new site quickly."""
-
-_BLURRED_DECAY: Final = 0.1
-"""The decay by which the blurred image fades in some hundred iterations. No loss trains it."""
 
 _UNPAIRED_MAX, _UNPAIRED_FROM, _UNPAIRED_BY = 2 / 3, 3072, 9216
 """The greatest share of unpaired images in a batch, and the numbers of images that a site has
@@ -86,64 +79,6 @@ def _paired(batch: int, steps: int) -> int:
     """Returns how many images of a batch are paired, at a site that has made so many steps."""
     progress = (batch * steps - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
     return max(1, batch - round(batch * _UNPAIRED_MAX * min(1, max(0, progress))))
-
-
-def _optimizer(name: str) -> type[Regression | RmsProp | Shampoo]:
-    if name in ("prior_center", "sketch"):
-        return Regression
-    return RmsProp if name.endswith("_bias") else Shampoo
-
-
-class Descent:
-    """Shampoo and RMSprop for a `joint-` generator, whose weights others may change at any time."""
-
-    STATE = ("steps", "_optimizers")
-
-    def __init__(self, entries: Sequence[Entry], device: torch.device) -> None:
-        """Takes the entries of the generator's trained tensors."""
-        self._entries, self.steps = entries, 0
-        self._slots = [entry.slot for entry in entries]
-        self.change_P = torch.zeros(sum(slot.size for slot in self._slots), device=device)
-        """The last step."""
-        self._names = [entry.names[0].rpartition(".")[2] for entry in entries]
-        self._changes = self.views(self.change_P)
-        self._optimizers = [
-            _optimizer(name)(change)
-            for name, change in zip(self._names, self._changes, strict=True)
-        ]
-
-    def views(self, values_P: Tensor) -> list[Tensor]:
-        """Splits flat values into the tensors as they are stored."""
-        pieces = torch.split(values_P, [slot.size for slot in self._slots])
-        return [piece.view(slot.shape) for piece, slot in zip(pieces, self._slots, strict=True)]
-
-    def named(self, tensors: Sequence[Tensor]) -> Weights:
-        """Returns stored tensors in the form that the generator's methods take."""
-        triples = zip(self._names, self._entries, tensors, strict=True)
-        return {name: entry.for_module(one) for name, entry, one in triples}
-
-    def step(
-        self, tensors: Sequence[Tensor], gradients: Sequence[Tensor], rate: float, lanes: Lanes
-    ) -> None:
-        """Moves the `tensors` against their gradients."""
-
-        @torch.inference_mode()
-        def of_lane(lane: int) -> None:
-            for place in range(lane, len(gradients), lanes.width):
-                name = self._names[place]
-                own = rate * haste if name.startswith("prior") else rate
-                gradient = _BLURRED_DECAY * tensors[place] if name == "sketch" else gradients[place]
-                self._changes[place].zero_()
-                self._optimizers[place].step(gradient, own, self.steps)
-                tensors[place].add_(self._changes[place])
-
-        self.steps += 1
-        haste = max(1.0, _PRIOR_HASTE * (1 - self.steps / _HASTY_STEPS))
-        lanes.run([partial(of_lane, lane) for lane in range(lanes.width)])
-
-    @torch.no_grad()
-    def add(self, tensors: Sequence[Tensor], change_P: Tensor) -> None:
-        torch._foreach_add_([*tensors], self.views(change_P))
 
 
 class _Learner:
@@ -187,6 +122,8 @@ class JointTask:
     period: int
     """The iterations between two exchanges of the generator."""
     precision: str
+    adapts: bool = False
+    """Whether the step is fitted to each site (`rates.py`), as it is from revision 7."""
 
     def __post_init__(self) -> None:
         self._heads: Bound | None = None
@@ -322,7 +259,8 @@ class JointTask:
         for gradients in found:
             if gradients.of_judge:
                 judge._step(gradients.of_judge)
-            descent.step(tensors, gradients.of_generator, self.rate, lanes)
+            factor = self._factor(learner) if self.adapts else None
+            descent.step(tensors, gradients.of_generator, self.rate, lanes, factor)
             learner.drift_P += descent.change_P
             with torch.inference_mode():
                 table.sign(learner.slot, descent.steps, learner.tenure.began)
@@ -330,6 +268,10 @@ class JointTask:
                 player.correct()
                 player.follow()
         return [(gradients.loss_d, gradients.loss_g) for gradients in found]
+
+    def _factor(self, learner: _Learner) -> Callable[[str], float]:
+        stands_for = rates.shortfall(learner.period, self.period)
+        return partial(rates.factor, softness=learner.examples.softness, stands_for=stands_for)
 
     def _attend(self, learner: _Learner, player: Player, table: SiteTable) -> None:
         """Notes which other sites are training, and keeps the generator when one falls silent."""
@@ -367,7 +309,10 @@ class JointTask:
         of_silent = int(rng.binomial(planned, len(silent) / max(1, len(silent) + len(training))))
         sizes_KS, replays = recordable(table.sizes_KS1)[..., 0], []
         if of_silent:
-            teacher = Teacher(descent.named(learner.kept), silent, None)
+            # A site that fell silent in its warm-up has taught blurs, which must not last.
+            are_blurs = self.adapts and all(table.clocks()[slot] < WARM_UP for slot in silent)
+            known = learner.examples.clusters if are_blurs else None
+            teacher = Teacher(descent.named(learner.kept), silent, known)
             replays += replay.batches(self.generator, teacher, sizes_KS, of_silent, rng)
         if training and of_silent < planned:
             drifts = descent.views(learner.drift_P)

@@ -1,0 +1,89 @@
+"""The optimizer of a `joint-` generator.
+
+Shape letter: P trained values of the generator.
+"""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+import torch
+from torch import Tensor
+
+from p2pgan.gan.modules.state import Entry
+from p2pgan.gan.sites._joint.networks import Weights
+from p2pgan.gan.sites._joint.prior import Regression
+from p2pgan.gan.sites._shared.lanes import Lanes
+from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo
+
+_PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
+"""The factor on the prior's learning rate at a site's start, and the steps within which it falls to
+1. The prior's gradients are nearly exact, so it can learn a new site quickly."""
+
+_BLURRED_DECAY: Final = 0.1
+"""The decay by which the blurred image fades in some hundred iterations. No loss trains it."""
+
+
+def _optimizer(name: str) -> type[Regression | RmsProp | Shampoo]:
+    if name in ("prior_center", "sketch"):
+        return Regression
+    return RmsProp if name.endswith("_bias") else Shampoo
+
+
+class Descent:
+    """Shampoo and RMSprop for a `joint-` generator, whose weights others may change at any time."""
+
+    STATE = ("steps", "_optimizers")
+
+    def __init__(self, entries: Sequence[Entry], device: torch.device) -> None:
+        """Takes the entries of the generator's trained tensors."""
+        self._entries, self.steps = entries, 0
+        self._slots = [entry.slot for entry in entries]
+        self.change_P = torch.zeros(sum(slot.size for slot in self._slots), device=device)
+        """The last step."""
+        self._names = [entry.names[0].rpartition(".")[2] for entry in entries]
+        self._changes = self.views(self.change_P)
+        self._optimizers = [
+            _optimizer(name)(change)
+            for name, change in zip(self._names, self._changes, strict=True)
+        ]
+
+    def views(self, values_P: Tensor) -> list[Tensor]:
+        """Splits flat values into the tensors as they are stored."""
+        pieces = torch.split(values_P, [slot.size for slot in self._slots])
+        return [piece.view(slot.shape) for piece, slot in zip(pieces, self._slots, strict=True)]
+
+    def named(self, tensors: Sequence[Tensor]) -> Weights:
+        """Returns stored tensors in the form that the generator's methods take."""
+        triples = zip(self._names, self._entries, tensors, strict=True)
+        return {name: entry.for_module(one) for name, entry, one in triples}
+
+    def step(
+        self,
+        tensors: Sequence[Tensor],
+        gradients: Sequence[Tensor],
+        rate: float,
+        lanes: Lanes,
+        factor: Callable[[str], float] | None = None,
+    ) -> None:
+        """Moves the `tensors` against their gradients, each step times the `factor` of its name."""
+
+        @torch.inference_mode()
+        def of_lane(lane: int) -> None:
+            for place in range(lane, len(gradients), lanes.width):
+                name = self._names[place]
+                own = rate * haste if name.startswith("prior") else rate
+                gradient = _BLURRED_DECAY * tensors[place] if name == "sketch" else gradients[place]
+                self._changes[place].zero_()
+                self._optimizers[place].step(gradient, own, self.steps)
+                if factor is not None and (times := factor(name)) != 1:
+                    self._changes[place].mul_(times)
+                tensors[place].add_(self._changes[place])
+
+        self.steps += 1
+        haste = max(1.0, _PRIOR_HASTE * (1 - self.steps / _HASTY_STEPS))
+        lanes.run([partial(of_lane, lane) for lane in range(lanes.width)])
+
+    @torch.no_grad()
+    def add(self, tensors: Sequence[Tensor], change_P: Tensor) -> None:
+        torch._foreach_add_([*tensors], self.views(change_P))

@@ -1,0 +1,27 @@
+"""The step follows the variety of a site's images, and the length of its rounds."""
+
+import pytest
+import torch
+
+from p2pgan.gan.sites._joint import rates
+from p2pgan.gan.sites._joint.networks import new_joint
+
+
+def test_only_the_warp_slows_down_on_rigid_images():
+    def slowed(spread):
+        generator = new_joint(1, 16, 0)
+        softness = rates.softness_of(generator, torch.full([generator.described], spread**2))
+        factors = {name: rates.factor(name, softness=softness) for name in generator.weights}
+        return {name.removesuffix("_bias"): one for name, one in factors.items() if one != 1}
+
+    assert slowed(0.4) == {}
+    assert slowed(0.1).keys() == {"pose", "bend0", "bend1"}
+    assert slowed(0.1)["bend0"] < 0.01 < slowed(0.1)["pose"] < 0.1
+
+
+@pytest.mark.parametrize(
+    ("length", "usual", "times"), [(1, 4, 2), (1, 64, 2), (4, 4, 1), (8, 64, 1), (1, 1, 1)]
+)
+def test_only_a_round_of_very_few_steps_takes_longer_ones(length, usual, times):
+    stands_for = rates.shortfall(length, usual)
+    assert rates.factor("up0", softness=1, stands_for=stands_for) == times
