@@ -343,7 +343,7 @@ class JointGenerator(nn.Module):
         pose = (pose + torch.eye(2, 3, device=maps.device))[..., None, None]
         places = pose[:, :, 0] * line + (pose[:, :, 1] * line[:, None] + pose[:, :, 2])
         for bend in bends:
-            places = places + functional.interpolate(bend, (side, side), mode="bilinear")
+            places = places + self.enlarged(bend, side)
         # Places become indices, so they must stay in range even if the weights have diverged.
         places = places.nan_to_num().clamp(-3.0, 3.0).permute(0, 2, 3, 1)
         return functional.grid_sample(
