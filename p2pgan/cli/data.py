@@ -129,6 +129,35 @@ def download(
 
 
 @app.command()
+def example(
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="[NAME]",
+            help="digits, or a downloaded mnist or cifar10.",
+            autocompletion=values_of("dataset"),
+        ),
+    ] = "digits",
+    out: Annotated[Path, typer.Option(help="Where to make the three folders.")] = Path(),
+) -> None:
+    """Make the example sites north, south and east from a built-in data set.
+
+    Example: p2pgan data example
+    """
+    from p2pgan.data._example_sites import write_example_sites
+    from p2pgan.data.datasets import DATASETS, load
+
+    if name not in DATASETS:
+        raise DataError(
+            message=f"`{name}` is not a built-in data set",
+            at="NAME",
+            hint=f"choose one of {', '.join(DATASETS)}",
+        )
+    for folder, count in write_example_sites(load(name, data_dir()), out).items():
+        typer.echo(printable(f"{folder}: {count} images"))
+
+
+@app.command()
 def partition(
     dataset: Annotated[
         str, typer.Option(help="The data set, as in a run.", autocompletion=values_of("dataset"))

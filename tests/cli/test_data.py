@@ -141,3 +141,19 @@ def test_shards_of_sites_are_all_that_they_have(tmp_path: Path) -> None:
     assert nodes["north"][2] == nodes["south"][0] == nodes["south"][1] == 0
     assert 30 <= sum(nodes["north"]) < 40
     assert "north: " in result.stderr
+
+
+def test_the_example_sites_have_every_class_and_share_no_image(tmp_path: Path) -> None:
+    run("example", "--out", str(tmp_path / "new"))
+    files = [*(tmp_path / "new").glob("*/*/*.png")]
+    assert len({file.name for file in files}) == len(files) == 1500
+    assert len({file.parent for file in files}) == 30
+    labels = load("digits", tmp_path).labels
+    assert all(str(labels[int(file.stem)]) == file.parent.name for file in files)
+
+
+def test_no_example_site_is_made_if_a_folder_is_in_the_way(tmp_path: Path) -> None:
+    (tmp_path / "east").mkdir()
+    with pytest.raises(DataError, match="already exists"):
+        run("example", "--out", str(tmp_path))
+    assert not (tmp_path / "north").exists()

@@ -40,6 +40,7 @@ def test_commands_that_prepare_a_run(terminal):
     assert "iterations" in terminal.run("p2pgan config")
     assert "digits" in terminal.run("p2pgan data list")
     assert terminal.run("p2pgan data partition -n 3")
+    assert "north: 500 images" in terminal.run("p2pgan data example --out example")
     assert "ring" in terminal.run("p2pgan overlay list")
     terminal.run("p2pgan overlay new ring -n 4 --out ring.json")
     terminal.run("p2pgan overlay convert ring.json ring.graphml")
