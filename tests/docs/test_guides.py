@@ -41,9 +41,6 @@ def check_own_code(printed):
 
 def check_comparing(printed):
     assert [len(list(Path("runs", grid, "runs").iterdir())) for grid in ("first", "mine")] == [3, 4]
-
-
-def check_cluster(printed):
     logs = [log.read_text() for log in Path("runs/jobs/jobs").glob("*/*_log.out")]
     assert [log.splitlines()[-1] for log in logs] == ["finished"] * 2
 
@@ -66,7 +63,6 @@ CHECKS = {
     "generators": check_generators,
     "own-code": check_own_code,
     "comparing": check_comparing,
-    "cluster": check_cluster,
     "long-runs": check_long_runs,
 }
 """What a guide promises beyond the success of its commands."""
