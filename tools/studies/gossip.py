@@ -263,8 +263,8 @@ def main() -> None:
     held = training.some(np.sort(np.concatenate(shards)))
     useful = Usefulness(judge, [*map(training.some, shards)], test, spare) if has_labels else None
     print(
-        "way       seed  iterations  distance  classes  recall  usefulness: pretrained  untrained"
-        "  membership  seconds  Mbit/s",
+        "way       seed  iterations  judge's distance  classes  judge's recall"
+        "  gain: pretrained  untrained  membership  seconds  Mbit/s",
         flush=True,
     )
     distances, spent_s = defaultdict(list), defaultdict(float)
@@ -291,13 +291,13 @@ def main() -> None:
             pretrained, untrained = useful(judged) if useful else (math.nan, math.nan)
             auc = worth.membership(samples.pixels, members.pixels, test.pixels, spare.pixels)
             print(
-                f"{way:9} {seed:4} {summary['iterations']:11} {verdict.distance:9.0f} "
-                f"{verdict.kinds:8} {verdict.recall:7.2f} {pretrained:23.2f} {untrained:10.2f} "
+                f"{way:9} {seed:4} {summary['iterations']:11} {verdict.distance:17.0f} "
+                f"{verdict.kinds:8} {verdict.recall:15.2f} {pretrained:17.2f} {untrained:10.2f} "
                 f"{auc:11.2f} {seconds:8.0f} {rate:7.1f}",
                 flush=True,
             )
     medians = ", ".join(f"{way} {statistics.median(each):.0f}" for way, each in distances.items())
-    print(f"median distances: {medians}; pictures: {options.out}")
+    print(f"median judge's distances: {medians}; pictures: {options.out}")
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Measures what samples are worth to a site, and how much they reveal of the training images.
 
-*Usefulness* is the share of the gain from pooling all sites' real images that a site's classifier
-gets from samples instead: 1 is as good as pooling, and 0 is no better than its own images alone.
+*Gain* is the accuracy that samples add to a site's classifier, as a share of what pooling all
+sites' real images adds: 1 is as good as pooling, and 0 is no better than its own images alone.
 *Membership* is the AUC with which the nearest sample tells training images from unseen ones: 0.5 if
 it cannot. Images are uint8 arrays `(N, C, H, W)`.
 """
@@ -73,7 +73,7 @@ def accuracy(test: Labeled, own: Labeled, added: Labeled | None = None) -> float
 
 
 def usefulness(sites: Sequence[Labeled], samples: Labeled, test: Labeled) -> float:
-    """Returns the usefulness of samples, or NaN if pooling gains less than a point of accuracy."""
+    """Returns the gain from samples, or NaN if pooling gains less than a point of accuracy."""
     pool = Labeled(*map(np.concatenate, zip(*sites, strict=True)))
     alone, helped, pooled = (
         statistics.fmean(accuracy(test, site, added) for site in sites)
