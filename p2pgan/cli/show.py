@@ -126,7 +126,8 @@ def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
     )
     least = summary.get("least_iterations", summary["iterations"])
     if minutes := summary.get("minutes"):
-        rounds = f"a run of {duration_text(60 * minutes)}"  # its peers skip round numbers
+        run_s = min(60 * minutes, (summary.get("virtual") or {}).get("duration_s", 60 * minutes))
+        rounds = f"a run of {duration_text(run_s)}"  # its peers skip round numbers
     elif summary["rounds"] != 1:
         rounds += f" of {summary['exchange_every']}"
     length = (

@@ -725,7 +725,8 @@ class Settings(TypedDict, total=False):
     takes that many."""
     exchange_every: int | None
     """Iterations between exchanges. `None`: derived from `exchange_epochs`, or else 20 (24 for
-    `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`)."""
+    `gossip-sites`, 1 for `gossip-swap`, 5 for `gossip-feedback`). With `minutes`, paired daemons
+    make fewer on slow machines, and up to four times as many on slow links."""
     exchange_epochs: float | None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: int | None

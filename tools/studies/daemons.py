@@ -240,7 +240,7 @@ def main() -> None:
     options = parser.parse_args()
     torch.set_num_threads(1)
     warnings.filterwarnings("ignore", "the training was too short")
-    print("| trial | against | data | ratio | distances | usefulness | seconds | MB |")
+    print("| trial | against | data | ratio | judge's distance or FID | gain | seconds | MB |")
     print("| --- " * 8 + "|", flush=True)
     for row, source in itertools.product(ROWS, [None, *options.images]):
         if row[0] in options.rows and bool(TRIALS[row[0]].sites) == (source is not None):

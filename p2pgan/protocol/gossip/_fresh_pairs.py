@@ -49,8 +49,13 @@ _TRANSFER_SHARE: Final = 0.5
 _LATE_MAX: Final = 2
 """The most late merges that may be open. Each corrects the same distance, so more overshoot."""
 
-_LATE_ROUNDS: Final = 12
-"""The rounds for which a late transfer is expected even if nothing of it arrives."""
+_LATE_ROUNDS, _LATE_ROUNDS_MAX = 12, 96
+"""The rounds for which a late transfer is expected even if nothing of it arrives: at first, and
+after several have been given up, since a single chunk may take that long."""
+
+_WHOLE_SHARE: Final = 0.5
+"""The share of a timed round's iterations that counts as a whole round. Any lag compounds along an
+overlay, so that slightly slower machines would otherwise vanish from the result."""
 
 _LEAD_MAX: Final = 4
 """The rounds by which a neighbor may lead before a node leaves its other partners to follow it."""
@@ -91,6 +96,9 @@ class _Partner:
     """The times of the last two transfers from it. One slow transfer may be an accident."""
     slow_until: int = 0
     """The first round in which the link gets whole networks again, instead of changes."""
+    owed_until: int = 0
+    """Until this round it has the next turn on a slow link, because it has found the node busy."""
+    late_rounds: int = _LATE_ROUNDS
     backoff: int = 0
     unawaited: int = 0
     """The meetings at which it is not awaited, because it has missed the last ones."""
@@ -143,7 +151,8 @@ class FreshPairs(Strategy):
 
     def trained(self, iterations: int) -> None:
         """Adds a round of this length to the progress of the node's networks."""
-        gain = min(ROUND, ROUND * iterations // self._pace.agreed.length)
+        whole = self._pace.agreed.length * (_WHOLE_SHARE if self._pace.limit.is_set else 1)
+        gain = min(ROUND, int(ROUND * iterations / whole))
         for group, unmerged in enumerate(self._unmerged):
             self.progress[group] += gain if unmerged < _ALONE_MEETINGS else gain // 2
 
@@ -217,7 +226,14 @@ class FreshPairs(Strategy):
         partner = self._partners[key]
         if not partner.transfers_s:
             return late < _LATE_MAX
-        return not late if self._is_slow(partner) else late <= _LATE_MAX
+        if not self._is_slow(partner):
+            return late <= _LATE_MAX
+        owed = [
+            other
+            for other, one in self._partners.items()
+            if other[1] == key[1] and one.owed_until > self.round
+        ]
+        return not late and (key in owed or not owed)
 
     def _pass(self, key: _Key) -> None:
         """Tells a neighbor that the node meets no one before the end of its next round."""
@@ -263,6 +279,9 @@ class FreshPairs(Strategy):
             self._missed(key, 0 if offer.state == "away" else offer.round - self.round)
         elif is_sought and _waits(offer):
             self._offer(key)
+        elif is_sought and not self._is_worth_waiting_for(partner):
+            self._missed(key, 0)
+            self._pass(key)
         elif _waits(offer) and is_away:
             self._send_away(key)
         elif _waits(offer):
@@ -327,8 +346,10 @@ class FreshPairs(Strategy):
         self._close_offer(key)
         self._has_missed, partner.backoff, partner.unawaited = False, 0, 0
         del self._awaited[key]
-        is_busy = (offer is not None and offer.state == "busy") or not self._can_send(key)
-        if is_busy or peer not in self.neighborhood.ready():
+        is_free, can_send = offer is None or offer.state != "busy", self._can_send(key)
+        is_owed = is_free and not can_send
+        partner.owed_until = self.round + 2 * len(self._partners) if is_owed else 0
+        if not (is_free and can_send) or peer not in self.neighborhood.ready():
             return
         sends_changes = offer is not None and offer.is_slow and settings.slow_transfer_s != math.inf
         parcel = Parcel(
@@ -377,6 +398,8 @@ class FreshPairs(Strategy):
             return
         transfer.arrival, partner = arrival, self._partners[key]
         partner.transfers_s = (*partner.transfers_s[-1:], self.core.now - transfer.sent_s)
+        rounds = self.round - transfer.round
+        partner.late_rounds = min(max(_LATE_ROUNDS, 2 * rounds), _LATE_ROUNDS_MAX)
         if self._is_slow(partner):
             partner.slow_until = self.round + SLOW_ROUNDS
         self._pace.transfer_s = min(t for one in self._partners.values() for t in one.transfers_s)
@@ -419,10 +442,12 @@ class FreshPairs(Strategy):
 
     def _drop_lost_transfers(self) -> None:
         for key, transfer in [*self._transfers.items()]:
-            offer = self._partners[key].offer
-            is_overtaken = offer is not None and offer.round > transfer.round
+            partner = self._partners[key]
+            is_overtaken = partner.offer is not None and partner.offer.round > transfer.round
             is_lost = is_overtaken or not self.exchanges.is_moving(key[0], transfer.sent_s)
-            if is_lost and self.round > transfer.round + _LATE_ROUNDS:
+            if is_lost and self.round > transfer.round + partner.late_rounds:
+                if not is_overtaken:
+                    partner.late_rounds = min(3 * partner.late_rounds, _LATE_ROUNDS_MAX)
                 self._give_up(key)
 
     def _give_up(self, key: _Key) -> None:

@@ -156,9 +156,11 @@ class Pace:
             length = usual - iterations % usual
         elif self.is_regular:
             length = (rounds + 1) * usual - iterations
+        elif self.limit.is_set and not self.iteration_s:
+            length = 1  # a machine may be very slow, so a single iteration measures it first
         elif self.limit.is_set:
-            # A machine may be very slow, so a single iteration measures it first.
-            fitting = int(SLACK * self.round_s / self.iteration_s) if self.iteration_s else 1
+            left_s = self.limit.limit_s - self.used_s + self.iteration_s
+            fitting = int(min(SLACK * self.round_s, left_s) / self.iteration_s)
             length = max(1, min(self.agreed.length, fitting))
         else:
             due = math.ceil(left / (settings.rounds - rounds)) if rounds < settings.rounds else 0

@@ -1,6 +1,6 @@
 """The settings that a `Hello` lists, so that a refusal can name those that differ.
 
-They only explain a refusal; the run's name and the digests decide it. A node lists the values that
+The run's name, its minutes and the digests decide a refusal. A node lists the values that
 are not the plain defaults, which are the same in every release.
 """
 

@@ -311,6 +311,10 @@ def _mismatch(hello: Hello, us: Identity) -> Refusal | None:
             text=f"statistics are shared by the scorer `{us.scorer}` here, `{hello.scorer}` there: "
             "take the same `score.scorer`, or `score.shared=false`",
         )
+    # An extended run keeps its name, and the node with more time would train alone.
+    ours, theirs = (dict(node.settings or ()).get("minutes") for node in (us, hello))
+    if ours and theirs and ours != theirs:
+        return Refusal(code="run", text="the `minutes` differ")
     return None
 
 

@@ -57,7 +57,13 @@ def test_local_settings_that_must_agree_are_named(theirs, words):
     assert words in refusal(RunConfig(), replace(US, scorer="dinov2"), **theirs)
 
 
-def test_the_list_decides_nothing_and_an_earlier_release_needs_none():
+def test_nodes_that_were_extended_by_other_minutes_refuse_each_other():
+    us = replace(US, settings=listed(RunConfig(minutes=5.0), {}))
+    assert refusal(RunConfig(minutes=5.0), us) is None
+    assert "`minutes` is `5.0` at node `a` and `9.0`" in refusal(RunConfig(minutes=9.0), us)
+
+
+def test_the_list_decides_nothing_else_and_an_earlier_release_needs_none():
     assert refusal(RunConfig(iterations=5)) is None
     assert refusal(RunConfig(), run="two", settings=msgspec.UNSET) == "run `run` here, `two` there"
 

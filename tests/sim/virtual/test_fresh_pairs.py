@@ -108,6 +108,29 @@ def test_with_minutes_rounds_grow_until_all_links_carry_fresh_networks(transfer)
     assert played.agree
 
 
+@pytest.mark.parametrize(("nodes", "transfer"), [(3, 2), (3, 5), (4, 2), (5, 4)])
+def test_equal_nodes_take_turns_on_slow_links(nodes, transfer):
+    graph = nx.complete_graph(nodes)
+    nx.set_edge_attributes(graph, transfer, "transfer")
+    played = play(graph, iterations=60 * PERIOD)
+    counts = [len(merges(played, node)) for node in played.generators]
+    assert min(counts) > max(counts) / 2
+
+
+def test_a_link_on_which_one_chunk_takes_many_rounds_is_used_in_training():
+    played = play(nx.Graph([(0, 1, {"transfer": 25})]), minutes=4.0)
+    assert merges(played, "0")
+
+
+def test_a_cluster_at_half_speed_keeps_its_weight():
+    played = play(nx.barbell_graph(3, 0), dict.fromkeys("345", 0.5), minutes=1.0)
+    assert np.median([one.weight for one in merges(played, "2") if one.peer == "3"]) > 0.4
+
+
+def test_a_long_round_ends_with_the_time():
+    assert play(nx.path_graph(2), exchange_every=500, minutes=0.1).seconds < 6 + ROUND_S
+
+
 @LENGTHS
 def test_a_slow_link_is_used_and_does_not_hold_up_the_others(length):
     played = play(four(transfer=8), **length)
