@@ -115,7 +115,11 @@ REWORDED = {
         "Share of each node's networks (row) that each node (column) has trained,"
     ),
     "That is ": "On average, nodes are ",
-    "such steps apart, on average over the looks.": "such steps from their mean.",
+    "such steps apart, on average over the looks.": (
+        "times as far from their mean as a round moves them."
+    ),
+    "such steps from their mean.": "times as far from their mean as a round moves them.",
+    "an even share:": "an even share",
 }
 """Phrases of released views, and today's words for them. No figure is among them."""
 

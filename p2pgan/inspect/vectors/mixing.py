@@ -101,17 +101,19 @@ class DistanceModel:
         self._nodes: dict[str, None] = {}
         self._liars: set[str] = set()
         self._seen: dict[int, _Seen] = {}
+        self._last_round = 0
 
     def add(self, record: Record) -> None:
         self._remix.add(record)
         match record.body:
-            case RoundFinished():
+            case RoundFinished(round=round_):
                 self._nodes[record.node] = None
+                self._last_round = max(self._last_round, round_)
             case FaultInjected(fault="attack"):
                 self._liars.add(record.node)
             case Consensus() as body if body.round in self._window:
-                # A last step may cause a second measurement of the last round, which is ignored.
-                if body.round not in self._seen:
+                # A last step measures the last round again, or later ones. Both are ignored.
+                if body.round <= self._last_round and body.round not in self._seen:
                     self._seen[body.round] = _Seen(body, self._distance())
 
     def _train(self, node: str, vector: Vector) -> Vector:
@@ -533,7 +535,7 @@ def _facts(mixing: Mixing) -> Iterator[str]:
     if missed:
         yield f"  {len(missed)} of {nodes} did not reach all nodes: {_named(missed)}"
     if nodes > 1:
-        yield "influence on the others, 1 being an even share:"
+        yield "influence on the others, 1 being an even share (all nodes may have less):"
         ranked = sorted(mixing.heard.items(), key=lambda item: (-item[1], natural(item[0])))
         if nodes <= 2 * NAMED_MAX:
             yield f"  {_scored(ranked)}"
@@ -568,7 +570,8 @@ def _about_distances(mixing: Mixing) -> str:
 
 
 def _steps(mixing: Mixing) -> Iterator[str]:
-    yield f"On average, nodes are {number_text(mixing.steps)} such steps from their mean."
+    steps = number_text(mixing.steps)
+    yield f"On average, nodes are {steps} times as far from their mean as a round moves them."
     if mixing.overlay_steps is not None:
         yield (
             f"  {number_text(mixing.overlay_steps)} if all averaged with all their neighbors in "

@@ -223,7 +223,7 @@ def test_a_page_for_few_nodes() -> None:
             "  0.5 if all averaged with all their neighbors in every round",
             "reach: a node's training has reached all nodes after 4 rounds (median)",
             "  1 of 3 did not reach all nodes: `n0`",
-            "influence on the others, 1 being an even share:",
+            "influence on the others, 1 being an even share (all nodes may have less):",
             "  `n2` 0.67, `n1` 0.33, `n0` 0.00",
             "",
             "Share of each node's networks (row) that each node (column) has trained, in %:",
@@ -240,7 +240,7 @@ def test_a_page_for_few_nodes() -> None:
             "1             1          0.9",
             "2             1          0.9",
             "",
-            "On average, nodes are 1.8 such steps from their mean.",
+            "On average, nodes are 1.8 times as far from their mean as a round moves them.",
             "  0.6 if all averaged with all their neighbors in every round",
             "",
             "Vectors that were mixed, by how many rounds old they were:",
@@ -325,10 +325,11 @@ def test_only_looks_in_the_window_count() -> None:
     assert [look.round for look in spread.looks] == [39, 40]
 
 
-def test_a_second_look_after_a_round_is_at_something_else() -> None:
+@pytest.mark.parametrize("later", [0, 10])
+def test_the_distance_after_a_last_step_is_left_out(later: int) -> None:
     def records() -> Iterator[Record]:
         yield from ring()
-        yield record("", Consensus(round=ROUNDS, g=0.0, d=0.0))
+        yield record("", Consensus(round=ROUNDS + later, g=0.0, d=0.0))
 
     spread = follow(records()).of("G")
     assert spread is not None
