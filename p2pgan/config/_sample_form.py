@@ -6,9 +6,6 @@ from typing import Final, NamedTuple
 
 from p2pgan.config._windows import window_of
 
-FORM_KEYS: Final[tuple[str, ...]] = ("site.fit", "site.aspect", "site.units")
-"""The settings of the table `site` that a node takes over from the run that it joins."""
-
 SQUARE: Final = "1:1"
 
 RATIO_MAX: Final = 16
@@ -18,6 +15,9 @@ _PRECISION: Final = 0.001
 """The relative error of a worded ratio, which keeps sides of up to 500 pixels exact."""
 
 _FLOATS: Final = " floats"
+
+_VALUE_MAX: Final = 1e38
+"""The largest black or white, so that float32 holds their difference too."""
 
 
 def is_aspect(text: str) -> bool:
@@ -65,6 +65,8 @@ def units_of(text: str | None) -> Units | None:
     if text is None or "..." in text:
         return None
     black, _, white = text.removesuffix(_FLOATS).partition("..")
-    if not (window_of(f"{black}..{white}") or window_of(f"{white}..{black}")):
+    window = window_of(f"{black}..{white}") or window_of(f"{white}..{black}")
+    is_plain = re.fullmatch(r"[-+.0-9eE]+", black + white)
+    if not (window and is_plain) or max(map(abs, window)) > _VALUE_MAX:
         return None
     return Units(float(black), float(white), text.endswith(_FLOATS))

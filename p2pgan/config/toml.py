@@ -11,7 +11,7 @@ from typing import Any, Final, Literal, get_args, get_origin
 import msgspec
 import tomli_w
 
-from p2pgan.config._sample_form import FORM_KEYS
+from p2pgan.config._told_form import form_to_tell
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
@@ -131,9 +131,8 @@ def told_settings(config: RunConfig) -> str:
     _drop_unset(tables, config, ADDED)
     for key in ("defaults", "revision", "site"):
         del tables[key]
-    for key in FORM_KEYS if config.revision > 6 or config.site.aspect else ():
-        if (value := value_of(config, key)) != value_of(RunConfig(), key):
-            tables = merge(tables, nested(key, value))
+    if (config.revision > 6 or config.site.aspect) and (form := form_to_tell(config.site)):
+        tables["site"] = form
     tables.pop("start_from", None)
     # Versions without this key cannot join `gossip-sites` anyway.
     if config.algorithm != "gossip-sites":

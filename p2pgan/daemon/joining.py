@@ -17,7 +17,7 @@ import msgspec
 
 from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
-from p2pgan.config._sample_form import FORM_KEYS
+from p2pgan.config._told_form import told_form
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, as_continued, flat, merge, nested, tables_of
@@ -149,7 +149,7 @@ def settings_of(charter: Charter) -> dict[str, Any]:
             hint="start the run with a `joint-` model, or run a `p2pgan study`",
         )
     common = {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
-    form = (nested(key, value) for key, value in flat(tables).items() if key in FORM_KEYS)
+    form = (nested(key, value) for key, value in told_form(flat(tables)).items())
     common = merge(common, *form)
     score = tables.get("score")
     if tables.get("dataset") == OWN and isinstance(score, dict) and "scorer" in score:

@@ -8,12 +8,13 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from p2pgan.config._model_kind import model_kind
-from p2pgan.config._sample_form import FORM_KEYS, SQUARE, aspect_text, ratio_of, units_of
+from p2pgan.config._sample_form import SQUARE, aspect_text, ratio_of, units_of
+from p2pgan.config._told_form import told_form
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, tables_of
 from p2pgan.daemon import joining
@@ -55,10 +56,19 @@ _LOG_STEPS, _SHARE_STEPS = 10_000, 120
 """The scales of `SiteImages.log_ratio` and `SiteImages.color_share`."""
 
 
+class Others(NamedTuple):
+    """What a daemon has learned from the other nodes of its run."""
+
+    sites: list[Survey]
+    """Their images, for the resolver; empty if it has met none."""
+    form: dict[str, Any]
+    """The settings of the table `site` that the run has settled, by dotted key."""
+
+
 @contextmanager
 def other_sites(
     config: RunConfig, given: Collection[str], options: NodeOptions, say: Say, *, is_new: bool
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[Others]:
     """Meets the run's other daemons, and yields what the resolver should know of their images.
 
     That is nothing if no default depends on them, or the settings are stored ones (not `is_new`).
@@ -66,13 +76,13 @@ def other_sites(
     """
     node, overlay = options.id or COORDINATOR, _overlay_to_meet(config, given) if is_new else None
     if overlay is None or node not in overlay.nodes:
-        yield {}
+        yield Others([], {})
         return
     address, keys = options.address or overlay.address(node), _keys(config, options, overlay, say)
     own = surveys_of(config, data_dir())
     is_unfit = not own and node != COORDINATOR
     if is_unfit or not address or not (keys or options.insecure or is_local(address)):
-        yield {}  # starting the node reports what is wrong
+        yield Others([], {})  # starting the node reports what is wrong
         return
     neighbors = {peer: at for peer in overlay.neighbors(node) if (at := overlay.address(peer))}
     meeting, wait_s = Meeting(node, overlay.nodes, READING, ()), config.daemon.wait_s
@@ -81,21 +91,28 @@ def other_sites(
     units = str(units_of(config.site.units or own[0].units) or "") if own else None
     with held(meeting, transport, read, wait_s, units if config.revision > 6 else None):
         running = (_of_running(neighbors[peer], keys) for peer in [*meeting.running])
-        sites = next(filter(None, running), None)
-        if sites is None and meeting.unheard:
+        begun = next(filter(None, running), None)
+        if begun is None and meeting.unheard:
             say(f"warning: the model is chosen without the images of {names_text(meeting.unheard)}")
-        if sites and own and (lost := _losses(config, given, own[0], sites[0])):
+        if begun and own and (lost := _losses(config, given, own[0], begun.sites[0])):
             say(
                 "warning: the other nodes have begun without this one, so it follows them: "
                 f"{lost}; to choose from the images of all sites, start all nodes again together"
             )
-        if sites is None and len(meeting.findings.units) > 1:
+        if begun is None and len(meeting.findings.units) > 1:
             say(
                 "warning: the sites' gray levels stand for different values, so samples have no "
                 "units; if all have one kind of scan, give all nodes the same `site.window`"
             )
-        sites = sites or _surveys(meeting.findings, config.classes)
-        yield {"sites": sites, "has_met": True} if sites else {}
+        sites, form = begun or (_surveys(meeting.findings, config.classes), {})
+        if sites and _has_open_aspect(config):
+            form["site.aspect"] = aspect = sites[0].aspect
+            if _crops(config, given) and aspect != SQUARE:
+                say(
+                    f"warning: `site.fit=crop` crops to the other nodes' proportions, {aspect}; "
+                    "for square samples, give it to all nodes"
+                )
+        yield Others(sites, form if config.revision > 6 else {})
 
 
 def _introduction(
@@ -126,7 +143,8 @@ def _introduction(
     told = "rounded number, "
     if own and config.revision > 6:
         share = round(_SHARE_STEPS * own[0].color_share) if config.site.color == "auto" else None
-        log_ratio = round(_LOG_STEPS * math.log(ratio_of(config.site.aspect or own[0].aspect)))
+        aspect = config.site.aspect or (SQUARE if _crops(config, given) else own[0].aspect)
+        log_ratio = round(_LOG_STEPS * math.log(ratio_of(aspect)))
         images = replace(images, log_ratio=log_ratio, color_share=share)
         told += "proportions, gray window, " if own[0].units else "proportions, "
     told += "size, color and class names" if classes else "size and color"
@@ -143,9 +161,12 @@ def _wants_classes(config: RunConfig, given: Collection[str]) -> bool:
     return config.train.conditional or "train.conditional" not in given
 
 
-def _has_open_aspect(config: RunConfig, given: Collection[str]) -> bool:
-    is_cropped = "site.fit" in given and config.site.fit == "crop"
-    return config.revision > 6 and config.site.aspect is None and not is_cropped
+def _crops(config: RunConfig, given: Collection[str]) -> bool:
+    return "site.fit" in given and config.site.fit == "crop"
+
+
+def _has_open_aspect(config: RunConfig) -> bool:
+    return config.revision > 6 and config.site.aspect is None
 
 
 def _classes_to_tell(alone: RunConfig, own: Survey) -> tuple[str, ...]:
@@ -186,7 +207,7 @@ def _losses(config: RunConfig, given: Collection[str], own: Survey, running: Sur
     alone, losses = model_kind(fitting_site_model([own.shape])), []
     if not (config.model or config.size) and running.shape[1] != alone.side:
         losses.append(f"its images get {running.shape[1]} pixels a side, and not {alone.side}")
-    if _has_open_aspect(config, given) and running.aspect != own.aspect:
+    if _has_open_aspect(config) and not _crops(config, given) and running.aspect != own.aspect:
         losses.append(f"its images get the proportions {running.aspect}, and not {own.aspect}")
     if not config.model and config.site.color == "auto" and running.shape[0] < own.shape[0]:
         losses.append("they lose their color")
@@ -219,7 +240,7 @@ def _overlay_to_meet(config: RunConfig, given: Collection[str]) -> Overlay | Non
     has_sites = config.data is not None or config.dataset == OWN
     is_tuned = config.defaults == "best" and config.revision > 5 and not config.privacy.is_on
     has_open_classes = not config.classes and _wants_classes(config, given)
-    has_choices = has_open_classes or _has_open_aspect(config, given)
+    has_choices = has_open_classes or _has_open_aspect(config)
     is_open = config.model is None or (model_kind(config.model).is_site_model and has_choices)
     if has_sites and is_tuned and is_open and not config.start_from:
         with suppress(OverlayError):  # preparing the run reports it
@@ -270,8 +291,8 @@ def _color_share(site: SiteImages) -> float:
     return site.has_color if site.color_share is None else site.color_share / _SHARE_STEPS
 
 
-def _of_running(address: str, keys: Keyring | None) -> list[Survey]:
-    """Returns a survey that leads to the model and the classes of the running node at `address`."""
+def _of_running(address: str, keys: Keyring | None) -> Others | None:
+    """Returns what leads to the model, classes and form of the running node at `address`."""
     with suppress(TransportError, RemoteProtocolError, ConfigError):
         told = flat(tables_of(joining.ask(address, joining.WORD_S, keys).config, address))
         name, classes = str(told.get("model")), told.get("classes")
@@ -279,7 +300,8 @@ def _of_running(address: str, keys: Keyring | None) -> list[Survey]:
             is_used = told.get("train.conditional") is True
             names = classes if is_used and isinstance(classes, list) else []
             labels = Counter(dict.fromkeys(map(str, names), _PLENTY))
-            form = {key: told[key] for key in FORM_KEYS if key in told}
+            form = told_form(told)
             site = with_settings(RunConfig(), form).site
-            return [Survey(model(name).image_shape, labels, 0, site.aspect or SQUARE, site.units)]
-    return []
+            survey = Survey(model(name).image_shape, labels, 0, site.aspect or SQUARE, site.units)
+            return Others([survey], form)
+    return None

@@ -7,6 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from p2pgan.config._told_form import told_form
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
 from p2pgan.daemon import directory as directories
@@ -92,7 +93,10 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     plain = with_model(config)
     given = flat(sources.given())
     is_new = there is None and not is_stored(sources)
-    with other_sites(config, given, options, say, is_new=is_new) as facts:
+    with other_sites(config, given, options, say, is_new=is_new) as (sites, form):
+        _warn_of_overrides(_changes_to(form, given), say)
+        config = with_settings(config, {key: form[key] for key in form if key not in given})
+        facts = {"sites": sites, "has_met": True, "given": form | given} if sites else {}
         best = resolved(config, sources, "daemon", say, **facts).values if is_new else {}
         config = with_settings(config, best)
         if facts:
@@ -259,6 +263,7 @@ def _joining(
     charter = joining.ask(member, keys=_keys_to_join(sources.config(), options))
     directory = joining.own_folder(options.out, charter)
     common = joining.settings_of(charter)
+    _warn_of_overrides(_changes_to(told_form(flat(common)), flat(sources.given())), say)
     _check_same_code(flat(sources.given()), flat(common))
     layers = [(common, f"the run at {member}")]
     if options.resume:
@@ -334,8 +339,21 @@ def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:
 def _warn_of_own_settings(given: Mapping[str, Any], say: Say) -> None:
     """Warns if the user of a joining node has set keys that override the run's settings."""
     local = {*LOCAL_KEYS, "dataset"}
-    if own := keys_without_code({key: value for key, value in given.items() if key not in local}):
-        names = ", ".join(f"`{key}`" for key in sorted(own))
+    own = keys_without_code({key: value for key, value in given.items() if key not in local})
+    _warn_of_overrides(own, say)
+
+
+def _changes_to(form: Mapping[str, Any], given: Mapping[str, Any]) -> list[str]:
+    """Returns the keys of a run's `form` for which the user has given other values.
+
+    A plan is told only in part, so reading the images finds out whether it changes the units.
+    """
+    return [key for key in form.keys() - {"site.plan"} if given.get(key, form[key]) != form[key]]
+
+
+def _warn_of_overrides(keys: Collection[str], say: Say) -> None:
+    if keys:
+        names = ", ".join(f"`{key}`" for key in sorted(keys))
         say(f"warning: your values of {names} override those of the run that you join")
 
 

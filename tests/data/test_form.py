@@ -104,6 +104,36 @@ def test_malformed_values_are_refused(key, value):
         with_settings(RunConfig(), {key: value})
 
 
+@pytest.mark.parametrize(
+    "text", ["0..1e300", "-3e38..3e38", "0\r\n..5", "0.. 5", "0..1  floats", "0..1_0"]
+)
+def test_units_are_plain_numbers_that_float32_holds(text):
+    assert units_of(text) is None
+
+
+def test_all_accepted_units_give_finite_values(rng):
+    for black, white in rng.choice([-1, 1], (200, 2)) * 10 ** rng.uniform(36, 39, (200, 2)):
+        if units := units_of(f"{black}..{white}"):
+            assert np.isfinite(in_units(np.float32([-1, 0, 1]), units)).all()
+
+
+@pytest.mark.parametrize("offset", [0, 2**15])
+def test_a_private_run_takes_no_offset_from_the_pixels_but_tells_of_it(tmp_path, rng, offset):
+    values = rng.integers(100, size=(20, 8, 8))
+    values[:, :2] = -1000
+    np.save(tmp_path / "ct.npy", (values + offset).astype("u2" if offset else "i2"))
+    given, right = (
+        {"privacy.epsilon": 8.0, "site.window": "soft-tissue"},
+        f"{offset - 160}..{offset + 240}",
+    )
+    config, said = new_run(tmp_path / "ct.npy", **given), []
+    assert config.site.units == "-160..240"
+    own_images(with_settings(config, {"site.units": right}), (1, 8, 8), said.append)
+    assert "site.units" not in str(said)
+    own_images(config, (1, 8, 8), said.append)
+    assert (f"site.units={right}" in str(said)) == bool(offset)
+
+
 def assert_values_return(config, real):
     units = units_of(config.site.units)
     files = [encoded(image) for image in in_units(ideal_samples(config, SIDE), units)]
@@ -153,6 +183,10 @@ def scan(rng, kind):
     if kind == "marked":
         ImageDraw.Draw(image).line((x, y, x + 25, y + 10), "yellow")
         ImageDraw.Draw(image).rectangle((2, 2, 14, 7), "cyan")
+    elif kind == "object":
+        image = Image.fromarray(rng.integers(40, 220, (96, 96), "u1")).convert("RGB")
+        side = int(rng.integers(15, 30))
+        ImageDraw.Draw(image).ellipse((x, y, x + side, y + side), ["red", "green"][x % 2])
     elif kind == "cell":
         image = Image.fromarray(rng.integers(9, size=(96, 96), dtype="u1")).convert("RGB")
         ImageDraw.Draw(image).ellipse((x, y, x + 9, y + 9), "green")
@@ -168,6 +202,7 @@ def scan(rng, kind):
         ([{"pale": 3, "gray": 7}], 3),
         ([{"pale": 2}, {"gray": 18}], 3),
         ([{"cell": 8}], 3),
+        ([{"object": 2, "gray": 8}], 3),
     ],
 )
 def test_a_run_has_color_only_if_it_is_more_than_a_little(tmp_path, rng, suffix, sites, channels):

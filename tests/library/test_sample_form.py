@@ -136,11 +136,11 @@ def test_the_most_daemons_hear_that_their_units_differ(units):
 
 
 def test_a_newcomer_is_told_the_form_and_nothing_else_of_a_site(monkeypatch):
-    form = {"fit": "pad", "aspect": "5:2", "units": "0..4095"}
+    form = {"fit": "pad", "aspect": "5:2", "units": "0..4095", "window": "0..4095"}
     given = {"model": "mlp-digits", "site": form | {"labels": "private.csv"}}
     told = told_settings(with_settings(RunConfig(), given))
     charter = Charter(run="run", config=told, overlay="", members=())
     assert tomllib.loads(told)["site"] == settings_of(charter)["site"] == form
     monkeypatch.setattr("p2pgan.daemon.joining.ask", lambda *_: charter)
-    (late,) = _of_running("a running node", None)
+    (late,) = _of_running("a running node", None).sites
     assert (late.aspect, late.units) == ("5:2", "0..4095")

@@ -12,11 +12,12 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
-from p2pgan.config._sample_form import SQUARE, sample_size, units_of
+from p2pgan.config._sample_form import SQUARE, sample_size
 from p2pgan.config._windows import CT_WINDOWS, PLANES, Plan, Window, window_of
 from p2pgan.data.images import _levels
 from p2pgan.data.images._rules import RULES, changed_rules
 from p2pgan.data.images._survey import FEW_SHARE, Findings
+from p2pgan.data.images._units import units_misfits
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.sources import Arrays, findings_of, images_at
 from p2pgan.errors import DataError
@@ -241,11 +242,7 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
         lines.append(
             f"{tinted:,} of {total:,} files lose their color, as the model is gray{remedy}"
         )
-    if rules.units and found.levels and units_of(found.units) != units_of(rules.units):
-        lines.append(
-            f"the run's samples have the units {rules.units} (`site.units`), but these images have "
-            f"{found.units or 'no common ones'}"
-        )
+    lines += units_misfits(found.levels, total)
     if shape[0] == 3 and 0 < found.colored <= FEW_SHARE * total and rules.color == "auto":
         lines.append(
             f"only {found.colored:,} of {total:,} files have color; with `site.color=gray`, a new "

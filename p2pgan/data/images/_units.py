@@ -8,11 +8,12 @@ from typing import Final
 import numpy as np
 from PIL import Image
 
-from p2pgan.config._sample_form import Units
+from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config._windows import Plan, window_of
 from p2pgan.data.images import _levels, _tiff
 from p2pgan.data.images._levels import Levels, Values
 from p2pgan.data.images._rules import RULES, changed_rules
+from p2pgan.text.escaping import shell_word
 
 _AGREEING_SHARE: Final = 0.95
 """The share of all files that must have the same units, so that a few strays decide nothing."""
@@ -26,27 +27,51 @@ def common_units(files: Sequence[Sequence[Levels]], total: int) -> str | None:
 
     `files` has the measures of those of the `total` files that have more than 8 bits.
     """
+    units = _private_units(files, total) if RULES.get().is_private else _measured(files, total)
+    return str(units) if units and units_of(str(units)) else None
+
+
+def units_misfits(files: Sequence[Sequence[Levels]], total: int) -> list[str]:
+    """Returns a line for the images' owner if they are not stored in the run's `site.units`."""
     rules = RULES.get()
-    if rules.is_private:
-        return _private_units(files, total)
-    windows = {**_levels.agreed(files), **(rules.plan.windows if rules.plan else {})}
+    if not files or (wanted := units_of(rules.units)) is None:
+        return []
+    found = _measured(files, total)
+    # Floats hold whole numbers too.
+    if found and str(wanted) in (str(found), str(found._replace(are_floats=True))):
+        return []
+    line = (
+        f"the run's samples have the units {wanted} (`site.units`), but these images have "
+        f"{found or 'no common ones'}"
+    )
+    if found and rules.is_private:
+        setting = shell_word(f"site.units={found}")
+        line += f"; a private run takes no units from the pixels, so give a new run `{setting}`"
+    return [line]
+
+
+def _measured(files: Sequence[Sequence[Levels]], total: int) -> Units | None:
+    """Returns the stored values that nearly all files have for black and white."""
+    rules = RULES.get()
+    windows = {} if rules.is_private else _levels.agreed(files)
+    windows |= rules.plan.windows if rules.plan else {}
     with changed_rules(plan=Plan(windows)):
         of_files = [{*map(_units_of_image, file)} for file in files]
     votes = Counter(own.pop() for own in of_files if len(own) == 1)
     for units, count in votes.most_common(1):
         if units and count >= _AGREEING_SHARE * total:
-            return str(units)
+            return units
     return None
 
 
-def _private_units(files: Sequence[Sequence[Levels]], total: int) -> str | None:
+def _private_units(files: Sequence[Sequence[Levels]], total: int) -> Units | None:
     """Returns the units that `site.window` and most files' headers give, whatever the pixels."""
     window = window_of(RULES.get().window)
     if window is None or 2 * len(files) <= total:
         return None
     are_negatives = 2 * sum(file[0].is_negative for file in files) > total
     black, white = reversed(window) if are_negatives else window
-    return str(Units(black, white, are_floats=abs(white - black) < _levels.WHITES[0]))
+    return Units(black, white, are_floats=abs(white - black) < _levels.WHITES[0])
 
 
 def _units_of_image(levels: Levels) -> Units | None:
