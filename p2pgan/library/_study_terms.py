@@ -18,6 +18,9 @@ from p2pgan.user_code import is_own
 _PROGRESS_BYTES_S: Final = 8000
 """The bytes of status messages that a site sends in a second, with many sites."""
 
+_NOTABLE_FACTOR: Final = 1.2
+"""The terms say so if faster machines can have this many times the founder's rounds."""
+
 ENDED: Final = (
     "this study has ended: a site that joins now gets the result, and nothing is learned from its "
     "images unless a steward runs `p2pgan study extend`"
@@ -144,9 +147,9 @@ def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
     """
     sites = max(members.terms.sites, len({*members.current, site.name}))
     codec = codec_under(members.terms, plan)
-    every = plan.exchange_every
+    every, round_s = plan.exchange_every, usual_round_s(sites, codec.bytes)
     if members.terms.is_paced:
-        every = iterations_in(usual_round_s(sites, codec.bytes), members.iteration_s, every)
+        every = iterations_in(round_s, members.iteration_s, every)
     rounds = -(-_iterations(members, plan, site) // every)
     member = 4 * codec.values + (rounds - 1) * codec.bytes
     founder = member + codec.bytes + 4 * plan.model.generator.size
@@ -164,4 +167,7 @@ def _traffic_line(members: Members, plan: Experiment, site: SiteFile) -> str:
     line = f"traffic: about {bytes_text(out + progress)} out and {bytes_text(in_ + progress)} in"
     if members.terms.is_paced:
         line += " (less on a slow link)"
+        most = members.limit_s / round_s / max(1, rounds) if members.terms.ends_together else 0
+        if most >= _NOTABLE_FACTOR:
+            line += f", or up to {most:,.1f} times that among faster machines"
     return line if sites == 2 else f"{line}, with {sites} sites; {other}"

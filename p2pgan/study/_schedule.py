@@ -7,10 +7,12 @@ each site has its own time and pace.
 
 import math
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import Final
 
+from p2pgan.protocol._time_limit import TimeLimit
 from p2pgan.run.experiment import Experiment
-from p2pgan.study.replica import Replica, Result
+from p2pgan.study.replica import PRESENT_S, Replica, Result
 from p2pgan.text.wording import count_text, duration_text
 
 _LEAD_SHARE: Final = 0.25
@@ -40,6 +42,9 @@ class Schedule:
         self._awaited, self._awaited_s = "", 0.0
         self.waits_s = defaultdict[str, float](float)
         """For how long this site has waited for each other since its last round."""
+        self._patience_s = max(replica.members.terms.wait_s, PRESENT_S)
+        self._standing: dict[str, tuple[int, float]] = {}
+        """The iterations that each awaited site has left, and since when it is awaited at those."""
 
     def goal(self, site: str) -> int:
         """Returns the iterations that are planned for a site."""
@@ -62,15 +67,32 @@ class Schedule:
     def keep_time(self, now_s: float, *, is_held_up: bool) -> None:
         """Lets the time run, unless the site is held up, as it is while it reaches no other."""
         self._since_s = math.inf if is_held_up else min(self._since_s, now_s)
+        if is_held_up:
+            self._standing.clear()
 
     def spend(self, now_s: float) -> float:
         """Returns the seconds to add to the site's status for the round that ends now."""
-        replica, limit = self._replica, self._replica._time_limit()
+        used_s = self._running_limit(now_s).used_s(now_s)
+        self._since_s = now_s
+        return used_s - self._replica.status.trained_s
+
+    def _running_limit(self, now_s: float) -> TimeLimit:
+        limit = self._replica._time_limit()
         limit.start(self._since_s)
         if self._is_shared:
             limit.hear(self._common_s(), now_s)
-        self._since_s = now_s
-        return limit.used_s(now_s) - replica.status.trained_s
+        return limit
+
+    def is_early(self, now_s: float) -> bool:
+        """Returns whether another round now would send more than the study's terms announce.
+
+        If rounds cannot grow longer, a fast site spreads the planned ones over the whole time.
+        """
+        members = self._replica.members
+        if not self.is_open_ended or members.terms.is_paced:
+            return False
+        planned_s = max(0, self.left(self._replica.name)) * members.iteration_s
+        return planned_s < self._running_limit(now_s).left_s(now_s)
 
     def _common_s(self) -> float:
         """Returns the time that two sites have reached, so that no single one can end a study."""
@@ -86,7 +108,7 @@ class Schedule:
         """Returns how many of a round's `length` iterations come before the site's end."""
         if not self.is_open_ended:
             return min(length, max(0, self.left(self._replica.name)) or length)
-        fitting = self._replica._time_limit().left_s(now_s) / max(iteration_s, 1e-3)
+        fitting = self._running_limit(now_s).left_s(now_s) / max(iteration_s, 1e-3)
         return min(length, max(1, math.ceil(fitting)))
 
     # -- scores ------------------------------------------------------------------------------------
@@ -115,12 +137,12 @@ class Schedule:
         return self._is_shared and not self._replica.members.limit_s
 
     def _others_left(self, now_s: float) -> dict[str, int]:
-        replica = self._replica
+        replica, stalled = self._replica, self.stalled(now_s)
         return {
             site: left
             for site in replica.present(now_s)
             if site != replica.name and not replica.statuses[site].is_done
-            if (left := self.left(site)) > 0
+            if site not in stalled and (left := self.left(site)) > 0
         }
 
     def awaited(self, length: int, now_s: float) -> str:
@@ -136,7 +158,24 @@ class Schedule:
         lead = min(length, _LEAD_SHARE * own)
         lagging = [site for site, left in others.items() if self._due(site, left) > own + lead]
         self._awaited, self._awaited_s = max(lagging, key=others.__getitem__, default=""), now_s
+        self.note_wait(lagging, now_s)
         return self._awaited
+
+    def note_wait(self, sites: Iterable[str], now_s: float) -> None:
+        """Notes that this site cannot go on until `sites` do."""
+        for site in sites if self._is_shared else ():
+            self._standing.setdefault(site, (self.left(site), now_s))
+
+    def stalled(self, now_s: float) -> set[str]:
+        """Returns the online sites that were awaited in vain for `wait_s`, until they move."""
+        replica, present = self._replica, self._replica.present(now_s)
+        self._standing = {
+            site: (left, since_s)
+            for site, (left, since_s) in self._standing.items()
+            if site in present and left == self.left(site) and not replica.statuses[site].is_done
+        }
+        latest_s = now_s - self._patience_s
+        return {site for site, (_, since_s) in self._standing.items() if since_s <= latest_s}
 
     def _due(self, site: str, left: int) -> float:
         """Returns the iterations that this site should have left while `site` has `left`.
@@ -174,6 +213,14 @@ class Schedule:
         limit_s = replica.members.limit_s
         used, whole = map(duration_text, (min(replica.status.trained_s, limit_s), limit_s))
         return f"iterations after {used} of {whole}: {', '.join(counts)}"
+
+    def stall_warnings(self, now_s: float) -> list[str]:
+        return [
+            f"warning: `{site}` is online but has made no progress for "
+            f"{duration_text(self._patience_s)}, so this site trains on without it; the result "
+            "waits for it unless it is stopped, or a steward runs `p2pgan study remove`"
+            for site in sorted(self.stalled(now_s))
+        ]
 
     def shortfalls(self, result: Result) -> list[str]:
         """Returns a line for each site that was cut short, or has trained far less than another."""

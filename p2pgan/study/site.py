@@ -489,6 +489,10 @@ class _Site:
             if (slower := schedule.awaited(length, now_s)) and waiting in ("", "training"):
                 is_stuck = schedule.waits_s.get(slower, 0) > _SLOW_WAIT_S
                 waiting = f"waiting for `{slower}` to keep up" if is_stuck else "training"
+            if not waiting and schedule.is_early(now_s):
+                waiting = "training"
+            for line in schedule.stall_warnings(now_s):
+                self._say(line)
             is_helping = waiting and not obstacle and self._has_busy_partner(now_s)
         self._enter(_HELPING if is_helping else waiting or "training")
         if is_helping:
@@ -531,9 +535,12 @@ class _Site:
         """
         replica, present = self._replica, self._replica.present(now_s)
         busy = {site for site in present if not replica.statuses[site].is_done}
+        busy -= self._schedule.stalled(now_s)
         if not busy or (waiting and self._plan.config.privacy.is_on):  # the budget is spent
             return waiting
-        return "training" if busy - self._trainer.active(replica, present) else ""
+        overdue = busy - self._trainer.active(replica, present)
+        self._schedule.note_wait(overdue, now_s)
+        return "training" if overdue else ""
 
     def _has_busy_partner(self, now_s: float) -> bool:
         """Returns whether another site of this one's pool still trains.

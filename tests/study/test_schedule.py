@@ -14,9 +14,14 @@ from tests.study.world import VALUES, Site, founded
 EVERY, GOAL, LIMIT_S = 4, 120, 200
 
 
-def scheduled(name, *, limit_s=0, sites=(1, 3, 1), ends_together=True, is_private=False):
+def scheduled(
+    name, *, limit_s=0, sites=(1, 3, 1), ends_together=True, is_private=False, is_paced=True
+):
     replica = Site(name, founded(limit_s=limit_s)).replica
-    replica.members.terms = replace(replica.members.terms, ends_together=ends_together)
+    replica.members.terms = replace(
+        replica.members.terms, ends_together=ends_together, is_paced=is_paced
+    )
+    replica.members.iteration_s = LIMIT_S / GOAL
     config = SimpleNamespace(iterations=GOAL, privacy=SimpleNamespace(is_on=is_private))
     plan = SimpleNamespace(config=config, model=SimpleNamespace(sites=sites), exchange_every=EVERY)
     return replica, Schedule(replica, plan)
@@ -42,7 +47,7 @@ def played(iteration_s, late_s=0, **terms):
             if replica.is_out_of_time or not (schedule.is_open_ended or schedule.left(name)):
                 replica.declare(is_done=True)
                 ends_s[name] = now_s
-            elif not schedule.awaited(length, now_s):
+            elif not (schedule.awaited(length, now_s) or schedule.is_early(now_s)):
                 rounds[name] = length, now_s + length * iteration_s[name]
     assert ends_s.keys() == sites.keys()
     return first.iterations(), ends_s
@@ -72,6 +77,15 @@ def test_with_minutes_each_does_what_it_can_and_a_late_one_ends_with_the_others(
         assert made[name] * each_s == ends_s[name] - (late_s if is_late else 0)
         leeway_s = EVERY * max(iteration_s.values()) if is_late else 0
         assert LIMIT_S <= ends_s[name] < LIMIT_S + each_s + leeway_s
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_with_a_given_period_no_site_exceeds_the_planned_rounds_or_ends_early(seed):
+    iteration_s, late_s = drawn(seed)
+    made, ends_s = played(iteration_s, late_s, limit_s=LIMIT_S, is_paced=False)
+    assert max(made.values()) <= GOAL + 1
+    assert made["a"] >= min(GOAL, LIMIT_S / iteration_s["a"])
+    assert min(ends_s.values()) >= LIMIT_S
 
 
 def test_in_an_older_study_each_site_has_its_own_time_and_pace():

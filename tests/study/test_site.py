@@ -210,6 +210,24 @@ def test_without_a_site_model_a_fast_site_waits_for_a_slow_one(site, replicas):
     assert (site._step(), site.done) == (True, [4, 4, 2])
 
 
+@pytest.mark.parametrize("sites", [(), (1, 3, 1)])
+def test_an_online_site_without_progress_is_awaited_only_for_a_while(site, replicas, sites):
+    def rounds_at(now_s):
+        site_module.time.monotonic = lambda: now_s
+        return sum(site._step() for _ in range(10))
+
+    a, b, _ = replicas
+    a.members.terms = msgspec.structs.replace(a.members.terms, ends_together=True)
+    a.present, a.obstacle, said = lambda *_: ["a", "b"], lambda _: "", []
+    site._plan, site._scored, site._say = plan_of(sites=sites), 9, said.append
+    site._plan.config.iterations, site._trainer = 400, trainer_of(site._plan)
+    assert [rounds_at(0), rounds_at(59), said] == [2, 0, ["training"]]
+    assert rounds_at(60) == 10
+    assert "`b` is online but has made no progress" in said[-1]
+    trains(a, b, 4)
+    assert rounds_at(61) == 2
+
+
 def test_a_removed_or_doubled_site_stops_before_it_trains(site, replicas):
     site._replica.is_twin = True
     with pytest.raises(ConfigError, match="runs twice"):
