@@ -11,6 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.inspect.progress import left_text
 from p2pgan.library.paths import data_dir
 from p2pgan.record._young import ITERATIONS_MIN
+from p2pgan.run._scoring_time import CLOSING_SCORINGS, sample_s
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, has_own
@@ -30,6 +31,9 @@ _TWIN_COST: Final = 1.5
 
 _TRAINING_SHARE: Final = 0.88
 """The share of a time limit that the start, scores, previews and checkpoints leave to training."""
+
+_ROUNDS_SHARE: Final = 0.95
+"""The share that trains of the time from a run's first round to its last."""
 
 
 class Forecast(NamedTuple):
@@ -73,16 +77,30 @@ class Forecast(NamedTuple):
         plan = self.experiment
         return max(0, plan.model.family.cheap_iterations(plan.config, plan.shards.values()) - done)
 
-    def _lines_in(self, minutes: float, done: int = 0) -> list[str]:
-        """Returns the `lines` of a run in lockstep that has so much time left."""
-        fitting = self._fitting(_TRAINING_SHARE * 60 * minutes, done)
-        return self.lines(math.ceil(fitting), _done=done) + self._too_short(minutes, fitting, done)
+    def _lines_in(self, minutes: float, done: int = 0, spent_s: float = 0.0) -> list[str]:
+        """Returns the `lines` of a run in lockstep whose start took `spent_s` of its `minutes`."""
+        plan, limit_s = self.experiment, 60 * minutes
+        closing_s = CLOSING_SCORINGS * sample_s(plan) * plan.config.score.samples
+        left_s = limit_s - spent_s - min(closing_s, limit_s / 2)
+        rounds_s = max(left_s, self.iteration_s)
+        fitting = self._fitting(_ROUNDS_SHARE * rounds_s, done)
+        warnings = self._too_short(rounds_s / 60, fitting, done, other_s=spent_s + closing_s)
+        return self.lines(math.ceil(fitting), _done=done) + warnings
 
-    def _too_short(self, minutes: float, iterations: float, done: int = 0) -> list[str]:
+    def _too_short(
+        self,
+        minutes: float,
+        iterations: float,
+        done: int = 0,
+        *,
+        other_s: float = 0.0,
+        is_virtual: bool = False,
+    ) -> list[str]:
         """Returns the warning of `too_short`, for a model that counts its iterations from 0."""
         plan = self.experiment
-        is_new = not plan.config.start_from and shortness(plan.model, plan.random_vectors["G"])
-        return too_short(minutes, iterations, done) if is_new else []
+        if plan.config.start_from or not shortness(plan.model, plan.random_vectors["G"]):
+            return []
+        return too_short(minutes, iterations, done, other_s=other_s, is_virtual=is_virtual)
 
     def lines(self, iterations: int | None = None, *, _done: int = 0) -> list[str]:
         """Returns lines for the user on the model and the expected time and traffic.
@@ -134,16 +152,28 @@ class Forecast(NamedTuple):
         return [*lines, *notice(experiment)]
 
 
-def too_short(minutes: float, iterations: float, done: int = 0) -> list[str]:
-    """Returns a warning if the `iterations` that fit into `minutes` are too few for images."""
+def too_short(
+    minutes: float,
+    iterations: float,
+    done: int = 0,
+    *,
+    other_s: float = 0.0,
+    is_virtual: bool = False,
+) -> list[str]:
+    """Returns a warning if the `iterations` that fit into `minutes` are too few for images.
+
+    Args:
+        other_s: what the run's start and end take of its time limit, beside these `minutes`.
+        is_virtual: whether the time is virtual, so that images of any size take equally long.
+    """
     if done + iterations >= ITERATIONS_MIN:
         return []
-    enough = math.ceil(minutes * (ITERATIONS_MIN - done) / iterations)
+    enough = math.ceil(minutes * (ITERATIONS_MIN - done) / iterations + other_s / 60)
     warning = (
         f"warning: the time is too short for the {ITERATIONS_MIN} iterations that images need to "
         f"become recognizable; give at least `--minutes {enough}`"
     )
-    return [warning if done else f"{warning}, or a smaller `--size`"]
+    return [warning if done or is_virtual else f"{warning}, or a smaller `--size`"]
 
 
 def _table_warnings(experiment: Experiment) -> Iterator[str]:
@@ -211,9 +241,8 @@ def brief(config: RunConfig, say: Say, *, is_virtual: bool = False) -> RunConfig
         experiment = forecast.experiment
         if is_virtual and config.minutes:
             fitting = experiment.limit_s / config.virtual.iteration_s
-            lines = forecast.lines(math.ceil(fitting)) + forecast._too_short(
-                config.minutes, fitting
-            )
+            lines = forecast.lines(math.ceil(fitting))
+            lines += forecast._too_short(config.minutes, fitting, is_virtual=True)
         else:
             lines = forecast.lines()
     elif model_kind(config.model).is_fitted:

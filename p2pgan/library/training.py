@@ -116,7 +116,8 @@ def train_sites(
         forecast = survey_run(config, say)
     if minutes or not resume:
         done = config.iterations if resume else 0
-        for line in forecast._lines_in(minutes, done) if minutes else forecast.lines():
+        spent_s = time.monotonic() - start_s
+        for line in forecast._lines_in(minutes, done, spent_s) if minutes else forecast.lines():
             say(line)
     previews, limit = _Previews(say), WallLimit(minutes or 0, start_s)
 

@@ -3,6 +3,7 @@
 import re
 import tomllib
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -11,7 +12,8 @@ from typer.testing import CliRunner
 from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from
 from p2pgan.library._comparing_time import timed
-from p2pgan.library.briefing import Forecast
+from p2pgan.library.briefing import Forecast, brief
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.study.folder import StudyFolder
@@ -61,6 +63,7 @@ def begun(tmp_path, monkeypatch):
         assert configs, result.exception
         return configs[0]
 
+    monkeypatch.setattr("p2pgan.library.training.time", SimpleNamespace(monotonic=lambda: 0.0))
     monkeypatch.setattr(Forecast, "of", forecast)
     monkeypatch.setattr(Simulation, "__init__", begin)
     monkeypatch.setattr("p2pgan.library._comparing.timed", plan)
@@ -123,3 +126,36 @@ def test_a_short_run_names_at_its_start_a_time_that_suffices(begun, command):
     begun(f"{COMMANDS[command]} --minutes {minutes} --set batch_size=24")
     (enough,) = re.findall(r"too short .* `--minutes (\d+)`", begun.output)
     assert 300 <= 60 * int(enough) / ITERATION_S[24] < 600
+
+
+@pytest.mark.parametrize(("spent_s", "closing_s"), [(50, 0), (0, 50), (500, 200)])
+def test_the_start_and_the_end_of_a_run_count_toward_its_time(
+    begun, monkeypatch, spent_s, closing_s
+):
+    def said(minutes):
+        clock = SimpleNamespace(monotonic=iter([0, spent_s]).__next__)
+        monkeypatch.setattr("p2pgan.library.training.time", clock)
+        begun(f"train north --minutes {minutes} --set batch_size=24 --set score.samples=100")
+        return begun.output
+
+    monkeypatch.setattr("p2pgan.library.briefing.sample_s", lambda _: closing_s / 400)
+    (enough,) = re.findall(r"too short .* `--minutes (\d+)`", said(2))
+    assert "too short" not in said(enough)
+    (announced,) = re.findall(r"for (\d+) iterations", begun.output)
+    assert 300 <= int(announced) <= (60 * int(enough) - spent_s - closing_s) / ITERATION_S[24]
+
+
+def test_a_smaller_size_is_not_advised_in_virtual_time(begun):
+    config, said = with_settings(begun("train north -i 2"), {"minutes": 0.001}), []
+    brief(config, said.append, is_virtual=True)
+    assert "too short" in said[-1]
+    assert "--size" not in said[-1]
+
+
+@pytest.mark.parametrize(
+    "length", ["--minutes 5", "--minutes 5 --set exchange_every=4", "--iterations 99"]
+)
+def test_a_studys_terms_tell_if_faster_machines_send_more(begun, monkeypatch, length):
+    monkeypatch.setitem(ITERATION_S, 6, 5.0)
+    begun(f"{COMMANDS['study']} {length} --set batch_size=6")
+    assert ("among faster machines" in begun.output) == (length == "--minutes 5")
