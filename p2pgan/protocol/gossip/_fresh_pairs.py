@@ -149,6 +149,11 @@ class FreshPairs(Strategy):
     def is_waiting(self) -> bool:
         return bool(self._awaited)
 
+    @property
+    def slowest_transfer_s(self) -> float:
+        """The usual time of a transfer on the node's slowest link; 0 if none is known."""
+        return max([0.0, *(min(one.transfers_s, default=0.0) for one in self._partners.values())])
+
     def trained(self, iterations: int) -> None:
         """Adds a round of this length to the progress of the node's networks."""
         whole = self._pace.agreed.length * (_WHOLE_SHARE if self._pace.limit.is_set else 1)
@@ -228,6 +233,8 @@ class FreshPairs(Strategy):
             return late < _LATE_MAX
         if not self._is_slow(partner):
             return late <= _LATE_MAX
+        if min(partner.transfers_s) > self._pace.left_s:  # it would only delay the last step
+            return False
         owed = [
             other
             for other, one in self._partners.items()

@@ -37,6 +37,9 @@ _WAITS_MAX: Final = 30
 
 _REFUSALS_MAX: Final = 3
 
+_NEGLIGIBLE: Final = 0.003
+"""Networks that count less against the root's are not sent, since all would wait for them."""
+
 
 def _height(branch: Branch) -> tuple[int, int, int, str]:
     """Orders trees. A hash breaks ties, since nodes often finish in the order of their ids."""
@@ -66,6 +69,8 @@ class LastMean:
         self._lost_s: dict[str, float] = {}
         self._sent: dict[str, float] = {}
         """When networks were sent to each neighbor that may not have them yet."""
+        self._transfer_s = 0.0
+        """The time of a transfer on the node's slowest link, in which nothing may be heard."""
         self._refusals: dict[str, int] = {}
         self._is_sound = False
         self._weight, self._progress = 0.0, 0
@@ -79,9 +84,9 @@ class LastMean:
         """The rounds of the step that are over. The log counts all of it as one."""
         self.is_over = False
 
-    def begin(self, progress: int | None, trained_s: float) -> None:
+    def begin(self, progress: int | None, trained_s: float, transfer_s: float = 0.0) -> None:
         """Takes part with networks of this `progress`, which is `None` if they have diverged."""
-        self._is_sound = progress is not None
+        self._is_sound, self._transfer_s = progress is not None, transfer_s
         self._weight, self._progress = float(self._is_sound), progress or 0
         self._began_s = self._asked_s = self._core.now
         self._until_s = self._began_s + max(_WAITS_MAX * self._silence_s, trained_s)
@@ -169,7 +174,7 @@ class LastMean:
 
     def _present(self) -> list[str]:
         """Returns the connected neighbors that answer, and that have not refused our networks."""
-        since_s, present = self._core.now - self._silence_s, []
+        since_s, present = self._core.now - self._silence_s - self._transfer_s, []
         for peer in self._neighborhood.ready():
             branch = self._branches.get(peer)
             heard_s = max(self._heard_s.get(peer, 0.0), self._began_s)
@@ -215,7 +220,7 @@ class LastMean:
             (nets,) = self.settings.groups
             own = Arrival(peer=us, exchange="", nets=nets, round=round, data=b"", purpose="adopt")
             self._hold(replace(own, origin=us, number=nodes))
-        elif self._weight:
+        elif self._weight * discount(self._progress, self._own.progress) > _NEGLIGIBLE:
             weight = min(max(self._weight, LEAST_WEIGHT), MOST_WEIGHT)
             self._send(
                 parent, Parcel(purpose="average", weight=weight, number=self._progress), round
@@ -248,7 +253,9 @@ class LastMean:
         self.is_over = agree and not self._expects_a_return()
 
     def _is_sending(self, peer: str) -> bool:
-        return peer in self._sent and self._exchanges.is_moving(peer, self._sent[peer])
+        if peer not in self._sent:
+            return False
+        return self._exchanges.is_moving(peer, self._sent[peer] + self._transfer_s)
 
     def _send(self, peer: str, parcel: Parcel, round: int) -> None:
         (nets,) = self.settings.groups

@@ -97,6 +97,11 @@ class Pace:
         return _round_s(self.agreed)
 
     @property
+    def left_s(self) -> float:
+        """The time that was left when the node's round began; infinite without a limit."""
+        return self.limit.limit_s - self.used_s
+
+    @property
     def is_out_of_time(self) -> bool:
         return self.used_s >= self.limit.limit_s
 
@@ -159,7 +164,7 @@ class Pace:
         elif self.limit.is_set and not self.iteration_s:
             length = 1  # a machine may be very slow, so a single iteration measures it first
         elif self.limit.is_set:
-            left_s = self.limit.limit_s - self.used_s + self.iteration_s
+            left_s = self.left_s + self.iteration_s
             fitting = int(min(SLACK * self.round_s, left_s) / self.iteration_s)
             length = max(1, min(self.agreed.length, fitting))
         else:

@@ -140,7 +140,7 @@ class LastMeanPeer(PairedPeer):
         self._enter(Cause.LAST_STEP)
         self._enter(Cause.BEGUN)
         progress = None if self._has_diverged else self._trade.progress[0]
-        self._last.begin(progress, self.used_s(self._core.now))
+        self._last.begin(progress, self.used_s(self._core.now), self._trade.slowest_transfer_s)
         self._end_round_of_last_step()
 
     def _end_round_of_last_step(self) -> None:

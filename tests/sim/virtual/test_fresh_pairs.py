@@ -122,6 +122,12 @@ def test_a_link_on_which_one_chunk_takes_many_rounds_is_used_in_training():
     assert merges(played, "0")
 
 
+def test_the_last_step_takes_one_transfer_for_a_node_that_is_far_behind():
+    played = play(four(transfer=30), minutes=5.0)
+    assert played.seconds < 300 + 1.2 * 30 * ROUND_S
+    assert played.agree
+
+
 def test_a_cluster_at_half_speed_keeps_its_weight():
     played = play(nx.barbell_graph(3, 0), dict.fromkeys("345", 0.5), minutes=1.0)
     assert np.median([one.weight for one in merges(played, "2") if one.peer == "3"]) > 0.4
@@ -168,7 +174,9 @@ def test_a_node_that_returns_only_for_the_last_step_does_not_undo_the_training(k
     graph, daemon = nx.Graph([(0, 3)]), {"checkpoint_every": 4}
     played = play(graph, {}, outage(kind, 10, 63), daemon=daemon, minutes=1.0)
     assert played.agree
-    assert played.of("0", VectorMixed)[-1].weight < 0.01
+    since = [body for at_s, body in played.records["0"] if at_s > 60]
+    assert sum(body.weight for body in since if isinstance(body, VectorMixed)) < 0.01
+    assert played.of("3", Averaged)[-1].origin == "0"
 
 
 @pytest.mark.parametrize("back_s", range(40, 46))
