@@ -69,8 +69,8 @@ def new(
         float | None,
         typer.Option(
             metavar="MINUTES",
-            help="How long to wait for an offline site at the end.  [default: a fifth of the "
-            "training time]",
+            help="How long to wait for an offline site at the end, or for one that makes no "
+            "progress.  [default: a fifth of the training time]",
         ),
     ] = None,
     scores: Scores = None,
