@@ -17,8 +17,8 @@ from torch import Tensor
 
 from p2pgan.gan.sites._joint.networks import JointGenerator
 
-_SOFT_SPREAD: Final = 0.35
-"""The spread of shapes from which the warp learns at the full rate. Rigid parts have about 0.1,
+_RIGID_SPREAD, _SOFT_SPREAD = 0.17, 0.35
+"""The spreads of shapes between which the warp's rate rises from zero. Rigid parts have about 0.1,
 medical scans 0.4 to 0.7, and landscapes 0.8."""
 
 _ROUND_MIN: Final = 4
@@ -28,7 +28,8 @@ _ROUND_MIN: Final = 4
 def softness_of(generator: JointGenerator, variances_D: Tensor) -> float:
     """Returns how soft images are, from 0 to 1, whose descriptions vary so much within a kind."""
     of_shape = variances_D[generator.channels + 1 :][: generator.WAVES]
-    return min(1.0, float(of_shape.mean().sqrt()) / _SOFT_SPREAD)
+    excess = float(of_shape.mean().sqrt()) - _RIGID_SPREAD
+    return min(1.0, max(0.0, excess / (_SOFT_SPREAD - _RIGID_SPREAD)))
 
 
 def shortfall(length: int, usual: int) -> float:
@@ -42,7 +43,7 @@ def factor(name: str, *, softness: float, stands_for: float = 1.0) -> float:
         return stands_for
     stride = math.sqrt(stands_for)  # noisy steps add up by the square root of their number
     if name.startswith("pose"):
-        return stride * softness**2
+        return stride * softness
     if name.startswith("bend"):
-        return stride * softness**4
+        return stride * softness**2
     return stride

@@ -15,8 +15,8 @@ def test_only_the_warp_slows_down_on_rigid_images():
         return {name.removesuffix("_bias"): one for name, one in factors.items() if one != 1}
 
     assert slowed(0.4) == {}
-    assert slowed(0.1).keys() == {"pose", "bend0", "bend1"}
-    assert slowed(0.1)["bend0"] < 0.01 < slowed(0.1)["pose"] < 0.1
+    assert slowed(0.1) == {"pose": 0, "bend0": 0, "bend1": 0}
+    assert 0 < slowed(0.25)["bend0"] < slowed(0.25)["pose"] < 1
 
 
 @pytest.mark.parametrize(
