@@ -196,7 +196,7 @@ def test_config_shows_what_a_run_gets():
     listed = json.loads(run("config", "--data", "north", "--data", "south", "--json").stdout)
     values = {setting["key"]: setting["value"] for setting in listed}
     assert (values["model"], values["algorithm"]) == ("joint-32", "gossip")
-    assert (values["train.loss"], values["exchange_every"]) == ("hinge", 8)
+    assert (values["train.loss"], values["exchange_every"]) == ("hinge", 4)
     assert '"hinge", plain "nonsaturating"' in run("config", "train.loss").stdout
 
 
