@@ -137,9 +137,11 @@ class LinkChanged(Body, frozen=True, kw_only=True):
     peer: str
     """Id of the peer."""
     outward: Way
-    """Route of our messages to the peer: our connection, the peer's, a relay, or none."""
+    """Route of our messages to the peer: `direct` (our connection), `reverse` (the peer's),
+    `relayed` or `none`."""
     inward: Way
-    """Route of the peer's messages to us: its connection, ours, a relay, or none."""
+    """Route of the peer's messages to us: `direct` (its connection), `reverse` (ours), `relayed`
+    or `none`."""
     relay: str | None = None
     """Id of the relay."""
     reason: str | None = None
