@@ -1,0 +1,71 @@
+"""The benchmarks' images come out alike from every packing of a publisher's files."""
+
+import io
+import random
+import zipfile
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from tools.studies import gossip
+from tools.studies.prepare import prepare
+
+REDS = {"AnnualCrop": 0, "Forest": 100, "River": 200}
+
+
+def encoded(mode, color, form="JPEG"):
+    Image.new(mode, (64, 64), color).save(data := io.BytesIO(), form)
+    return data.getvalue()
+
+
+TILES = [
+    (f"{name}/{name}_{number}.jpg", encoded("RGB", (red, 20 * number, 0)))
+    for name, red in REDS.items()
+    for number in range(1, 9)
+]
+
+
+def packed(path, files, top="EuroSAT_RGB"):
+    with zipfile.ZipFile(path, "w") as archive:
+        for name, data in files:
+            archive.writestr(f"{top}/{name}", data)
+    return path
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_packing_does_not_change_the_selection(tmp_path, seed):
+    shuffled = random.Random(seed).sample(TILES, len(TILES))
+    sources = [packed(tmp_path / "a.zip", TILES), packed(tmp_path / "b.zip", shuffled, "2750")]
+    with zipfile.ZipFile(sources[1]) as archive:
+        archive.extractall(tmp_path)
+    results = set()
+    for source in (*sources, tmp_path / "2750"):
+        checksum = prepare(source, out := source.with_suffix(".npz"), 12)
+        with np.load(out) as arrays:
+            results.add((checksum, arrays["images"].tobytes(), arrays["labels"].tobytes()))
+    assert len(results) == 1
+
+
+def test_the_benchmarks_read_shuffled_images_with_their_classes(tmp_path, monkeypatch):
+    monkeypatch.setattr(gossip, "JUDGING", 10)
+    prepare(packed(tmp_path / "a.zip", TILES), tmp_path / "a.npz", 20)
+    for part in gossip.read(tmp_path / "a.npz", 64):
+        assert part.pixels.shape == (10, 3, 64, 64)
+        assert part.pixels[:, 0].mean((1, 2)) == pytest.approx(100 * part.labels, abs=3)
+        assert part.labels.tolist() != sorted(part.labels)
+
+
+@pytest.mark.parametrize(
+    ("last", "words"),
+    [
+        ([], "at least 25"),
+        ([(f"test/{TILES[0][0]}", TILES[0][1])], "repeats file names"),
+        ([("River/bands.tif", b"no image")], "bands.tif cannot be read"),
+        ([("River/deep.png", encoded("I;16", 999, "PNG"))], "more than 8 bits"),
+    ],
+)
+def test_an_unfit_archive_is_refused(tmp_path, last, words):
+    with pytest.raises(SystemExit, match=words):
+        prepare(packed(tmp_path / "a.zip", TILES + last), tmp_path / "a.npz", 25)
+    assert not (tmp_path / "a.npz").exists()
