@@ -243,9 +243,11 @@ def commands_page() -> str:
 
 def commands(command: Any, name: str = "p2pgan") -> Iterator[tuple[str, Any]]:
     """Every visible command that is no group, by its full name."""
+    if command.hidden:
+        return
     if not hasattr(command, "commands"):
         yield name, command
-    elif not command.hidden:
+    else:
         for word, below in command.commands.items():
             yield from commands(below, f"{name} {word}")
 

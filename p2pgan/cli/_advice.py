@@ -12,7 +12,7 @@ _KEYS: Final = {f"--{key.replace('_', '-')}": key for key in RUN_OPTIONS} | {
 }
 """The setting that each run option stands for."""
 
-_OF_RUNS: Final = ("sample", "score", "audit", "export", "personalise")
+_OF_RUNS: Final = ("sample", "score", "audit", "export", "personalise", "personalize")
 """The commands that use the stored settings of a run."""
 
 _OF_STUDIES: Final = ("join", "run", "end", "extend")

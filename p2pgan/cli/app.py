@@ -68,6 +68,7 @@ app.command(rich_help_panel=RESULTS)(results.score)
 app.command(rich_help_panel=RESULTS)(results.audit)
 app.command(rich_help_panel=RESULTS)(results.export)
 app.command(rich_help_panel=RESULTS)(results.personalise)
+app.command("personalize", hidden=True)(results.personalise)
 app.command(rich_help_panel=RESULTS)(withdraw)
 app.add_typer(logs.app, name="logs", rich_help_panel=RESULTS)
 

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from p2pgan.comparison.directory import Cell, Manifest
+from p2pgan.config._aliases import canonical
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, keys, merge, nested, unknown_key, value_of
 from p2pgan.config.values import check
@@ -128,7 +129,7 @@ def method_of(grid: Grid, name: str) -> Method:
         ConfigError: if the name is unknown, or the variant is invalid.
     """
     if name not in grid.variants:
-        name = RunConfig().algorithm if name == DEFAULT else name
+        name = RunConfig().algorithm if name == DEFAULT else canonical("algorithm", name)
         if grid.variants and name not in ALGORITHMS and not is_own(name):
             known = [*grid.variants, *ALGORITHMS]
             raise unknown_name(ConfigError, "an algorithm or a variant", name, known, "algorithms")
@@ -150,7 +151,7 @@ def method_of(grid: Grid, name: str) -> Method:
         raise ConfigError(
             message=f"a variant cannot set `{min(twice)}`, because the comparison varies it", at=at
         )
-    return Method(name, algorithm(settings["algorithm"]), settings)
+    return Method(name, algorithm(canonical("algorithm", settings["algorithm"])), settings)
 
 
 def grid_there(manifest: Manifest) -> Grid:

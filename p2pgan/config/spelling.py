@@ -7,6 +7,7 @@ from functools import cache
 from types import NoneType, UnionType
 from typing import Any, Union, get_args, get_origin
 
+from p2pgan.config._aliases import canonical
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import declared
 from p2pgan.errors import ConfigError
@@ -83,7 +84,7 @@ def fitted(tables: Mapping[str, Any], table: str = "") -> dict[str, Any]:
     """Converts nested settings to the types of their keys.
 
     An integer becomes a string where the key takes one, such as a port or a node id, and `a,b`
-    becomes a list.
+    becomes a list. An alias becomes the value that it stands for.
 
     Raises:
         ConfigError: if a number is ambiguous; see `check_number`.
@@ -104,7 +105,7 @@ def _fitted(key: str, value: Any) -> Any:
         if type(value) in (str, int) and not re.search(r"[][\"]", str(value)):
             return [item.strip() for item in str(value).split(",") if item.strip()]
         return [*map(_as_text, value)] if isinstance(value, list | tuple) else value
-    return _as_text(value) if types == {str} else value
+    return canonical(key, _as_text(value)) if types == {str} else value
 
 
 def _as_text(value: Any) -> Any:

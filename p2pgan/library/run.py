@@ -257,6 +257,8 @@ class Run:
         with self._real(data) as place:
             return self._worded(personalise(self._saved, data_dir(), count, rate, place))
 
+    personalize = personalise
+
     def sample(
         self,
         count: int = 64,

@@ -55,6 +55,12 @@ def test_topology_is_another_name_of_overlay() -> None:
     assert (old.exit_code, old.output) == (0, new.output)
 
 
+def test_personalize_is_another_name_of_personalise() -> None:
+    old, new = (CliRunner().invoke(app, [name, "-h"]) for name in ("personalise", "personalize"))
+    assert new.exit_code == 0
+    assert new.output.splitlines()[1:] == old.output.splitlines()[1:]
+
+
 @pytest.fixture
 def in_this_process(tmp_path, monkeypatch, capsys):
     """As `p2pgan`, without a new interpreter."""

@@ -28,6 +28,12 @@ def names(base: RunConfig = BASE, **axes: Any) -> list[str]:
     return [planned.cell.run for planned in plan(base, Grid(**axes))]
 
 
+def test_both_spellings_of_an_algorithm_are_one_run() -> None:
+    variants = {"pooled": {"algorithm": "centralized"}}
+    found = names(algorithms=("centralized", "centralised", "pooled"), variants=variants)
+    assert found == ["centralised-n1-s0", "pooled-n1-s0"]
+
+
 def test_every_combination_is_a_run_once_and_in_order() -> None:
     assert names(algorithms=("fl-gan", "gossip"), nodes=(10, 2, 10), seeds=(1, 0)) == [
         "gossip-n2-s0",

@@ -28,6 +28,8 @@ def value_from(request, tmp_path):
         ("iterations", "30.0", 30),
         ("daemon.http", "9100", "9100"),
         ("keys", "2031", "2031"),
+        ("algorithm", '"centralized"', "centralised"),
+        ("keys", '"centralized"', "centralized"),
         ("train.loss", '"hinge"', "hinge"),
         ("daemon.readers", "[3, 7]", ("3", "7")),
         ("daemon.readers", '"ann, bo"', ("ann", "bo")),

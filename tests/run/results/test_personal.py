@@ -28,7 +28,7 @@ def test_personal_generators_are_sampled_by_node():
     run = p2pgan.simulate(**UNEVEN)
     with pytest.raises(CheckpointError, match="personalise"):
         run.at_checkpoint("personal")
-    row = run.personalise(5)["nodes"]["1"]["everybody"]
+    row = run.personalize(5)["nodes"]["1"]["everybody"]
     assert row["before"]["fid"] == pytest.approx(run.scores[-1]["fid"])
     personal = run.at_checkpoint("personal")
     assert personal.score()["nodes"]["1"]["fid"] == pytest.approx(row["after"]["fid"])
