@@ -10,7 +10,7 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.inspect.progress import left_text
 from p2pgan.library.paths import data_dir
-from p2pgan.record._young import ITERATIONS_MIN
+from p2pgan.record._young import too_short
 from p2pgan.run._scoring_time import CLOSING_SCORINGS, sample_s
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
@@ -84,23 +84,16 @@ class Forecast(NamedTuple):
         left_s = limit_s - spent_s - min(closing_s, limit_s / 2)
         rounds_s = max(left_s, self.iteration_s)
         fitting = self._fitting(_ROUNDS_SHARE * rounds_s, done)
-        warnings = self._too_short(rounds_s / 60, fitting, done, other_s=spent_s + closing_s)
-        return self.lines(math.ceil(fitting), _done=done) + warnings
+        lines = self.lines(math.ceil(fitting), _done=done)
+        if self._starts_untrained:
+            lines += too_short(rounds_s / 60, fitting, done, other_s=spent_s + closing_s)
+        return lines
 
-    def _too_short(
-        self,
-        minutes: float,
-        iterations: float,
-        done: int = 0,
-        *,
-        other_s: float = 0.0,
-        is_virtual: bool = False,
-    ) -> list[str]:
-        """Returns the warning of `too_short`, for a model that counts its iterations from 0."""
+    @property
+    def _starts_untrained(self) -> bool:
+        """Whether the model counts its iterations from 0, so that a time can be `too_short`."""
         plan = self.experiment
-        if plan.config.start_from or not shortness(plan.model, plan.random_vectors["G"]):
-            return []
-        return too_short(minutes, iterations, done, other_s=other_s, is_virtual=is_virtual)
+        return not plan.config.start_from and bool(shortness(plan.model, plan.random_vectors["G"]))
 
     def lines(self, iterations: int | None = None, *, _done: int = 0) -> list[str]:
         """Returns lines for the user on the model and the expected time and traffic.
@@ -146,34 +139,10 @@ class Forecast(NamedTuple):
             if config.final == "average":
                 expected += _final_traffic(experiment)
         lines.append(expected)
-        if is_timed:
+        if is_timed and self._starts_untrained:
             fitting = self._fitting(_TRAINING_SHARE * experiment.limit_s)
-            lines += self._too_short(experiment.limit_s / 60, fitting)
+            lines += too_short(experiment.limit_s / 60, fitting)
         return [*lines, *notice(experiment)]
-
-
-def too_short(
-    minutes: float,
-    iterations: float,
-    done: int = 0,
-    *,
-    other_s: float = 0.0,
-    is_virtual: bool = False,
-) -> list[str]:
-    """Returns a warning if the `iterations` that fit into `minutes` are too few for images.
-
-    Args:
-        other_s: what the run's start and end take of its time limit, beside these `minutes`.
-        is_virtual: whether the time is virtual, so that images of any size take equally long.
-    """
-    if done + iterations >= ITERATIONS_MIN:
-        return []
-    enough = math.ceil(minutes * (ITERATIONS_MIN - done) / iterations + other_s / 60)
-    warning = (
-        f"warning: the time is too short for the {ITERATIONS_MIN} iterations that images need to "
-        f"become recognizable; give at least `--minutes {enough}`"
-    )
-    return [warning if done or is_virtual else f"{warning}, or a smaller `--size`"]
 
 
 def _table_warnings(experiment: Experiment) -> Iterator[str]:
@@ -242,7 +211,8 @@ def brief(config: RunConfig, say: Say, *, is_virtual: bool = False) -> RunConfig
         if is_virtual and config.minutes:
             fitting = experiment.limit_s / config.virtual.iteration_s
             lines = forecast.lines(math.ceil(fitting))
-            lines += forecast._too_short(config.minutes, fitting, is_virtual=True)
+            if forecast._starts_untrained:
+                lines += too_short(config.minutes, fitting, is_virtual=True)
         else:
             lines = forecast.lines()
     elif model_kind(config.model).is_fitted:

@@ -70,6 +70,7 @@ from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.addresses import address_at
+from p2pgan.record._young import too_short
 from p2pgan.run import _guarantee
 from p2pgan.run._reading import common_reading
 from p2pgan.run.defaults import with_settings
@@ -136,8 +137,8 @@ def found(
     if has_limit and (batch := smaller_batch(forecast, limit_s, given)):
         plan = _prepared(with_settings(founding, batch), site, None)
         forecast = Forecast.of(plan, is_one_node=True)
-    if has_limit:
-        for line in forecast._too_short(limit_s / 60, forecast._fitting(limit_s)):
+    if has_limit and forecast._starts_untrained:
+        for line in too_short(limit_s / 60, forecast._fitting(limit_s)):
             say(line)
     iterations, every, rotates = rounds_of(plan, given, sites, forecast._fitting(limit_s))
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
