@@ -34,7 +34,8 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: Annotated[float, AMOUNT] = 60.0
     """A peer saves a checkpoint at the end of a round once this many seconds have passed since the
-    last one; 0: never. Ignored in virtual time."""
+    last one; 0: never. With `minutes` and in a study, it waits longer if saving would take over
+    5 % of the time. Ignored in virtual time."""
     stalled_s: Annotated[float, _PATIENCE] = 5.0
     """Seconds without training progress after which a node reports itself as degraded. Work other
     than training may take twelve times as long."""

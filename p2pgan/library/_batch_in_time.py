@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from p2pgan.config.run import RunConfig
 from p2pgan.library.briefing import Forecast, survey_run
-from p2pgan.run._scoring_time import sample_s, scores_in_time
+from p2pgan.run._scoring_time import fewer_scorings
 from p2pgan.run._situation import LONG_ITERATIONS
 from p2pgan.run.defaults import is_built_in, with_settings
 from p2pgan.run.images import unheard
@@ -15,10 +15,7 @@ def daemons_in_time(config: RunConfig, given: Collection[str]) -> RunConfig:
     if not config.minutes or is_built_in(config):
         return config
     forecast, limit_s = survey_run(config, unheard), 60 * config.minutes
-    plan = forecast.experiment
-    each_s = sample_s(plan) / min(plan.threads, len(plan.generators))
-    # The last scores come after the limit, so they can keep their images.
-    scores = scores_in_time(config.score, each_s, limit_s, {*given, "score.samples"})
+    scores = fewer_scorings(forecast.experiment, limit_s, given, is_one_node=False)
     return with_settings(config, scores | smaller_batch(forecast, limit_s, given))
 
 

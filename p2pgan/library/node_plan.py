@@ -32,6 +32,7 @@ from p2pgan.library.sources import Sources
 from p2pgan.node import roles
 from p2pgan.overlay.graph import composed
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._scoring_time import fewer_scorings
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, held_images
@@ -119,6 +120,8 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     node = _node_id(options.id, options.role, overlay.nodes)
     _tell_left_out(experiment, node, say)
     check_addresses(experiment, overlay, node, options.address)
+    if is_new:
+        experiment = _in_time(experiment, node, given)
     name = options.run or _usual_name(experiment, plain, best)
     path = options.out or Path("runs") / name
     directory = directories.share_directory(experiment, path, name, node, resume=options.resume)
@@ -139,6 +142,15 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
         local=Local(unshared(experiment.config, directory), options.address, options.advertised),
     )
     return plan, experiment
+
+
+def _in_time(experiment: Experiment, node: str, given: Collection[str]) -> Experiment:
+    """Returns a new run with no more scorings than fit into its time limit on this machine."""
+    if not (experiment.config.minutes and experiment.system.is_owner(node)):
+        return experiment
+    if not (values := fewer_scorings(experiment, experiment.limit_s, given)):
+        return experiment
+    return dataclasses.replace(experiment, config=with_settings(experiment.config, values))
 
 
 def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str]) -> str:
@@ -291,6 +303,8 @@ def _joining(
         raise
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
+    if not options.resume:
+        experiment = _in_time(experiment, new.node, flat(sources.given()))
     join_directory(experiment, directory, charter.run, new.node, resume=options.resume)
     if config.data is not None:
         _remember(directory.path, new.node, config.data, say)

@@ -559,7 +559,8 @@ class DaemonSettings(TypedDict, total=False):
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: float
     """A peer saves a checkpoint at the end of a round once this many seconds have passed since the
-    last one; 0: never. Ignored in virtual time."""
+    last one; 0: never. With `minutes` and in a study, it waits longer if saving would take over
+    5 % of the time. Ignored in virtual time."""
     stalled_s: float
     """Seconds without training progress after which a node reports itself as degraded. Work other
     than training may take twelve times as long."""

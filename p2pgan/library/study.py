@@ -73,6 +73,7 @@ from p2pgan.overlay.addresses import address_at
 from p2pgan.record._young import too_short
 from p2pgan.run import _guarantee
 from p2pgan.run._reading import common_reading
+from p2pgan.run._scoring_time import fewer_scorings
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
@@ -144,6 +145,8 @@ def found(
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
     found = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
     found |= lengths | {"score.scorer": plan.config.scorer}
+    if has_limit:
+        found |= fewer_scorings(plan, limit_s, given)
     if plan.config.classes and not classes:
         found["classes"] = plan.config.classes
     plan = replace(plan, config=with_settings(plan.config, lengths))

@@ -1,6 +1,5 @@
 """`p2pgan.train`: one generator of the images of some sites, simulated on this machine."""
 
-import math
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -29,6 +28,7 @@ from p2pgan.library.settings import Settings
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config, run_lockstep
 from p2pgan.library.tracking import Tracking
+from p2pgan.protocol._time_limit import Chore
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.images import Say
 from p2pgan.run.results import saved, sheets
@@ -145,17 +145,17 @@ class _Previews:
     """Saves a picture of samples now and then."""
 
     def __init__(self, say: Say) -> None:
-        self._say, self._due_s = say, -math.inf
+        self._say, self._is_first = say, True
+        self._chore = Chore(_PREVIEW_EVERY_S, _PREVIEW_SHARE)
         self.draw: Callable[[], Path | None] = lambda: None
         """Saves the picture of the latest generator."""
 
     def after_round(self, simulation: Simulation) -> None:
         plan, start_s = simulation.experiment, time.monotonic()
         self.draw = lambda: sheets.draw_preview(plan, simulation.directory, simulation.generator)
-        is_first = self._due_s == -math.inf
-        if is_first or (start_s >= self._due_s and simulation.round < plan.rounds):
+        is_first, self._is_first = self._is_first, False
+        if is_first or (self._chore.is_due(start_s) and simulation.round < plan.rounds):
             path = self.draw()
             if is_first:
                 self._say(f"samples so far, updated now and then: {path}")
-            spent_s = time.monotonic() - start_s
-            self._due_s = start_s + max(_PREVIEW_EVERY_S, spent_s / _PREVIEW_SHARE)
+            self._chore.done(start_s, time.monotonic())

@@ -1,6 +1,10 @@
 """The time limit of any run, which needs no synchronized clocks: nodes tell only durations."""
 
 import math
+from typing import Final
+
+SAVING_SHARE: Final = 0.05
+"""The share of the time that checkpoints may take."""
 
 
 class TimeLimit:
@@ -38,3 +42,27 @@ class TimeLimit:
     def parts_over(self, parts: int, now: float) -> int:
         """Returns how many of so many equal parts of the time have passed."""
         return int(parts * self.used_s(now) / self.limit_s)
+
+
+class Chore:
+    """Spaces recurring work `every_s` apart, or further if it would exceed a `share` of the time.
+
+    With an `every_s` of 0, the work is never due.
+    """
+
+    __slots__ = ("_every_s", "_share", "_took_s", "_wait_s", "since_s")
+
+    def __init__(self, every_s: float, share: float, since_s: float = -math.inf) -> None:
+        self._every_s, self._share = every_s, share
+        self._wait_s, self._took_s = every_s, math.inf
+        self.since_s = since_s
+        """When the wait began."""
+
+    def is_due(self, now: float) -> bool:
+        return self._every_s > 0 and now - self.since_s >= self._wait_s
+
+    def done(self, began_s: float, now: float) -> None:
+        # The shorter of two times counts, so that one stall does not put the work off for hours.
+        usual_s = min(self._took_s, now - began_s)
+        self._wait_s = max(self._every_s, usual_s / self._share - usual_s)
+        self.since_s, self._took_s = now, now - began_s

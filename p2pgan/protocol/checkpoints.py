@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from p2pgan.errors import LocalProtocolError
+from p2pgan.protocol._time_limit import SAVING_SHARE, Chore
 from p2pgan.protocol.vectors.gate import LatestDecisions, SavedWindow
 
 RETRY_FIRST_S: Final = 2.0
@@ -66,14 +67,14 @@ def decoded(data: bytes, kind: type[S]) -> S:
 class CheckpointSchedule:
     """Decides when to write a checkpoint: after `every` rounds or `every_s` seconds.
 
-    A value of 0 turns that trigger off.
+    A value of 0 turns that trigger off. Under a time limit, slow checkpoints come less often.
     """
 
-    __slots__ = ("_every", "_every_s", "_failed", "_last_s", "is_wanted", "problem")
+    __slots__ = ("_by_time", "_every", "_every_s", "_failed", "is_wanted", "problem")
 
-    def __init__(self, every: int, every_s: float) -> None:
+    def __init__(self, every: int, every_s: float, *, _is_timed: bool = False) -> None:
         self._every, self._every_s = every, every_s
-        self._last_s = 0.0
+        self._by_time = Chore(every_s, SAVING_SHARE if _is_timed else 1.0, since_s=0.0)
         self._failed = 0
         """Failures in a row."""
         self.is_wanted = False
@@ -82,19 +83,23 @@ class CheckpointSchedule:
         """Why the last save failed, or an empty string."""
 
     def start(self, now: float) -> None:
-        self._last_s = now
+        self._by_time.since_s = now
 
     def is_due(self, round: int, now: float) -> bool:
         """Returns whether a checkpoint is due at the end of this round."""
         by_round = self._every > 0 and round % self._every == 0
-        by_time = self._every_s > 0 and now - self._last_s >= self._every_s
-        return self.is_wanted or by_round or by_time
+        return self.is_wanted or by_round or self._by_time.is_due(now)
+
+    def _begin(self, now: float) -> None:
+        """Notes that a checkpoint is being written."""
+        self._by_time.since_s, self.is_wanted = now, False
 
     def done(self, now: float) -> None:
-        self._last_s, self._failed, self.problem = now, 0, ""
+        self._by_time.done(self._by_time.since_s, now)
+        self._failed, self.problem = 0, ""
 
     def failed(self, text: str, now: float) -> None:
-        self._last_s, self.problem = now, text
+        self._by_time.since_s, self.problem = now, text
         self._failed += 1
 
     @property

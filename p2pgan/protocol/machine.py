@@ -95,7 +95,9 @@ class Machine(Hooks, ABC):
             self._attachment = optional.partial_links.attachment_of(
                 self._core, settings.around, *parts
             )
-        self._saves = CheckpointSchedule(settings.checkpoint_every, settings.checkpoint_s)
+        self._saves = CheckpointSchedule(
+            settings.checkpoint_every, settings.checkpoint_s, _is_timed=settings.limit_s < math.inf
+        )
         self.phase = Phase.IDLE
         self._iterations = 0
         self._awaiting: set[str] = set()
@@ -269,7 +271,7 @@ class Machine(Hooks, ABC):
     def _keep(self) -> None:
         """Writes a checkpoint during the run."""
         self._enter(Cause.KEEP_DUE)
-        self._saves.is_wanted = False
+        self._saves._begin(self._core.now)
         self._core.emit(do.Save(state=self._state()))
 
     def _keeping_done(self, event: ev.SavingDone | ev.SavingFailed) -> None:

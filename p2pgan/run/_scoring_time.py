@@ -37,21 +37,43 @@ def sample_s(experiment: Experiment) -> float:
 
 
 def scores_in_time(
-    score: ScoreConfig, each_s: float, limit_s: float, given: Collection[str]
+    score: ScoreConfig,
+    each_s: float,
+    limit_s: float,
+    given: Collection[str],
+    closing: int = CLOSING_SCORINGS,
 ) -> dict[str, int]:
     """Returns a lower `score.times`, and then fewer `score.samples`, as far as the limit needs.
 
     Args:
         each_s: the result of `sample_s`.
         given: the keys that must stay as they are.
+        closing: the scorings at the run's end that count toward the limit.
     """
     if not each_s:
         return {}
     affordable, values = _SHARE * limit_s / each_s, {}
-    times = 1 + max(0, int(affordable / score.samples) - CLOSING_SCORINGS)
+    times = 1 + max(0, int(affordable / score.samples) - closing)
     if times < score.times and score.every is None and not score.patience:
         values["score.times"] = times
     samples = score.samples
-    while CLOSING_SCORINGS * samples > affordable and samples >= 2 * _SAMPLES_MIN:
+    while closing * samples > affordable and samples >= 2 * _SAMPLES_MIN:
         values["score.samples"] = samples = samples // 2
     return {key: value for key, value in values.items() if key not in given}
+
+
+def fewer_scorings(
+    experiment: Experiment, limit_s: float, given: Collection[str], *, is_one_node: bool = True
+) -> dict[str, int]:
+    """Returns a lower `score.times` if daemons or a study need one. Previews come with the scores.
+
+    The last scores come after the limit, so all keep their samples and stay comparable.
+
+    Args:
+        is_one_node: whether this machine runs only one of the nodes.
+    """
+    score, generators = experiment.config.score, len(experiment.generators)
+    if "score.times" in given or not (experiment.scoring.can_score or score.shared):
+        return {}
+    at_once = generators if is_one_node else min(experiment.threads, generators)
+    return scores_in_time(score, sample_s(experiment) / at_once, limit_s, given, closing=0)

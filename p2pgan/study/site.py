@@ -23,6 +23,7 @@ from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.gan.sites._shared.ages import WARM_UP
 from p2pgan.node.results import sum_up
 from p2pgan.node.saving import NodePlace, Resumption, SealedState
+from p2pgan.protocol._time_limit import SAVING_SHARE, Chore
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.record import schema
 from p2pgan.record._withdrawn import withdrawn
@@ -137,7 +138,8 @@ class _Site:
         self._state, self._report, self._present = "", dict[str, Any](), {self._name}
         self._fids: dict[tuple[str, int], float] = {}
         """The FIDs that sites have shared, by site and scoring number."""
-        self._saved_s = self._told_s = -float("inf")
+        self._saves = Chore(self._plan.config.daemon.checkpoint_s, SAVING_SHARE)
+        self._told_s = -float("inf")
         self._idle_since_s: float | None = None
         """When this site began to wait for the part of its next turn."""
         self._partners: list[str] = []
@@ -622,7 +624,7 @@ class _Site:
                 waits_s=waits_s or None,
             )
         )
-        if now_s >= self._saved_s + (self._plan.config.daemon.checkpoint_s or float("inf")):
+        if self._saves.is_due(now_s):
             self._save()
         if now_s >= self._told_s + _PROGRESS_S:
             self._told_s = now_s
@@ -638,7 +640,7 @@ class _Site:
 
         `generator_P` holds the weights to save; the default is the generator's moving average.
         """
-        self._saved_s = time.monotonic()
+        began_s = time.monotonic()
         self._save_others()
         has_trained = self._means.at_last.keys() > {""} and not self._has_other_classes
         if generator_P is not None or has_trained:
@@ -646,6 +648,7 @@ class _Site:
             path = self._place.save(networks, self._plan.model)
             self._record(schema.CheckpointSaved(path=str(path), iterations=self._made))
         self._record_traffic()
+        self._saves.done(began_s, time.monotonic())
 
     def _save_others(self) -> None:
         replica = self._replica

@@ -159,3 +159,17 @@ def test_a_studys_terms_tell_if_faster_machines_send_more(begun, monkeypatch, le
     monkeypatch.setitem(ITERATION_S, 6, 5.0)
     begun(f"{COMMANDS['study']} {length} --set batch_size=6")
     assert ("among faster machines" in begun.output) == (length == "--minutes 5")
+
+
+@pytest.mark.parametrize(
+    ("words", "times"),
+    [
+        ("--minutes 1", 1),
+        ("--minutes 9999", 4),
+        ("--minutes 1 --set score.times=3", 3),
+        ("-i 9", 4),
+    ],
+)
+def test_a_study_scores_as_often_as_its_time_allows(begun, monkeypatch, words, times):
+    monkeypatch.setattr("p2pgan.run._scoring_time.sample_s", lambda _: 0.1)
+    assert begun(f"{COMMANDS['study']} {words}").score.times == times

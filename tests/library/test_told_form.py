@@ -93,3 +93,14 @@ def test_daemons_agree_on_the_proportions_whichever_of_them_crop(daemons, croppi
     _, *met = (daemons.start(node, *["site.fit=crop"] * (node in cropping)) for node in "010")
     assert {plan.config.site.aspect for plan in met} == {aspect}
     assert any("`site.fit=crop` crops to" in line for line in daemons.said) == (aspect != "1:1")
+
+
+@pytest.mark.parametrize("joins", [False, True])
+def test_a_slow_daemon_scores_less_often_unless_told_otherwise(daemons, monkeypatch, joins):
+    daemons.begin("minutes=1")
+    usual = daemons.start("1", "minutes=1", joins=joins).config.score
+    monkeypatch.setattr("p2pgan.run._scoring_time.sample_s", lambda _: 0.1)
+    slow = daemons.start("1", "minutes=1", joins=joins).config.score
+    assert usual.times > slow.times == 1
+    assert slow.samples == usual.samples
+    assert daemons.start("1", "minutes=1", "score.times=3", joins=joins).timed_scores == 3

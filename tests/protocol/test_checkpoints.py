@@ -11,6 +11,7 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.mixing.weights import SumWeights
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol._time_limit import Chore
 from p2pgan.protocol.checkpoints import PeerState
 
 PartyOf = Callable[..., Any]
@@ -288,3 +289,23 @@ def test_one_that_was_started_again_is_not_its_own_double(party_of: PartyOf) -> 
     assert party.now < 7.0
     (peer,) = party.members["A"].machine.statistics().peers
     assert (peer.state, peer.greeted_us) == ("ready", True)
+
+
+@pytest.mark.parametrize("save_s", [0.1, 3.0, 10.0])
+def test_checkpoints_keep_to_their_share_of_a_time_limit(party_of: PartyOf, save_s: float) -> None:
+    party = party_of(PAIR, iterations=200, checkpoint_s=25.0, limit_s=1e6)
+    party.work_s = {do.Train: 10.0, do.Save: save_s}
+    party.start()
+    party.settle()
+    saved = [fields["iterations"] for fields in party.members["A"].kinds("checkpoint_saved")]
+    assert len(saved) > 3
+    for before, after in pairwise(saved[:-1]):
+        assert 0 <= 5 * (after - before) - max(25, 19 * save_s) <= 10
+
+
+def test_one_stall_does_not_put_checkpoints_off() -> None:
+    saves = Chore(60, 0.05)
+    saves.done(0, 1)
+    saves.done(100, 1000)
+    assert not saves.is_due(1059)
+    assert saves.is_due(1060)

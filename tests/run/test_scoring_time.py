@@ -25,3 +25,12 @@ def test_scores_are_cut_only_as_far_as_the_time_demands():
 
 def test_early_stopping_keeps_its_scorings():
     assert "score.times" not in scores_in_time(replace(USUAL, patience=2), 1, 60, ())
+
+
+def test_scores_after_the_limit_leave_the_whole_share_to_the_others():
+    for each_s, limit_s in 10 ** np.random.default_rng(0).uniform((-3, 1), (0, 5), (300, 2)):
+        values = scores_in_time(USUAL, each_s, limit_s, (), closing=0)
+        times, share = values.pop("score.times", 4), USUAL.samples * each_s / limit_s
+        assert not values
+        assert (times - 1) * share <= 0.04
+        assert times == 4 or times * share > 0.04

@@ -17,6 +17,7 @@ from p2pgan.config.toml import RUN_TABLE
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.files import remove_parts, with_room
 from p2pgan.mixing.algorithms import SystemName
+from p2pgan.protocol._time_limit import SAVING_SHARE, Chore
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.writer import exclusive, rewind
 from p2pgan.run import resume
@@ -40,9 +41,6 @@ from p2pgan.sim.output import (
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
 from p2pgan.text.wording import count_text
-
-_SAVING_RATIO: Final = 20
-"""Timed checkpoints are spaced so that training takes at least this many times as long."""
 
 
 def _split(experiment: Experiment, *arguments: Any) -> Simulation:
@@ -107,9 +105,9 @@ class _Run:
     data_digest: str = ""
     earlier_records: int = 0
     """Records in the log before the run resumed."""
-    saved_s: float = field(default_factory=time.monotonic)
-    saving_s: float = 0.0
-    """How long the latest timed checkpoint took."""
+    began_s: float = field(default_factory=time.monotonic)
+    saves: Chore | None = None
+    """When the timed checkpoints are due."""
 
     def __call__(
         self, config: RunConfig | Experiment, data_dir: Path, out: Path | RunDirectory | None
@@ -251,11 +249,11 @@ class _Run:
             simulation.offer_state()
             raise KeyboardInterrupt
         engine, now_s = simulation.experiment.config.engine, time.monotonic()
-        wait_s = max(engine.checkpoint_s, _SAVING_RATIO * self.saving_s)
-        is_due = now_s > self.saved_s + wait_s
+        self.saves = self.saves or Chore(engine.checkpoint_s, SAVING_SHARE, self.began_s)
+        is_due = self.saves.is_due(now_s)
         if engine.resumable and engine.checkpoint_s and self.ranks.agree(is_due):
             simulation.checkpoint()
-            self.saved_s, self.saving_s = time.monotonic(), time.monotonic() - now_s
+            self.saves.done(now_s, time.monotonic())
 
     def _close(self, simulation: Simulation, interrupted: bool) -> dict[str, Any]:
         """Writes the run's summary file, and returns the summary in every process."""
