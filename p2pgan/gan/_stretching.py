@@ -1,7 +1,7 @@
 """Stretches the square images of the networks to the proportions of the real images."""
 
 import torch
-from torch import nn
+from torch import Tensor, nn
 
 from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.pixels import Floats
@@ -24,3 +24,13 @@ def stretched(images_KCHW: Floats, aspect: str | None) -> Floats:
     module = stretching(nn.Identity(), sample_size(images_KCHW.shape, aspect))
     result: Floats = module(torch.tensor(images_KCHW)).numpy()
     return result
+
+
+def squeezing(layers: nn.Module, shape: tuple[int, ...], aspect: str | None) -> nn.Module:
+    """Returns a module that takes samples, for `layers` that take images of the networks' shape."""
+    return layers if ratio_of(aspect) == 1 else nn.Sequential(_Squeeze(shape[-2:]), layers).eval()
+
+
+class _Squeeze(nn.Upsample):
+    def forward(self, input: Tensor) -> Tensor:
+        return nn.functional.interpolate(input, self.size, mode="bicubic", antialias=True)

@@ -21,6 +21,7 @@ from p2pgan.config.values import check
 from p2pgan.data.images._units import in_units
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, RecordError
+from p2pgan.gan._stretching import squeezing
 from p2pgan.gan.checkpoint import Checkpoint, diverged, with_local
 from p2pgan.gan.exports import plain_discriminator
 from p2pgan.gan.models import OWN_MODELS
@@ -239,7 +240,8 @@ class Run:
         if "D" not in saved.vectors or model.objective or model.sites:
             message = f"node `{saved.node}` has saved no discriminator that works as a plain module"
             raise ConfigError(message=message, at="discriminator")
-        return plain_discriminator(model, saved.vectors["D"])
+        layers = plain_discriminator(model, saved.vectors["D"])
+        return squeezing(layers, model.image_shape, self._saved.config.site.aspect)
 
     def personalise(
         self, iterations: int, *, learning_rate: float | None = None, data: Images | None = None
@@ -303,11 +305,18 @@ class Run:
         """Converts generated images to floats in the real ones' units, such as Hounsfield units.
 
         Raises:
-            ConfigError: if the real images have 8 bits, or no common window.
+            ConfigError: if the real images have 8 bits, or no common window, or if `images` are
+                not on the scale of `sample`.
         """
         units = self._saved._source_units("in_source_units")
-        values = in_units(torch.as_tensor(images).float().numpy(force=True), units)
-        return torch.from_numpy(values.astype(np.float32))
+        expected = "floats in [-1, 1], as `sample` returns them"
+        check(isinstance(images, Tensor | np.ndarray), "images", expected, type(images).__name__)
+        images = torch.as_tensor(images)
+        check(images.is_floating_point(), "images", expected, images.dtype)
+        values = images.float().numpy(force=True)
+        largest = float(np.abs(values).max(initial=0))
+        check(largest <= 2, "images", expected, largest)  # a filter may overshoot a little
+        return torch.from_numpy(in_units(values, units).astype(np.float32))
 
     def interpolate(
         self,

@@ -217,3 +217,27 @@ def test_a_run_has_color_only_if_it_is_more_than_a_little(tmp_path, rng, suffix,
             picture(places[-1] / f"{name}{number}.{suffix}", image)
     assert model(new_run(*places, size=8).model).image_shape[0] == channels
     assert model(new_run(*places, size=8, revision=6).model).image_shape[0] == 3
+
+
+def plan_text(path):
+    said = []
+    own_images(new_run(path), (1, 8, 8), said.append)
+    return "\n".join(said)
+
+
+@pytest.mark.parametrize("negatives", [0, 2, 6])
+def test_the_plan_counts_the_files_whose_black_is_white(tmp_path, rng, negatives):
+    for number, values in enumerate(stored("16-bit PNG", organs(rng, 6))):
+        shades = "MONOCHROME1" if number < negatives else "MONOCHROME2"
+        dicom(tmp_path / "scans" / f"{number}.dcm", values, "DX", PhotometricInterpretation=shades)
+    assert (f"swapped in {negatives} negatives" in plan_text(tmp_path / "scans")) == bool(negatives)
+
+
+@pytest.mark.parametrize(
+    ("size", "words"),
+    [((8, 400), "beyond 16:1"), ((400, 8), "beyond 1:16"), ((8, 120), "median aspect is 15:1")],
+)
+def test_the_plan_does_not_call_the_limit_of_proportions_their_median(tmp_path, rng, size, words):
+    for number in range(6):
+        picture(tmp_path / "scans" / f"{number}.png", rng.integers(256, size=size, dtype="u1"))
+    assert words in plan_text(tmp_path / "scans")

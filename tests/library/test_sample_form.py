@@ -144,3 +144,18 @@ def test_a_newcomer_is_told_the_form_and_nothing_else_of_a_site(monkeypatch):
     monkeypatch.setattr("p2pgan.daemon.joining.ask", lambda *_: charter)
     (late,) = _of_running("a running node", None).sites
     assert (late.aspect, late.units) == ("5:2", "0..4095")
+
+
+def test_images_on_another_scale_are_not_converted(run):
+    images = run.sample(2)
+    converted, levels = run.in_source_units(images), 127.5 * (images + 1)
+    assert run.in_source_units(images.numpy()).equal(converted)
+    for wrong in (converted, levels, levels.byte(), images * torch.nan, "samples"):
+        with pytest.raises(ConfigError, match=r"floats in \[-1, 1\]"):
+            run.in_source_units(wrong)
+
+
+def test_the_discriminator_takes_the_samples_of_its_run(run):
+    judge, square = run.discriminator(), torch.full((2, 1, 8, 8), 0.5)
+    assert len(judge(run.sample(2))) == 2
+    assert judge(torch.full((2, *SHAPE), 0.5)).allclose(judge(square), atol=1e-4)

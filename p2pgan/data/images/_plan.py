@@ -12,7 +12,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
-from p2pgan.config._sample_form import SQUARE, sample_size
+from p2pgan.config._sample_form import RATIO_MAX, SQUARE, ratio_of, sample_size
 from p2pgan.config._windows import CT_WINDOWS, PLANES, Plan, Window, window_of
 from p2pgan.data.images import _levels
 from p2pgan.data.images._rules import RULES, changed_rules
@@ -21,7 +21,7 @@ from p2pgan.data.images._units import units_misfits
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.sources import Arrays, findings_of, images_at
 from p2pgan.errors import DataError
-from p2pgan.text.wording import names_text
+from p2pgan.text.wording import count_text, names_text
 
 Place = Path | Sequence[ArrayPart]
 
@@ -147,7 +147,7 @@ def pixel_lines(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     lines = [
         f"size: {_size_text(found, shape)} (`size`, `site.aspect`)",
         f"color: {_color_text(found, shape[0])} (`site.color`)",
-        f"gray levels: {_levels_text(reading)} (`site.window`)",
+        f"gray levels: {_levels_text(reading)}{_negatives_text(found)} (`site.window`)",
     ]
     if found.planes or found.slice_planes:
         lines.append(f"slices: {_plane_text(reading)} (`site.axis`)")
@@ -160,6 +160,8 @@ def _size_text(found: Findings, shape: tuple[int, int, int]) -> str:
     if (height, width) != shape[1:]:
         text += f", which the networks see squeezed to {shape[2]} x {shape[1]}"
     text += f"; the median image has {found.shape[2]} x {found.shape[1]}"
+    if not 1 / RATIO_MAX < ratio_of(found.aspect) < RATIO_MAX:
+        return f"{text}, and no aspect can go beyond {found.aspect}"
     return text if found.aspect == SQUARE else f"{text}, and the median aspect is {found.aspect}"
 
 
@@ -204,6 +206,11 @@ def _levels_text(reading: Reading) -> str:
             text = f"as each file declares, or else {window_text(CT_WINDOWS['ct'])}"
         parts.append(f"{_NAMES[kind]}: {_OWN_WINDOWS.get(kind, text)}")
     return "; ".join(parts)
+
+
+def _negatives_text(found: Findings) -> str:
+    count = sum(file[0].is_negative for file in found.levels)
+    return f"; black and white are swapped in {count_text(count, 'negative')}" if count else ""
 
 
 def _reason(reading: Reading, kind: str, window: Window) -> str:
