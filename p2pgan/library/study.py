@@ -143,10 +143,10 @@ def found(
             say(line)
     iterations, every, rotates = rounds_of(plan, given, sites, forecast._fitting(limit_s))
     lengths = {"iterations": iterations, "exchange_every": every, "exchange_epochs": None}
+    if has_limit:
+        lengths |= fewer_scorings(plan, limit_s, given)
     found = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
     found |= lengths | {"score.scorer": plan.config.scorer}
-    if has_limit:
-        found |= fewer_scorings(plan, limit_s, given)
     if plan.config.classes and not classes:
         found["classes"] = plan.config.classes
     plan = replace(plan, config=with_settings(plan.config, lengths))

@@ -173,3 +173,4 @@ def test_a_studys_terms_tell_if_faster_machines_send_more(begun, monkeypatch, le
 def test_a_study_scores_as_often_as_its_time_allows(begun, monkeypatch, words, times):
     monkeypatch.setattr("p2pgan.run._scoring_time.sample_s", lambda _: 0.1)
     assert begun(f"{COMMANDS['study']} {words}").score.times == times
+    assert tomllib.loads(Path("s/run.toml").read_text())["score"]["times"] == times
