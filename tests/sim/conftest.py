@@ -18,6 +18,7 @@ from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.ranks import Ranks
+from p2pgan.sim.virtual.worker import VirtualWorker
 
 NOWHERE = Path("no-data-needed")
 PATIENCE_S = 60
@@ -135,3 +136,19 @@ class Seat:
 def room() -> Callable[[int], Room]:
     """A room for so many ranks."""
     return Room
+
+
+@pytest.fixture
+def slow_down(monkeypatch):
+    """Returns a function that makes the machines of one speed so many `times` slower in mid-run."""
+    give = VirtualWorker.give
+
+    def plan(iteration_s, times, from_s):
+        def give_slowly(worker, job):
+            if worker._timeline.now > from_s and worker._iteration_s == pytest.approx(iteration_s):
+                worker._iteration_s *= times
+            give(worker, job)
+
+        monkeypatch.setattr(VirtualWorker, "give", give_slowly)
+
+    return plan

@@ -87,6 +87,23 @@ def test_a_hung_worker_is_waited_for_once_and_is_named(tmp_path, algorithm):
     assert played.named == {"2"}
 
 
+@pytest.mark.parametrize(("algorithm", "times"), [("fl-gan", 10), ("md-gan", 100)])
+@pytest.mark.parametrize("seed", range(3))
+def test_a_worker_that_slows_down_and_is_left_out_is_named(
+    tmp_path, slow_down, algorithm, times, seed
+):
+    slow_down(iteration_s=0.5, times=2 * times, from_s=random.Random(seed).uniform(6, 16))
+    assert Played(tmp_path, [1, 1, 2], algorithm=algorithm, iterations=45).named == {"2"}
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_worker_is_used_even_if_a_whole_round_of_it_would_outlast_the_run(tmp_path, seed):
+    speed = 1 / random.Random(seed).uniform(13, 25)
+    played = Played(tmp_path, [1, speed], algorithm="fl-gan", minutes=1.05)
+    assert played.used["1"]
+    assert played.made["0"] >= 55
+
+
 def test_a_worker_that_loses_every_race_of_a_fraction_is_used(tmp_path):
     fl = {"fraction": 0.67}
     played = Played(tmp_path, [1, 1, 0.4], algorithm="fl-gan", iterations=50, fl=fl)

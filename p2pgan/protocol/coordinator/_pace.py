@@ -19,11 +19,15 @@ _REMEMBERED: Final = 3
 _ALIKE: Final = 1.15
 """Workers within this factor of the fastest count as equally fast."""
 
+_FIRST_ROUNDS: Final = 6
+"""The rounds for which a worker of unknown speed may train. It is then measured by one iteration,
+since a whole round of a very slow machine could outlast the run."""
+
 
 class WorkerPace:
     """The times of one worker's latest answers."""
 
-    __slots__ = ("_answers", "iterations", "train_s")
+    __slots__ = ("_answers", "_missed", "iterations", "train_s")
 
     def __init__(self) -> None:
         self.iterations = 1
@@ -32,6 +36,15 @@ class WorkerPace:
         """How long the worker says that it has trained for its next answer."""
         self._answers = deque[tuple[float, float]](maxlen=_REMEMBERED)
         """For each answer, the seconds on the link and those of an iteration."""
+        self._missed = 0
+        """The rounds that have ended while the worker trained for its first answer."""
+
+    def miss_round(self) -> bool:
+        """Notes that a round has ended without the worker. Returns whether to ask it for less."""
+        if self._answers or self.train_s < math.inf or self.iterations == 1:
+            return False
+        self._missed += 1
+        return self._missed >= _FIRST_ROUNDS
 
     def observe(self, time_s: float) -> None:
         """Records how long the answer to the latest request has taken."""
@@ -49,7 +62,9 @@ class WorkerPace:
 
     def fitting(self, time_s: float, most: int) -> int:
         """Returns how many iterations, from 1 to `most`, allow an answer within `time_s`."""
-        if self.expected_s(most) <= time_s or not self._answers:
+        if not self._answers:
+            return most if self._missed < _FIRST_ROUNDS else 1
+        if self.expected_s(most) <= time_s:
             return most
         link_s = self.expected_s(0)
         if time_s <= link_s:

@@ -52,6 +52,9 @@ _LIMIT_TIMER: Final = "limit"
 MAX_OPEN: Final = 8
 """Unanswered requests remembered per worker; older ones count as lost."""
 
+_ABSENT_SHARE: Final = 0.1
+"""A worker is named if it was left out of more than this share of the rounds, and of several."""
+
 Key = tuple[int, int]
 """Round and slot of a request."""
 
@@ -119,6 +122,8 @@ class CoordinatorState(msgspec.Struct, frozen=True, kw_only=True):
     """The rounds (FL-GAN) or iterations (MD-GAN) in which each worker was asked."""
     contributions: dict[str, int] | UnsetType = UNSET
     """How many of each worker's answers were used."""
+    absences: dict[str, int] | UnsetType = UNSET
+    """The rounds that each worker was left out of, because it had missed a deadline."""
 
 
 class CoordinatorMachine(Machine):
@@ -128,8 +133,8 @@ class CoordinatorMachine(Machine):
     the configured totals; only unanswered requests are waited for, and none during shutdown.
     """
 
-    __slots__ = ("_alone", "_asked_at_s", "_closes_s", "_contributions", "_deadline", "_debtors",
-                 "_is_gathered", "_is_overdue", "_is_watching", "_laggards", "_limit",
+    __slots__ = ("_absences", "_alone", "_asked_at_s", "_closes_s", "_contributions", "_deadline",
+                 "_debtors", "_is_gathered", "_is_overdue", "_is_watching", "_laggards", "_limit",
                  "_moves_due", "_patience", "_register", "_requests", "_round_at_s",
                  "_scored_parts", "_settings", "_silent", "_updates")  # fmt: skip
 
@@ -162,6 +167,7 @@ class CoordinatorMachine(Machine):
         self._closes_s: float | None = None
         """When a round under a time limit ends, once a quorum has answered."""
         self._requests, self._contributions = Counter[str](), Counter[str]()
+        self._absences = Counter[str]()
         if settings.state:
             self._restore(settings.state)
 
@@ -523,6 +529,7 @@ class CoordinatorMachine(Machine):
 
     def _finish_round(self) -> None:
         self._round += 1
+        self._absences.update(sorted(self._silent))
         self._core.log(
             schema.RoundFinished(
                 round=self._round,
@@ -596,16 +603,24 @@ class CoordinatorMachine(Machine):
             self._tell_time(link.peer)
 
     def _warnings(self) -> list[str]:
-        """Names the workers whose work was mostly not used. The end may cut off one request."""
+        """Names the workers that were often left out, or whose work was mostly not used."""
         if self._settings.pacing is None or self._reason != "finished":
             return []
-        return [
-            f"most of the work of `{worker}` was not used: it was asked "
-            f"{count_text(asked, 'time')}, and {used or 'none'} of its answers came in time and "
-            "passed the checks, so the result may lack its data"
-            for worker, asked in self._requests.items()
-            if not (used := self._contributions[worker]) or 2 * used < asked - 1
-        ]
+        faults = []
+        for worker, asked in self._requests.items():
+            used, absences = self._contributions[worker], self._absences[worker]
+            if not used or 2 * used < asked - 1:  # the end may cut off one request
+                faults.append(
+                    f"most of the work of `{worker}` was not used: it was asked "
+                    f"{count_text(asked, 'time')}, and {used or 'none'} of its answers came in "
+                    "time and passed the checks"
+                )
+            elif absences > max(1, _ABSENT_SHARE * self._round):
+                faults.append(
+                    f"`{worker}` was not used in {absences} of {self._round} rounds: it took far "
+                    "longer to answer than expected"
+                )
+        return [f"{fault}, so the result may lack its data" for fault in faults]
 
     def _let_go(self) -> None:
         for debtor in self._debtors.values():
@@ -626,6 +641,7 @@ class CoordinatorMachine(Machine):
                 used_s=self.used_s(self._core.now) if self._limit.is_set else UNSET,
                 requests=dict(self._requests) if is_paced else UNSET,
                 contributions=dict(self._contributions) if is_paced else UNSET,
+                absences=dict(self._absences) if is_paced else UNSET,
             )
         )
 
@@ -644,6 +660,7 @@ class CoordinatorMachine(Machine):
         self._limit = TimeLimit(self._settings.limit_s, state.used_s or 0.0)
         self._requests.update(state.requests or {})
         self._contributions.update(state.contributions or {})
+        self._absences.update(state.absences or {})
         self._register.recall(state.joined)
         self._debtors |= {row.node: WorkerRequests() for row in self._register.joined}
         self._restored(state)

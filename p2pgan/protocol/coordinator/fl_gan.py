@@ -221,6 +221,13 @@ class FlGanCoordinator(CoordinatorMachine):
         self._finish_round()
         self._after_round(Cause.AVERAGED)
 
+    def _finish_round(self) -> None:
+        super()._finish_round()
+        for worker, debtor in self._debtors.items():
+            # A worker that has not confirmed the model is held up by its link, not by training.
+            if debtor.is_late and not self._exchanges.owes(worker) and debtor.pace.miss_round():
+                debtor.forgive()
+
     def _restored(self, state: CoordinatorState) -> None:
         self._iterations = state.updates
 
