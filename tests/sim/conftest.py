@@ -19,6 +19,7 @@ from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.ranks import Ranks
 from p2pgan.sim.virtual.worker import VirtualWorker
+from p2pgan.sim.virtual.world import World
 
 NOWHERE = Path("no-data-needed")
 PATIENCE_S = 60
@@ -141,7 +142,7 @@ def room() -> Callable[[int], Room]:
 @pytest.fixture
 def slow_down(monkeypatch):
     """Returns a function that makes the machines of one speed so many `times` slower in mid-run."""
-    give = VirtualWorker.give
+    give, usual_s = VirtualWorker.give, World.iteration_s
 
     def plan(iteration_s, times, from_s):
         def give_slowly(worker, job):
@@ -150,5 +151,7 @@ def slow_down(monkeypatch):
             give(worker, job)
 
         monkeypatch.setattr(VirtualWorker, "give", give_slowly)
+        # The checkers would take the longer rounds for a hang.
+        monkeypatch.setattr(World, "iteration_s", lambda world, node: times * usual_s(world, node))
 
     return plan

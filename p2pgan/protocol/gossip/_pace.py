@@ -42,6 +42,9 @@ _MEASURED_S: Final = 2.0
 _OUTLIER: Final = 3.0
 """A round counts as at most so many times slower than the last ones, as the node may have hung."""
 
+_OVERTIME_ROUNDS, _OVERTIME_MAX_S = 2, 10.0
+"""A round may go on after the time limit for the shorter of these, and is then cut short."""
+
 
 class Pace:
     """Decides how long a node's rounds are, when it scores, and when its time is over."""
@@ -104,6 +107,11 @@ class Pace:
     @property
     def is_out_of_time(self) -> bool:
         return self.used_s >= self.limit.limit_s
+
+    def until_cut_s(self, now: float) -> float:
+        """Returns for how long the current round may still train; infinite without a limit."""
+        overtime_s = min(_OVERTIME_ROUNDS * self.round_s or math.inf, _OVERTIME_MAX_S)
+        return max(0.0, self.limit.left_s(now)) + overtime_s
 
     def restore(self, used_s: float) -> None:
         self.limit, self.used_s = TimeLimit(self._settings.limit_s, used_s), used_s

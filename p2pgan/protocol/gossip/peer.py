@@ -37,6 +37,7 @@ from p2pgan.protocol.vectors.exchanges import KEPT, Outgoing
 from p2pgan.record import schema
 
 ROUND_TIMER: Final = "round"
+_OVERTIME_TIMER: Final = "overtime"
 
 STRATEGIES: Final[Mapping[str, Callable[..., Strategy]]] = {
     "push": Push,
@@ -138,6 +139,9 @@ class PeerMachine(Machine):
             self._begin_if_wait_is_over()
         elif name == ROUND_TIMER and self.phase is Phase.CONCLUDING:
             self._end_round_of_last_step()
+        elif name == _OVERTIME_TIMER:
+            if self.phase is Phase.TRAINING and self._asked > 1:  # an iteration cannot be cut
+                self._cut()
         elif self.phase is not Phase.CLOSED:
             self._trade.fired(name)
             self._mix_if_swapped()
@@ -273,6 +277,8 @@ class PeerMachine(Machine):
             job = do.Train if self._pace.is_regular else do.TrainRound
         # The rest of an interrupted round may be 0, if only its exchange is missing.
         self._asked = self._round_end - self._iterations
+        if self._pace.limit.is_set:
+            self._set_timer(_OVERTIME_TIMER, self._pace.until_cut_s(self._core.now))
         self._core.emit(job(iterations=self._asked))
 
     def _training_done(self, event: ev.TrainingDone) -> None:
@@ -290,8 +296,11 @@ class PeerMachine(Machine):
         if event.iterations < self._asked:
             if not self._is_cut:
                 raise self._impossible(event)
-            self._train(Cause.RESUMED)
-            return
+            if not self._pace.limit.is_over(self._core.now):
+                self._train(Cause.RESUMED)
+                return
+            # The round ends here. Nothing is pushed, since some payloads need a whole round.
+            self._trained = msgspec.structs.replace(self._trained, is_news=False)
         self._trained_at_s = self._core.now
         self._pace.trained(self._trained.iterations, self._trained.train_s)
         self._round_trained()

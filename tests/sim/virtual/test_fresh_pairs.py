@@ -137,6 +137,17 @@ def test_a_long_round_ends_with_the_time():
     assert play(nx.path_graph(2), exchange_every=500, minutes=0.1).seconds < 6 + ROUND_S
 
 
+@pytest.mark.parametrize("draw", ["pairs", "auto"])
+@pytest.mark.parametrize("seed", range(4))
+def test_a_node_that_slows_down_near_the_end_stops_on_time(slow_down, draw, seed):
+    rng = np.random.default_rng(seed)
+    slow_down(iteration_s=0.2, times=rng.uniform(30, 100), from_s=rng.uniform(6, 15))
+    played = play(four(), {"3": 1.25}, minutes=0.3, seed=seed, exchange={"draw": draw})
+    assert 18 <= trained_until(played, "3") < 18 + 2 * ROUND_S
+    assert not any(played.failures.values())
+    assert played.agree or draw == "auto"
+
+
 @LENGTHS
 def test_a_slow_link_is_used_and_does_not_hold_up_the_others(length):
     played = play(four(transfer=8), **length)
