@@ -56,12 +56,12 @@ class Hooks:
     def _returned(self, out: Outgoing, reason: str) -> None:
         """Called when a peer refuses weights or other bulk data that this node sent."""
 
-    def _objection(self, wish: ev.Event) -> str:
+    def _objection(self, request: ev.Event) -> str:
         """Returns why this node cannot pause, resume or score on request; empty if it can."""
-        del wish
+        del request
         return "this is only possible in a run without a coordinator"
 
-    def _grant(self, wish: ev.Event) -> None:
+    def _grant(self, request: ev.Event) -> None:
         """Carries out the operator's request to pause, resume or score, as soon as possible."""
 
     def _saved(self) -> None:

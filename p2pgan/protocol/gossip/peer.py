@@ -203,12 +203,12 @@ class PeerMachine(Machine):
 
     # -- requests from the operator ----------------------------------------------------------------
 
-    def _objection(self, wish: ev.Event) -> str:
-        trains = isinstance(wish, ev.PauseRequested | ev.ScoresRequested)
+    def _objection(self, request: ev.Event) -> str:
+        trains = isinstance(request, ev.PauseRequested | ev.ScoresRequested)
         return "it has already finished training" if trains and self._is_finished() else ""
 
-    def _grant(self, wish: ev.Event) -> None:
-        match wish:
+    def _grant(self, request: ev.Event) -> None:
+        match request:
             case ev.PauseRequested():
                 self._wants_pause = True
                 self._cut()
