@@ -442,6 +442,8 @@ class PeerSettings(NodeSettings):
     that share a slow link would all be late. Such a link thus lengthens the period, and the rounds
     of the last step.
     """
+    paces_links: bool = False
+    """Whether a paced node goes on pushing over its fast links during a transfer on a slow one."""
     slow_transfer_s: float | None = None
     """The node uses `encode` only for some rounds after a transfer has been unanswered for this
     long. With `None` it always does, and with infinity never.

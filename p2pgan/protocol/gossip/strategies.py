@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.gossip._lanes import Lanes
 from p2pgan.protocol.instructions import Mix, OwnMix
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
@@ -168,7 +169,7 @@ class Strategy(ABC):
 class Push(Strategy):
     """The exchange strategy that sends weights to random neighbors, and averages those received."""
 
-    __slots__ = ("_slow_until",)
+    __slots__ = ("_lanes", "_slow_until")
 
     def __init__(
         self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
@@ -176,23 +177,34 @@ class Push(Strategy):
         super().__init__(core, settings, neighborhood, exchanges)
         self._slow_until = 0
         """The first round in which the node's link no longer counts as slow."""
+        self._lanes = {nets: Lanes(exchanges) for nets in settings.groups if settings.paces_links}
 
     def send(self, ready: Sequence[str], round: int) -> None:
         rule, slow_s = self.settings.weighting, self.settings.slow_transfer_s
         peers: Sequence[str] = ()
         for nets in self.settings.groups:
-            if slow_s is not None and self.exchanges.is_sending(nets, for_s=slow_s):
+            if lanes := self._lanes.get(nets):
+                lanes.end_round()
+            if slow_s is not None and self._is_sending(nets, for_s=slow_s):
                 self._slow_until = round + SLOW_ROUNDS
-            if self.settings.is_paced and self.exchanges.is_sending(nets):
+            if self.settings.is_paced and not lanes and self.exchanges.is_sending(nets):
                 continue
             encodes = slow_s is None or round < self._slow_until
             peers = self.targets(ready, round, nets, taken=peers)
+            if lanes:
+                peers = [*filter(lanes.has_room, peers)]
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
             for peer in peers:
                 data = self.settings.encode(peer, nets) if encodes else b""
-                self.exchanges.send(
-                    peer, nets, round=round, parcel=Parcel(weight=weight, data=data)
-                )
+                parcel = Parcel(weight=weight, data=data)
+                exchange = self.exchanges.send(peer, nets, round=round, parcel=parcel)
+                if lanes:
+                    lanes.sent(peer, exchange, self.core.now)
+
+    def _is_sending(self, nets: Nets, for_s: float) -> bool:
+        if lanes := self._lanes.get(nets):
+            return lanes.is_sending(since_s=self.core.now - for_s)
+        return self.exchanges.is_sending(nets, for_s)
 
     def targets(
         self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()

@@ -260,7 +260,11 @@ class Exchanges:
     def is_sending(self, nets: Nets, for_s: float = 0.0) -> bool:
         """Returns whether the latest transfer of `nets` is under way and `for_s` seconds old."""
         exchange, sent_s = self._latest.get(nets, ("", 0.0))
-        return exchange in self.outstanding and for_s <= self._core.now - sent_s < _SENDING_MAX_S
+        return self.is_under_way(exchange, sent_s) and for_s <= self._core.now - sent_s
+
+    def is_under_way(self, exchange: str, sent_s: float) -> bool:
+        """Returns whether a transfer is unanswered, and too young to count as lost."""
+        return exchange in self.outstanding and self._core.now - sent_s < _SENDING_MAX_S
 
     def moved(self, peer: str) -> None:
         """Notes that a peer has sent or confirmed a part of a transfer."""
