@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._pace import SLACK, Pace
-from p2pgan.protocol.gossip._progress import ROUND, discount
+from p2pgan.protocol.gossip._progress import ROUND, Lag, discount
 from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Strategy
 from p2pgan.protocol.instructions import CancelTimer, Forget, Mix, Send, SetTimer
 from p2pgan.protocol.links.neighborhood import Neighborhood
@@ -116,7 +116,7 @@ class FreshPairs(Strategy):
     """
 
     __slots__ = ("_awaited", "_has_missed", "_pace", "_pairing", "_partners", "_repeat_s",
-                 "_since_s", "_skips", "_transfers", "_unmerged", "_view", "progress",
+                 "_since_s", "_skips", "_transfers", "_unmerged", "_view", "lag", "progress",
                  "round")  # fmt: skip
 
     def __init__(
@@ -134,6 +134,8 @@ class FreshPairs(Strategy):
         """The round of the node's latest meeting."""
         self.progress = [0] * len(settings.groups)
         """The progress of each group of networks."""
+        self.lag = Lag()
+        """How the first group, which has the generator, keeps up."""
         self._unmerged = [0] * len(settings.groups)
         """The meetings that were due since each group's last merge."""
         self._partners: defaultdict[_Key, _Partner] = defaultdict(_Partner)
@@ -158,8 +160,10 @@ class FreshPairs(Strategy):
         """Adds a round of this length to the progress of the node's networks."""
         whole = self._pace.agreed.length * (_WHOLE_SHARE if self._pace.limit.is_set else 1)
         gain = min(ROUND, int(ROUND * iterations / whole))
+        before = self.progress[0]
         for group, unmerged in enumerate(self._unmerged):
             self.progress[group] += gain if unmerged < _ALONE_MEETINGS else gain // 2
+        self.lag.trained += self.progress[0] - before
 
     # -- meetings ----------------------------------------------------------------------------------
 
@@ -192,7 +196,9 @@ class FreshPairs(Strategy):
         self._set_timer()
 
     def _seek(self, key: _Key) -> None:
-        self._unmerged[key[1]] += 1
+        # No meeting is due with a very slow node, or the neighbor that met it last would prevail.
+        if key not in self._partners or not self._is_too_slow(self._partners[key]):
+            self._unmerged[key[1]] += 1
         if key[0] not in self.neighborhood.ready():
             self._has_missed = True
             return
@@ -209,10 +215,12 @@ class FreshPairs(Strategy):
             self._meet(key)
 
     def _is_worth_waiting_for(self, partner: _Partner) -> bool:
+        return not (self._is_too_slow(partner) or partner.unawaited)
+
+    def _is_too_slow(self, partner: _Partner) -> bool:
         """A machine whose single iteration outlasts a round comes to a meeting when it can."""
         pace, iteration_s = self._pace, partner.offer.iteration_s if partner.offer else 0.0
-        is_too_slow = pace.limit.is_set and iteration_s > SLACK * pace.round_s
-        return not (is_too_slow or partner.unawaited)
+        return pace.limit.is_set and iteration_s > SLACK * pace.round_s
 
     def _patience_s(self) -> float:
         pace = self._pace
@@ -435,6 +443,8 @@ class FreshPairs(Strategy):
         weight = min(arrival.weight / self._images, _TIMES_MAX) * by_progress
         gain = round((theirs - own) * weight / (1 + weight))
         self.progress[group], self._unmerged[group] = max(0, self.progress[group] + gain), 0
+        if group == 0:
+            self.lag.merged(gain)
         if gain > ROUND:  # the node has caught up, which its open transfers would do again
             self._discard([key for key in self._transfers if key[1] == group], "superseded")
         return weight

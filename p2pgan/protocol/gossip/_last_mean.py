@@ -75,6 +75,8 @@ class LastMean:
         self._is_sound = False
         self._weight, self._progress = 0.0, 0
         """The weight and the progress of the networks that the node holds now."""
+        self.lead = 0
+        """The progress of the root of the tree in which the node has last summed its branch."""
         self._handed: dict[str, float] = {}
         """The weight that each neighbor has taken."""
         self._began_s = self._asked_s = self._until_s = math.inf
@@ -216,6 +218,7 @@ class LastMean:
         if arrivals := self._exchanges.take("average"):
             return self._merge(arrivals)
         nodes = min(self._is_sound + sum(child.nodes for child in children), MAX_COUNT)
+        self.lead = self._own.progress
         if not parent:
             (nets,) = self.settings.groups
             own = Arrival(peer=us, exchange="", nets=nets, round=round, data=b"", purpose="adopt")

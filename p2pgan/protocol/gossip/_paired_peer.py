@@ -11,6 +11,7 @@ from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import LastMean
+from p2pgan.protocol.gossip._progress import lag_warning
 from p2pgan.protocol.gossip.peer import ROUND_TIMER, PeerMachine
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Branch, Message, Offer
@@ -157,6 +158,11 @@ class LastMeanPeer(PairedPeer):
             self._mix(self._last.advance(self._next_round()))
         if self._mixing is None and (self._reason or self._last.is_over):
             self._conclude()
+
+    def _warnings(self) -> list[str]:
+        lags = self._trade.lag.is_lasting(self._last.lead - self._trade.progress[0])
+        is_told = lags and self._pace.limit.is_set and self._reason == "finished"
+        return [lag_warning([self._core.us.node])] if is_told else []
 
     def _let_go(self) -> None:
         super()._let_go()

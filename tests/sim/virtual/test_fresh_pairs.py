@@ -133,6 +133,38 @@ def test_a_cluster_at_half_speed_keeps_its_weight():
     assert np.median([one.weight for one in merges(played, "2") if one.peer == "3"]) > 0.4
 
 
+@pytest.mark.parametrize("seed", range(4))
+def test_the_leaves_of_a_very_slow_hub_all_count(seed):
+    speed = np.random.default_rng(seed).uniform(0.02, 0.05)
+    played = play(nx.star_graph(4), {"0": speed}, minutes=1.5, seed=seed)
+    for leaf in "1234":
+        assert not played.of(leaf, NodeStopped)[-1].warnings
+    root = played.of("0", Averaged)[-1].origin
+    assert played.of(root, VectorMixed)[-1].weight > 1 / 3
+
+
+@pytest.mark.parametrize(
+    ("transfer", "speed", "named"), [(8, 5, HEALTHY), (8, 1, "3"), (0.01, 0.2, "")]
+)
+def test_nodes_that_hardly_count_in_the_result_say_so(transfer, speed, named):
+    played = play(four(transfer), {"3": speed}, minutes=1.0)
+    assert {node for node in "0123" if played.of(node, NodeStopped)[-1].warnings} == {*named}
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_slow_link_holds_up_no_pushes_on_fast_ones(monkeypatch, seed):
+    paced = {"is_paced": True, "paces_links": True}
+    monkeypatch.setattr(roles, "_simulated", lambda settings: replace(settings, **paced))
+    given = {"iterations": 30 * PERIOD, "exchange": {"draw": "auto"}, "final": "none", "seed": seed}
+    slow, fast = play(four(transfer=6), **given), play(four(), **given)
+
+    def pushes(played, node):
+        return [(one.round, one.peer) for one in played.of(node, VectorSent) if one.peer != "3"]
+
+    assert all(pushes(slow, node) == pushes(fast, node) for node in HEALTHY)
+    assert 3 <= len(pushes(slow, "3")) <= 8
+
+
 def test_a_long_round_ends_with_the_time():
     assert play(nx.path_graph(2), exchange_every=500, minutes=0.1).seconds < 6 + ROUND_S
 
