@@ -5,7 +5,7 @@ A payload begins with float32 numbers:
 | payload | numbers |
 | --- | --- |
 | batch | the stage, B labels, B D descriptions |
-| feedback | K counts; B labels, B D wishes; the flow; K D class means |
+| feedback | K counts; B labels, B D requests; the flow; K D class means |
 | the flow | F labels, F D points, F times, F D velocities |
 
 The images or their gradient follow as for other models, except that `md.images=bytes` also gives a
@@ -110,7 +110,7 @@ class JointPayloads:
 
     def feedback(self, answer: Answer) -> bytes:
         (descriptions, labels), (flow_labels, points, times, velocities) = (
-            answer.wishes,
+            answer.requests,
             answer.flow,
         )
         # The Gaussians have no bounds, and the receiver's must never refuse an honest draw.
@@ -143,9 +143,9 @@ class JointPayloads:
             _within(times, 0, 1)[:, None],
             self._rows(velocities),
         )
-        wishes = self._rows(descriptions), _indices(labels, self.classes)
+        requests = self._rows(descriptions), _indices(labels, self.classes)
         sizes_K1 = _within(sizes, 0, _COUNT_MAX)[:, None]
-        return Answer(gradient, sizes_K1, wishes, flow, self._rows(class_means))
+        return Answer(gradient, sizes_K1, requests, flow, self._rows(class_means))
 
     def _rows(self, values: Tensor) -> Tensor:
         return _within(values, -VALUE_MAX, VALUE_MAX).view(-1, self.described)

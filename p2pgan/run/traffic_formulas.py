@@ -356,7 +356,7 @@ def _feedback_bytes(config: RunConfig) -> int:
     """Returns the size of an MD-GAN worker's feedback: its gradient for one batch of images.
 
     With `md.share` below 1, only the largest values and their indices count. With any `judges.rule`
-    but `mean`, a logit per image is added. A `joint-` model adds image counts, class means, wishes
+    but `mean`, a logit per image is added. A `joint-` model adds counts, class means, requests
     and points of its prior's flow, and rounds a dense gradient to `int8` with `md.images=bytes`.
     """
     pair, batch = model_of(config), config.batch_size or 0

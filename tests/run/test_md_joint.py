@@ -96,7 +96,7 @@ def test_payloads_arrive_as_sent_and_have_the_predicted_size(sites, images, shar
     is_sent = sent.gradient.abs() > (sent.gradient.abs().quantile(0.91) if share < 1 else 0)
     torch.testing.assert_close(got.gradient[is_sent], sent.gradient[is_sent], atol=4e-3, rtol=0)
 
-    fake = Described(sent.gradient.clamp(-1, 1), *sent.wishes)
+    fake = Described(sent.gradient.clamp(-1, 1), *sent.requests)
     data = payloads.batch(Stage.FULL, fake)
     assert len(data) == payloads.batches_bytes == predicted.worker_receives
     assert worker_gate(parties)(came(data, "batches"), 1) == ""
@@ -111,7 +111,7 @@ def test_whatever_passes_a_gate_is_finite_and_in_range(sites, images):
     parties, rng = parties_of(sites, md__images=images), np.random.default_rng(0)
     payloads, gates = JointPayloads.of(parties), (coordinator_gate(parties), worker_gate(parties))
     answer = answer_of(payloads, rng)
-    batch = payloads.batch(Stage.FULL, Described(answer.gradient, *answer.wishes))
+    batch = payloads.batch(Stage.FULL, Described(answer.gradient, *answer.requests))
     reasons = set()
     for purpose, gate, data in zip(
         ("feedback", "batches"), gates, (payloads.feedback(answer), batch), strict=True
@@ -125,7 +125,10 @@ def test_whatever_passes_a_gate_is_finite_and_in_range(sites, images):
                 continue
             if purpose == "feedback":
                 got = payloads.read_feedback(values.tobytes(), CPU)
-                labels, others = [got.wishes[1], got.flow[0]], [*got[:2], *got.wishes, *got.flow]
+                labels, others = (
+                    [got.requests[1], got.flow[0]],
+                    [*got[:2], *got.requests, *got.flow],
+                )
                 assert got.sizes_K1.min() >= 0
             else:
                 _, others = payloads.read_batch(values.tobytes(), CPU)

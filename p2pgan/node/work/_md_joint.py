@@ -35,7 +35,7 @@ _CPU: Final = torch.device("cpu")
 
 
 class JointGeneratorWork(GeneratorWork):
-    """The coordinator, which makes each worker the batch that it has wished for."""
+    """The coordinator, which makes each worker the batch that it has requested."""
 
     def __init__(self, parties: Parties, seat: NodePlace) -> None:
         super().__init__(parties, seat)

@@ -94,7 +94,7 @@ class Blends:
         self._examples = examples
         self._clusters: dict[int, _Cluster] = {}
 
-    def wishes(self, rng: np.random.Generator, count: int) -> tuple[Tensor, Tensor]:
+    def requests(self, rng: np.random.Generator, count: int) -> tuple[Tensor, Tensor]:
         """Draws descriptions from the Gaussians of the clusters, and returns them with labels."""
         clusters = self._examples.clusters
         chosen = torch.from_numpy(rng.choice(len(clusters.chances_G), count, p=clusters.chances_G))

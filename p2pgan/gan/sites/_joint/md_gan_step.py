@@ -1,9 +1,9 @@
 """The step of a `joint-` model in MD-GAN, split between the coordinator and its workers.
 
-A worker *wishes* for descriptions, which it draws from its clusters. The coordinator decodes them,
+A worker *requests* descriptions, which it draws from its clusters. The coordinator decodes them,
 so every worker gets a batch of its own. The worker trains its heads on that batch, and answers with
 the gradient of the decoder's losses, points of the prior's flow, its image counts, the mean
-descriptions of its classes and its next wishes. Its losses compare with blends (`blends.py`), and
+descriptions of its classes and its next requests. Its losses compare with blends (`blends.py`), and
 never with a single image.
 
 Shape letters: B batch, D description, K classes, P trained values.
@@ -53,7 +53,7 @@ class Stage(IntEnum):
     """What a worker is to do with a batch."""
 
     BLANK = 0
-    """Nothing, because the coordinator did not know the worker's wishes yet."""
+    """Nothing, because the coordinator did not know the worker's requests yet."""
     WARM_UP = 1
     """Compare its pixels."""
     FULL = 2
@@ -67,7 +67,7 @@ class Answer(NamedTuple):
     """The gradient of the decoder's losses with respect to the images."""
     sizes_K1: Tensor
     """The worker's rounded image counts."""
-    wishes: Sequence[Tensor]
+    requests: Sequence[Tensor]
     """The descriptions `(B, D)` and the labels `(B,)` of the worker's next batch."""
     flow: Sequence[Tensor]
     """A result of `Clusters.flow`."""
@@ -109,10 +109,10 @@ class JointCritic:
             of_judge = torch.autograd.grad(loss_d, judge.trained, retain_graph=True)
             loss_g, (gradient,) = descended(losses, [images])
             judge._step(of_judge)
-        wishes = self._blends.wishes(self.rng, len(images))
+        requests = self._blends.requests(self.rng, len(images))
         flow = self.examples.clusters.flow(self.rng, FLOW_POINTS)
         sizes_K1 = to_device(self.examples.sizes_K1, gradient.device)
-        answer = Answer(gradient, sizes_K1, wishes, flow, self._class_means_KD)
+        answer = Answer(gradient, sizes_K1, requests, flow, self._class_means_KD)
         return answer, loss_d.item(), loss_g.item()
 
     @cached_property
@@ -168,6 +168,7 @@ class JointSource:
         self._kept_P = own[0].new_zeros(0)
         """The generator at the time when a worker last fell silent."""
         self._wishes: dict[str, Sequence[Tensor]] = {}
+        """The latest requests of each worker. Stored states have this name."""
         self._sent: dict[str, Sequence[Tensor]] = {}
         """The noise, descriptions and labels of each worker's last batch, unless it was blank."""
         self._sent_at: dict[str, int] = {}
@@ -177,7 +178,7 @@ class JointSource:
         """The batches that were made since the last step, with autograd's record."""
 
     def generate(self, worker: str) -> tuple[Stage, Described]:
-        """Makes the batch that a worker has last wished for."""
+        """Makes the batch that a worker has last requested."""
         generator, like = self._generator, self._site_table.age
         self._sent_at[worker] = self._descent.steps
         if worker not in self._wishes:
@@ -203,7 +204,7 @@ class JointSource:
         descent.step(self._tensors, descent.views(gradient_P), rate, Lanes(1, None), factor)
         self._recorded.clear()
         for worker, answer in answers.items():
-            self._wishes[worker] = answer.wishes
+            self._wishes[worker] = answer.requests
             self.table.write(site_table.sizes_KS1, worker, answer.sizes_K1)
             slot = self.table.slot(worker)
             self._note_images(worker, answer)
@@ -217,11 +218,11 @@ class JointSource:
             self._kept_P = _flat([*map(recordable, self.player.means[: len(self._tensors)])])
 
     def _softness(self, answers: Mapping[str, Answer]) -> float:
-        """Estimates from the workers' wishes how much the shapes of their images vary."""
+        """Estimates from the workers' requests how much the shapes of their images vary."""
         offsets = []
         for answer in answers.values():
-            wished_BD, labels_B = answer.wishes
-            offsets.append(wished_BD - answer.class_means_KD.to(wished_BD)[labels_B])
+            requested_BD, labels_B = answer.requests
+            offsets.append(requested_BD - answer.class_means_KD.to(requested_BD)[labels_B])
         return rates.softness_of(self._generator, torch.cat(offsets).square().mean(0))
 
     def _note_images(self, worker: str, answer: Answer) -> None:
