@@ -81,6 +81,7 @@ class JointFamily(NamedFamily):
             period=config.exchange_every,
             precision=config.train.precision,
             adapts=config.revision > 6,
+            has_pairs=config.exchange.draw == "pairs",
         )
 
     def describer(self, config: RunConfig, device: torch.device) -> tuple[Describer, Stages]:

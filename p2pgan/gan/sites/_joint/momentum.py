@@ -7,13 +7,20 @@ as in Nesterov's method. The round's own steps then correct what the outer step 
 Shape letter: P trained values of the generator.
 """
 
+import math
 from typing import Final
 
 import torch
 from torch import Tensor
 
-_SHARE_MAX: Final = 0.65
-"""The greatest share of the velocity that an outer step repeats."""
+SHARE_MAX: Final = 0.65
+"""The greatest share of the velocity that an outer step repeats, unless many sites meet often."""
+
+_FEW_SITES, _MANY_SITES, _SHARE_OF_MANY = 4, 16, 0.8
+"""The numbers of paired sites between which that share rises, and where it ends."""
+
+_SHORT_ROUND: Final = 4
+"""The iterations of a round beyond which the rise shrinks."""
 
 _ROUND_MAX: Final = 16
 """The most iterations that an outer step stands for. Over longer times, sites change the
@@ -33,9 +40,18 @@ _UNMERGED_ROUNDS: Final = 2
 """Outer steps end after so many rounds without a merge. Random pushes often skip one."""
 
 
-def outer_share(sites: int, period: int) -> float:
+def paired_share_max(sites: int, period: int) -> float:
+    """Returns the greatest share for sites that merge fresh networks.
+
+    The mean of more sites is less noisy. With late networks, a larger share would oscillate.
+    """
+    rise = min(1, max(0, math.log(sites / _FEW_SITES, _MANY_SITES / _FEW_SITES)))
+    return SHARE_MAX + (_SHARE_OF_MANY - SHARE_MAX) * rise * min(1, _SHORT_ROUND / period)
+
+
+def outer_share(sites: int, period: int, most: float = SHARE_MAX) -> float:
     """Returns the share of the velocity to repeat, if `sites` average every `period` iterations."""
-    return min(_SHARE_MAX, 1 - 1 / sites) * min(1, _ROUND_MAX / period)
+    return min(most, 1 - 1 / sites) * min(1, _ROUND_MAX / period)
 
 
 class OuterMomentum:
@@ -51,7 +67,9 @@ class OuterMomentum:
         self._unmerged = 0
         """How many rounds in a row have ended without a merge."""
 
-    def outer_step(self, weights_P: Tensor, drift_P: Tensor, sites: int, period: int) -> Tensor:
+    def outer_step(
+        self, weights_P: Tensor, drift_P: Tensor, sites: int, period: int, most: float = SHARE_MAX
+    ) -> Tensor:
         """Returns the change with which a round of `period` iterations begins at these weights.
 
         `drift_P` is the sum of the site's own steps in the last round. No outer step is longer than
@@ -63,10 +81,10 @@ class OuterMomentum:
             self._unmerged = 0 if merge_P.norm() > _MERGE_MIN * reach else self._unmerged + 1
             moved_P = self._share * self._velocity_P + drift_P + _MERGE_WEIGHT * merge_P
             velocity_P = self._velocity_P.lerp(moved_P, _SMOOTHING)
-            velocity_P *= (reach / (_SHARE_MAX * velocity_P.norm())).clamp(max=1)
+            velocity_P *= (reach / (most * velocity_P.norm())).clamp(max=1)
             velocity_P *= min(1, period / self._period)  # fewer steps can correct less
             velocity_P.nan_to_num_(0, 0, 0)  # a diverged generator may get sound weights again
-        self._share = outer_share(sites, period) if self._unmerged < _UNMERGED_ROUNDS else 0.0
+        self._share = outer_share(sites, period, most) if self._unmerged < _UNMERGED_ROUNDS else 0.0
         step_P = self._share * velocity_P
         self._start_P, self._velocity_P, self._period = weights_P + step_P, velocity_P, period
         return step_P

@@ -31,7 +31,7 @@ from p2pgan.gan.sites._joint import rates, replay
 from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, Examples
 from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, feature_distances, pixel_distance
-from p2pgan.gan.sites._joint.momentum import OuterMomentum
+from p2pgan.gan.sites._joint.momentum import SHARE_MAX, OuterMomentum, paired_share_max
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Clusters, Flow, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, ReplayBatch, Teacher
@@ -124,6 +124,8 @@ class JointTask:
     precision: str
     adapts: bool = False
     """Whether the step is fitted to each site (`rates.py`), as it is from revision 7."""
+    has_pairs: bool = False
+    """Whether the sites merge fresh networks in pairs."""
 
     def __post_init__(self) -> None:
         self._heads: Bound | None = None
@@ -289,8 +291,9 @@ class JointTask:
         """Begins a round, with an outer step if other sites are training too."""
         if others := self._training(learner, table):
             weights_P = torch.cat([one.detach().flatten() for one in tensors])
-            sites = 1 + len(others)
-            step_P = learner.momentum.outer_step(weights_P, learner.drift_P, sites, learner.period)
+            sites, period = 1 + len(others), learner.period
+            most = paired_share_max(sites, period) if self.has_pairs else SHARE_MAX
+            step_P = learner.momentum.outer_step(weights_P, learner.drift_P, sites, period, most)
             learner.descent.add(tensors, step_P)
         else:
             learner.momentum = OuterMomentum()

@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from p2pgan.gan.sites._joint.momentum import OuterMomentum, outer_share
+from p2pgan.gan.sites._joint.momentum import OuterMomentum, outer_share, paired_share_max
 
 SIZE = 200
 
@@ -42,6 +42,41 @@ def test_a_common_slope_under_noise_is_descended_by_the_geometric_series(sites):
 def test_sites_settle_at_a_minimum_of_any_steepness(sites, delay):
     steepness = 0.3 + 0.7 * torch.rand(sites, SIZE, generator=torch.Generator().manual_seed(delay))
     history = gossip(sites, delay, lambda rows: steepness * (1 - rows))
+    assert (history[-1] - 1).abs().max() < 0.01
+
+
+def in_pairs(sites, step, rng, *, is_ring=False):
+    """Returns the weights after each round, in which pairs of sites average fresh weights."""
+    momenta, history = [OuterMomentum() for _ in range(sites)], [torch.zeros(sites, SIZE)]
+    drifts, most = history[0], paired_share_max(sites, 4)
+    for number in range(120):
+        rows = zip(momenta, history[-1], drifts, strict=True)
+        starts = torch.stack(
+            [row + one.outer_step(row, drift, sites, 4, most) for one, row, drift in rows]
+        )
+        drifts = step(starts)
+        order = (
+            torch.arange(sites).roll(number) if is_ring else torch.randperm(sites, generator=rng)
+        )
+        weights, pairs = starts + drifts, order.view(-1, 2)
+        weights[pairs] = weights[pairs].mean(1, keepdim=True)
+        history.append(weights)
+    return torch.stack(history)
+
+
+@pytest.mark.parametrize(("sites", "share"), [(4, 0.65), (8, 0.725), (16, 0.8), (32, 0.8)])
+def test_more_paired_sites_descend_a_noisy_slope_faster(sites, share):
+    rng = torch.Generator().manual_seed(sites)
+    history = in_pairs(sites, lambda rows: 1 + 10 * torch.randn(rows.shape, generator=rng), rng)
+    assert float(history[50:].diff(dim=0).mean()) == pytest.approx(1 / (1 - share), rel=0.1)
+
+
+@pytest.mark.parametrize("is_ring", [False, True])
+@pytest.mark.parametrize("seed", range(2))
+def test_many_paired_sites_settle_at_a_minimum(seed, is_ring):
+    rng = torch.Generator().manual_seed(seed)
+    steepness = 0.1 + 0.9 * torch.rand(16, SIZE, generator=rng)
+    history = in_pairs(16, lambda rows: steepness * (1 - rows), rng, is_ring=is_ring)
     assert (history[-1] - 1).abs().max() < 0.01
 
 
