@@ -78,7 +78,8 @@ class PairedPeer(PeerMachine):
         super()._restore(state)
         settings, self._trade.round = self._settings, self._round
         self._trade.progress = [state.progress or 0] * len(settings.groups)
-        self._trade.trained(max(0, self._iterations - self._round * settings.exchange_every))
+        if not self._pace.limit.is_set:  # it may have stopped within a round
+            self._trade.trained(max(0, self._iterations - self._round * settings.exchange_every))
 
     def _hear(self, link: Link, message: Message) -> bool:
         if not isinstance(message, Offer):

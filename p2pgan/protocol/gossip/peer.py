@@ -588,9 +588,9 @@ class PeerMachine(Machine):
             state = msgspec.structs.replace(state, round=state.round - 1)
         fits = 0 <= state.round <= settings.rounds and 0 <= done <= settings.iterations
         begun = min(state.round * every, settings.iterations)
-        may_have_skipped = settings.pairing is not None or self._pace.limit.is_set
-        is_behind = may_have_skipped and 0 <= done <= begun
-        if not is_behind and not (fits and begun <= done <= begun + every):
+        is_timed = self._pace.limit.is_set  # timed rounds may have any length
+        is_behind = (is_timed or settings.pairing is not None) and 0 <= done <= begun
+        if not is_behind and not (fits and (is_timed or begun <= done <= begun + every)):
             raise LocalProtocolError(
                 message=f"the checkpoint has {done} iterations in {state.round} rounds, which does "
                 f"not fit a run of {settings.iterations} iterations in rounds of {every}",

@@ -204,6 +204,19 @@ def test_old_or_untrained_networks_set_no_one_back(kind, every, length):
     assert played.agree
 
 
+@pytest.mark.parametrize("seed", range(4))
+def test_a_node_resumes_however_long_its_timed_rounds_have_grown(seed):
+    rng, graph = np.random.default_rng(seed), nx.Graph([(0, 3)])
+    has_slow_link, at_s = seed % 2, rng.uniform(30, 45)
+    graph[0][3]["transfer"] = rng.uniform(0.7, 1.2) if has_slow_link else 0.01
+    speeds = {} if has_slow_link else {"0": rng.uniform(0.06, 0.07)}
+    crash = outage("crash", at_s, at_s + 2)
+    played = play(graph, speeds, crash, daemon={"checkpoint_every": 2}, minutes=1.0)
+    assert max(one.iterations for one in played.of("3", RoundFinished)) > PERIOD
+    assert trained_until(played, "3") > 55
+    assert played.agree
+
+
 @pytest.mark.parametrize("every", [4, 0])
 def test_a_node_that_has_trained_alone_keeps_its_steps_when_its_partner_returns(every):
     daemon = {"checkpoint_every": every}
