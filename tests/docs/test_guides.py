@@ -50,10 +50,11 @@ def check_long_runs(printed):
 
 
 def check_readme(printed):
-    assert len(list(Path("runs/daemons/nodes").glob("*/checkpoint.safetensors"))) == 3
+    for run in ("daemons", "sites"):
+        assert len(list(Path("runs", run, "nodes").glob("*/checkpoint.safetensors"))) == 3
     assert len(list(Path("samples").rglob("*.png"))) == 100
     assert Path("generator.pt2").is_file()
-    assert Path("runs/daemons/report.html").is_file()
+    assert Path("runs/offices/report.html").is_file()
     table = Path("runs/ways/table.md").read_text()
     assert all(name in table for name in ("gossip", "fl-gan", "md-gan"))
 
