@@ -233,9 +233,10 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
         rounds=measured.rounds,
         is_networked=measured.is_networked,
     )
+    rounds = extent.most_rounds if config.minutes else None
     if config.minutes:  # its length is known only from the log
         config = replace(config, minutes=None, iterations=max(1, measured.iterations))
-    rows, each = compared(measured.kinds, predict(config, extent)), communication(config)
+    rows, each = compared(measured.kinds, predict(config, extent)), communication(config, rounds)
     if as_json:
         kinds = {row.kind: row.to_dict() for row in rows}
         cut_off = sorted(measured.cut_off)

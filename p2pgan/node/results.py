@@ -12,7 +12,7 @@ from p2pgan.gan.scoring.quality import Quality
 from p2pgan.inspect.summary import gate_warnings, read_summary
 from p2pgan.mixing.averaging import consensus_distance
 from p2pgan.node.saving import ledger_beside, read_ledger
-from p2pgan.protocol.gossip._progress import lag_warning
+from p2pgan.protocol.gossip._progress import lag_warning, unsent_warning
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Agreed, Scores, VectorSent
 from p2pgan.record.traffic import measure
@@ -84,12 +84,13 @@ def sum_up(
     base = summary(directory, design, outcome)
     if design.config.minutes and not (logged.iterations or interrupted):
         base["warnings"].append("nothing was trained within the time limit; give more `--minutes`")
+    finished = [node.node for node in standing if node.stopped == "finished"]
     if outcome.last_step is not None and not interrupted:
-        finished = [node.node for node in standing if node.stopped == "finished"]
         base["final"]["apart"] = nodes_apart(design, directory, finished)
         base["warnings"] += warnings_of(base["final"]["apart"])
-        behind = [one for one in finished if lag_warning([one]) in history.warnings.get(one, ())]
-        base["warnings"] += [lag_warning(behind)] if behind else []
+    for warning in (lag_warning, unsent_warning):
+        if named := [one for one in finished if warning([one]) in history.warnings.get(one, ())]:
+            base["warnings"].append(warning(named))
     return {
         **base,
         "warnings": [

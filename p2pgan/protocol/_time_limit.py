@@ -21,6 +21,11 @@ class TimeLimit:
     def is_set(self) -> bool:
         return self.limit_s < math.inf
 
+    @property
+    def is_running(self) -> bool:
+        """Whether there is a limit, and its clock has started."""
+        return self.is_set and self._began_s < math.inf
+
     def start(self, now: float) -> None:
         """Starts the clock, unless it runs already."""
         self._began_s = min(self._began_s, now - self._before_s)
@@ -54,7 +59,7 @@ class Chore:
 
     def __init__(self, every_s: float, share: float, since_s: float = -math.inf) -> None:
         self._every_s, self._share = every_s, share
-        self._wait_s, self._took_s = every_s, math.inf
+        self._wait_s, self._took_s = every_s, 0.0
         self.since_s = since_s
         """When the wait began."""
 

@@ -716,7 +716,7 @@ class Done(_Message, frozen=True, kw_only=True, tag="done"):
 
 
 class Elapsed(_Message, frozen=True, kw_only=True, tag="elapsed"):
-    """Tells a worker how much of the run's time limit has passed.
+    """Tells a worker or a pushing peer how much of the run's time limit has passed.
 
     From an FL-GAN worker, it tells how long the training for its next update has taken.
     """

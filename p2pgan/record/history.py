@@ -61,6 +61,8 @@ class RunHistory:
         self._lost: dict[str, datetime] = {}
         self._used_s: dict[str, float] = {}
         """The part of the time limit that had passed at each node's latest round."""
+        self._times = 1.0
+        """The largest `score.times`, which each node may choose for itself."""
         self._had_losses: set[str] = set()
         self._looks: set[float] = set()
         """The moments in virtual time at which all nodes were scored."""
@@ -98,6 +100,7 @@ class RunHistory:
                 self.comparability.add(record)
                 self.starts.append(body)
                 self.settings = self.settings or body.config
+                self._times = max(self._times, figure_in(body.config, "score", "times"))
                 self.is_virtual = body.time == "virtual"
             case schema.Averaged() | schema.Agreed():
                 self.comparability.add(record)
@@ -128,13 +131,16 @@ class RunHistory:
         if body.after is None and node not in self.hostile:
             self.curve.add(time_s if self.is_virtual else self._moment(node, body), node, body)
 
-    def _moment(self, node: str, body: Scores) -> int:
+    def _moment(self, node: str, body: Scores) -> float:
         """Returns a number that is the same for the scores that belong to one point of a curve."""
         minutes = figure_in(self.settings, "minutes")
         if not minutes or node == COORDINATOR:
             return body.iterations
-        every, times = (figure_in(self.settings, "score", key) for key in ("every", "times"))
-        return moment_of(body.round, self._used_s.get(node, 0.0) / (60 * minutes), every, times)
+        if figure_in(self.settings, "score", "every"):
+            return body.round
+        share = self._used_s.get(node, 0.0) / (60 * minutes)
+        # As shares of the time, moments stay in order when a late node scores more often.
+        return moment_of(body.round, share, None, self._times) / self._times
 
     @property
     def gone(self) -> set[str]:

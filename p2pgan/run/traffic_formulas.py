@@ -99,17 +99,19 @@ def predict(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
     }
 
 
-def communication(config: RunConfig) -> Communication:
+def communication(config: RunConfig, rounds: int | None = None) -> Communication:
     """Predicts the size and the number of each kind of transfer in a whole run.
 
     If the run's traffic has no formula, all sizes in the result are `None`.
 
     Args:
         config: the full configuration, as stored in `run.toml`.
+        rounds: the run's rounds, if they do not follow from its iterations, as with `minutes`.
     Raises:
         ConfigError: for an unknown algorithm or model.
     """
-    return _formulas(config).each(config, -(-config.iterations // (config.exchange_every or 1)))
+    rounds = rounds or -(-config.iterations // (config.exchange_every or 1))
+    return _formulas(config).each(config, rounds)
 
 
 class _Formulas(NamedTuple):

@@ -14,6 +14,8 @@ from p2pgan.config.run import ENDLESS, RunConfig
 from p2pgan.config.toml import common_settings, config_from, told_settings
 from p2pgan.errors import P2PGanError
 from p2pgan.library.sources import Sources
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.traffic import measure
 from p2pgan.run._resolver import best_settings
 from p2pgan.sim.lockstep import _time_limit
 
@@ -117,6 +119,19 @@ def test_no_view_shows_the_cap_and_a_resume_extends_the_total(algorithm):
     assert summary()["minutes"] == 1
     assert summary()["node_iterations"]["0"] > made["0"]
     assert "the same as" in said("simulate --replay run")
+
+
+def test_traffic_counts_the_rounds_that_a_timed_run_has_made():
+    said(f"{VIRTUAL} --minutes 2 --set virtual.latency_s=3")
+    rounds = max(measure(RunDirectory.open(Path("run"))).rounds.values())
+    assert rounds < summary()["iterations"] / 5
+    assert json.loads(said("logs traffic run --json"))["communication"]["among_workers"] == rounds
+
+
+def test_the_result_names_a_pusher_that_sent_nothing():
+    Path("speeds.csv").write_text("node,speed\n0,1\n1,0.1")
+    options = "--set exchange.draw=auto --set final=none --set virtual.speeds=file:speeds.csv"
+    assert "`1` sent no round" in said(f"{VIRTUAL} {options} --minutes 0.2")
 
 
 def test_a_run_of_iterations_gets_no_time_limit_later():

@@ -299,13 +299,15 @@ def test_checkpoints_keep_to_their_share_of_a_time_limit(party_of: PartyOf, save
     party.settle()
     saved = [fields["iterations"] for fields in party.members["A"].kinds("checkpoint_saved")]
     assert len(saved) > 3
-    for before, after in pairwise(saved[:-1]):
+    for before, after in pairwise(saved[1:-1]):  # the first save alone may be a stall
         assert 0 <= 5 * (after - before) - max(25, 19 * save_s) <= 10
 
 
-def test_one_stall_does_not_put_checkpoints_off() -> None:
+@pytest.mark.parametrize("earlier", range(3))
+def test_one_stall_does_not_put_checkpoints_off(earlier: int) -> None:
     saves = Chore(60, 0.05)
-    saves.done(0, 1)
+    for began_s in range(earlier):
+        saves.done(began_s, began_s + 1)
     saves.done(100, 1000)
     assert not saves.is_due(1059)
     assert saves.is_due(1060)

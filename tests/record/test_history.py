@@ -11,6 +11,7 @@ from p2pgan.record.schema import (
     FaultInjected,
     NodeStarted,
     NodeStopped,
+    RoundFinished,
     RunStarted,
     Scores,
     Shard,
@@ -52,6 +53,20 @@ def test_the_level_counts_as_well_as_the_trend(verdict_of, last, is_over, scorer
     said = verdict_of({"a": [900, 600, last]}, is_over=is_over, config=config)
     assert (said.trend, said.tone) == (trend, tone)
     assert bool(said.remedy) == (tone in ("warn", "bad"))
+
+
+@pytest.mark.parametrize("times", [(1, 4), (4, 1), (2, 6), (3, 4)])
+def test_the_curve_keeps_all_scores_of_nodes_that_score_unequally_often(tmp_path, write, times):
+    configs = [{"minutes": 1, "score": {"times": count}} for count in times]
+    lines = [("", RunStarted(config=config, versions={})) for config in configs]
+    for node, count in zip("ab", times, strict=True):
+        for step in range(1, count + 1):
+            made = {"round": step, "iterations": step}
+            lines.append((node, RoundFinished(**made, used_s=60 * step / count + 1)))
+            lines.append((node, Scores(**made, fid=9.0, samples=50)))
+    write(tmp_path / "log", lines)
+    nodes = [point.nodes for point in RunHistory.of(tmp_path / "log").points()]
+    assert (len(nodes), sum(nodes), nodes[-1]) == (max(times), sum(times), 2)
 
 
 def test_a_run_that_failed_on_uneven_shards_is_told_what_to_try(verdict_of):

@@ -75,6 +75,12 @@ def test_with_iterations_all_work_of_a_slow_worker_is_used(tmp_path, algorithm, 
     assert not played.named
 
 
+@pytest.mark.parametrize("iteration_s", [7, 25, 500])
+def test_a_worker_that_is_cut_counts_only_the_iterations_that_fit(tmp_path, iteration_s):
+    played = Played(tmp_path, [1, 1 / iteration_s], algorithm="fl-gan", minutes=0.5)
+    assert played.made["1"] * iteration_s <= played.ends["1"][1]
+
+
 def test_revision_6_keeps_one_deadline_for_all(tmp_path):
     assert Played(tmp_path, [1, 1, 0.5], algorithm="fl-gan", iterations=40, revision=6).late()
 

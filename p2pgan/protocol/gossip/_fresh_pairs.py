@@ -444,7 +444,7 @@ class FreshPairs(Strategy):
         gain = round((theirs - own) * weight / (1 + weight))
         self.progress[group], self._unmerged[group] = max(0, self.progress[group] + gain), 0
         if group == 0:
-            self.lag.merged(gain)
+            self.lag.merged(gain, self._pace.limit.used_s(self.core.now))
         if gain > ROUND:  # the node has caught up, which its open transfers would do again
             self._discard([key for key in self._transfers if key[1] == group], "superseded")
         return weight

@@ -78,6 +78,8 @@ class PairedPeer(PeerMachine):
         super()._restore(state)
         settings, self._trade.round = self._settings, self._round
         self._trade.progress = [state.progress or 0] * len(settings.groups)
+        lag = self._trade.lag  # it is not saved, so the node counts as in step at its checkpoint
+        lag.trained, lag.merged_s = state.progress or 0, self._pace.used_s
         if not self._pace.limit.is_set:  # it may have stopped within a round
             self._trade.trained(max(0, self._iterations - self._round * settings.exchange_every))
 
@@ -161,8 +163,9 @@ class LastMeanPeer(PairedPeer):
             self._conclude()
 
     def _warnings(self) -> list[str]:
-        lags = self._trade.lag.is_lasting(self._last.lead - self._trade.progress[0])
-        is_told = lags and self._pace.limit.is_set and self._reason == "finished"
+        trade, limit = self._trade, self._pace.limit
+        lags = trade.lag.is_lasting(trade.progress[0], self._last.lead, limit.limit_s)
+        is_told = lags and limit.is_set and self._reason == "finished"
         return [lag_warning([self._core.us.node])] if is_told else []
 
     def _let_go(self) -> None:

@@ -15,6 +15,9 @@ ROUND: Final = 1000
 _TAKEN_MIN, _TAKEN_SHARE = 3 * ROUND, 0.2
 """A lag is lasting if replacements have brought so much, and this share of the node's training."""
 
+_OUTAGE_SHARE: Final = 0.75
+"""The share of a run that a node may miss in one outage."""
+
 
 def discount(progress: int, other: int) -> float:
     """Returns the factor on the weight of networks that are merged with those of `other`."""
@@ -24,26 +27,45 @@ def discount(progress: int, other: int) -> float:
 class Lag:
     """Notices that a node's training is lost, because networks far ahead keep replacing its own."""
 
-    __slots__ = ("_largest", "_taken", "trained")
+    __slots__ = ("_largest", "_taken", "merged_s", "trained")
 
     def __init__(self) -> None:
         self.trained = 0
         """The progress that the node has made itself."""
         self._taken = self._largest = 0
         """The progress that it has gained by replacements: in all, and in the largest one."""
+        self.merged_s = 0.0
+        """For how long the run had trained at the node's last merge."""
 
-    def merged(self, gain: int) -> None:
+    def merged(self, gain: int, used_s: float) -> None:
+        self.merged_s = used_s
         if gain > ROUND:  # less than a fifth of the node's own networks is left
             self._taken, self._largest = self._taken + gain, max(self._largest, gain)
 
-    def is_lasting(self, behind: int) -> bool:
-        """Judges a node that ends so far `behind`. One replacement, as after an outage, is free."""
-        taken = self._taken - self._largest + max(0, behind)
+    def is_lasting(self, progress: int, lead: int, limit_s: float) -> bool:
+        """Judges a node that ends with `progress`, while the furthest networks have `lead`.
+
+        One outage is free unless it took most of the run. It shows as the largest replacement, or
+        as what the others have gained since the node's last merge.
+        """
+        behind = max(0, lead - progress)
+        missed = lead * (1 - self.merged_s / limit_s) if behind > _TAKEN_MIN else 0
+        if max(self._largest, missed) > max(_TAKEN_MIN, _OUTAGE_SHARE * max(lead, progress)):
+            return True
+        taken = self._taken + behind - max(self._largest, min(missed, behind))
         return taken > max(_TAKEN_MIN, _TAKEN_SHARE * self.trained)
 
 
 def lag_warning(nodes: Sequence[str]) -> str:
     return (
         f"the training of {names_text(nodes)} counts little in the result, because other networks "
-        "were far ahead; if the machines are unequal, use `--iterations` in place of `--minutes`"
+        "were far ahead; check for slow links and outages, and if the machines are unequal, use "
+        "`--iterations` in place of `--minutes`"
+    )
+
+
+def unsent_warning(nodes: Sequence[str]) -> str:
+    return (
+        f"{names_text(nodes)} sent no round of training within the time limit; give more "
+        "`--minutes`, lower `--exchange-every`, or check the links"
     )

@@ -9,7 +9,7 @@ When its iterations or its time are over, it scores, takes any last step, saves 
 `phases.TRANSITIONS` is its transition table, and `_paired_peer.py` adapts it to pairs.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 import msgspec
@@ -23,13 +23,14 @@ from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._last_mean import LastMean
 from p2pgan.protocol.gossip._pace import Pace
+from p2pgan.protocol.gossip._progress import unsent_warning
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, OwnPush, Push, Strategy
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
-from p2pgan.protocol.messages import Fetch, Message, News, Readiness
+from p2pgan.protocol.messages import MAX_COUNT, Elapsed, Fetch, Message, News, Readiness
 from p2pgan.protocol.phases import TRANSITIONS, Cause, Phase
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.statistics import ScoreStatistics
@@ -38,6 +39,9 @@ from p2pgan.record import schema
 
 ROUND_TIMER: Final = "round"
 _OVERTIME_TIMER: Final = "overtime"
+
+_TIME_NEWS_S: Final = 1.0
+"""A node passes on a neighbor's time if that is so far ahead of its own."""
 
 STRATEGIES: Final[Mapping[str, Callable[..., Strategy]]] = {
     "push": Push,
@@ -184,6 +188,7 @@ class PeerMachine(Machine):
             self._score()
         else:
             self._train(Cause.GATHERED)
+        self._tell_time(self._neighborhood.links.values())
 
     def _halt(self) -> None:
         if self.phase is Phase.GATHERING:
@@ -200,6 +205,39 @@ class PeerMachine(Machine):
             self._save(Cause.HALTED)
         elif self.phase is Phase.CONCLUDING:
             self._go_on_concluding()
+
+    # -- the time limit ----------------------------------------------------------------------------
+
+    def _tell_time(self, links: Iterable[Link]) -> None:
+        """Tells neighbors for how long the run has trained. Pairs say so in their offers."""
+        if not self._pace.limit.is_running or self._settings.pairing is not None:
+            return
+        used_s = min(self.used_s(self._core.now), MAX_COUNT)
+        for link in links:
+            if link.is_ready and link.route is not None and not link.is_older:
+                message = Elapsed(clock=self._core.tick(), used_s=used_s)
+                self._core.emit(do.Send(peer=link.peer, message=message))
+
+    def _hear_time(self, used_s: float) -> None:
+        is_news = used_s > self.used_s(self._core.now) + _TIME_NEWS_S
+        self._pace.limit.hear(used_s, self._core.now)
+        if is_news:
+            self._watch_limit()
+            self._tell_time(self._neighborhood.links.values())
+
+    def _watch_limit(self) -> None:
+        if self._pace.limit.is_set and self.phase is Phase.TRAINING:
+            self._set_timer(_OVERTIME_TIMER, self._pace.until_cut_s(self._core.now))
+
+    def _warnings(self) -> list[str]:
+        settings = self._settings
+        pushes = settings.groups and settings.pairing is None and self._neighborhood.links
+        if not (pushes and self._pace.is_out_of_time and self._reason == "finished"):
+            return []
+        # Gifts and shared statistics count as sent too, but only a whole round is pushed.
+        has_no_round = self._iterations < settings.exchange_every and self._last is None
+        is_unsent = has_no_round or not self._exchanges.sent
+        return [unsent_warning([self._core.us.node])] if is_unsent else []
 
     # -- requests from the operator ----------------------------------------------------------------
 
@@ -277,8 +315,7 @@ class PeerMachine(Machine):
             job = do.Train if self._pace.is_regular else do.TrainRound
         # The rest of an interrupted round may be 0, if only its exchange is missing.
         self._asked = self._round_end - self._iterations
-        if self._pace.limit.is_set:
-            self._set_timer(_OVERTIME_TIMER, self._pace.until_cut_s(self._core.now))
+        self._watch_limit()
         self._core.emit(job(iterations=self._asked))
 
     def _training_done(self, event: ev.TrainingDone) -> None:
@@ -583,7 +620,8 @@ class PeerMachine(Machine):
     def _restore(self, state: PeerState) -> None:
         settings = self._settings
         every, done = settings.exchange_every, state.iterations
-        if done % every and done < settings.iterations and state.round == done // every + 1:
+        is_short = done % every and state.round == done // every + 1
+        if is_short and done < settings.iterations and self._pace.is_regular:
             # If a finished run is extended, its short last round is completed first.
             state = msgspec.structs.replace(state, round=state.round - 1)
         fits = 0 <= state.round <= settings.rounds and 0 <= done <= settings.iterations
@@ -625,12 +663,19 @@ class PeerMachine(Machine):
         if isinstance(message, Fetch):
             self._give(link)
             return True
+        if isinstance(message, Elapsed):
+            self._hear_time(message.used_s)
+            return True
         if isinstance(message, Readiness):
             return self._trade.hear(link, message, is_away=self._is_away())
         last = self._last_step
         return last is not None and isinstance(message, News) and last.hear(link, message)
 
+    def _called(self, link: Link) -> None:
+        self._tell_time([link])
+
     def _welcomed(self, link: Link) -> None:
+        self._tell_time([link])
         self._trade.welcomed(link)
         if self._gifts.owes(link):
             self._give(link)

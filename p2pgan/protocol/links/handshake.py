@@ -106,6 +106,8 @@ class Link:
     """The scorer that the neighbor named in its `Hello`."""
     round: int = 0
     """The neighbor's round, as its `Welcome` said."""
+    is_older: bool = False
+    """Whether only this node's `Hello` lists settings, so the neighbor may not know `Elapsed`."""
 
     @property
     def is_ready(self) -> bool:

@@ -298,6 +298,7 @@ class Neighborhood:
             return None
         self._core.observe(hello.clock)
         link.scorer = hello.scorer or ""
+        link.is_older = self._core.us.lists_settings and not hello.settings
         is_new = (link.route, link.boot) != (route, hello.boot)
         if is_new:
             self._bind(link, route)

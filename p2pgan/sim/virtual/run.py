@@ -236,9 +236,11 @@ class VirtualRun:
         design = self.design
         cohort, factory = self._node_factory()
         self._cohort = cohort
+        # Under a time limit, a coordinator may cut a worker's round at any moment.
+        is_uncertain = design.algorithm.has_coordinator and design.config.minutes
         self._trainings = TrainingQueue(
             one_by_one if cohort is None else together(cohort),
-            design.config.virtual.duration_s or math.inf,
+            -math.inf if is_uncertain else _limit_s(design),
         )
         self.world = World(
             {node: neighbors_of(design, self.overlay, node) for node in self.overlay.nodes},

@@ -1,8 +1,8 @@
 """Runs a node's jobs in virtual time, and batches the training of several nodes.
 
 A training depends only on its own node. So none is computed until one is due, and then all that
-have begun are computed in one call, which is exact at any mix of speeds. A training that the
-planned stop (`virtual.duration_s`) may cut short waits, and is computed as far as it gets. After an
+have begun are computed in one call, which is exact at any mix of speeds. A training that
+`minutes` or `virtual.duration_s` may cut short waits, and is computed as far as it gets. After an
 unplanned stop, trainings that are already computed count in full.
 """
 
@@ -92,7 +92,7 @@ class TrainingQueue:
     """Delays computing the nodes' training rounds, so that several can be computed in one batch.
 
     A round waits here from its simulated start until some node's result is needed. `until_s` is the
-    time at which the simulation is planned to stop.
+    time from which a round may be cut short.
     """
 
     def __init__(self, compute: Computer, until_s: float = math.inf) -> None:

@@ -1,9 +1,12 @@
 """In a timed run, rounds follow the fastest machine, however noisy the measurements are."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 
 from p2pgan.protocol.gossip._pace import Pace
+from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Speed
 from p2pgan.protocol.settings import PeerSettings
@@ -69,3 +72,15 @@ def test_no_claim_and_no_link_makes_a_round_longer_than_four_usual_ones(seed):
         pace.trained(1, own_s)
         pace.hear(Speed(str(rng.integers(3)), 1, other_s, int(rng.integers(10**6))))
         assert 1 <= pace.length(1, 0) <= 4 * PERIOD
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_peer_of_an_earlier_release_is_not_told_the_time(party_of, monkeypatch, seed):
+    party, told = party_of([("A", "B"), ("A", "old")], limit_s=60.0, seed=seed), set()
+    for member in map(party.members.get, "AB"):
+        us = replace(member.settings.identity, settings=(("revision", "7"),), lists_settings=True)
+        member.machine = PeerMachine(replace(member.settings, identity=us))
+    monkeypatch.setattr(PeerMachine, "_hear_time", lambda peer, _: told.add(peer.statistics().node))
+    party.start()
+    party.settle()
+    assert told == {"A", "B"}

@@ -17,6 +17,7 @@ from p2pgan.sim.virtual.faults import Outage
 from tools.reliability.agreement import PERIOD, ROUND_S, check, play
 
 HEALTHY = "012"
+TIMED_PUSH = {"minutes": 0.5, "exchange": {"draw": "auto"}, "final": "none"}
 LENGTHS = pytest.mark.parametrize("length", [{"minutes": 1.0}, {"iterations": 240}], ids=str)
 
 
@@ -163,6 +164,43 @@ def test_a_slow_link_holds_up_no_pushes_on_fast_ones(monkeypatch, seed):
 
     assert all(pushes(slow, node) == pushes(fast, node) for node in HEALTHY)
     assert 3 <= len(pushes(slow, "3")) <= 8
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_pushing_nodes_end_together_after_late_starts_and_restarts(seed):
+    rng, kind = np.random.default_rng(seed), ["late", "crash"][seed % 2]
+    away = [
+        Outage(kind=kind, nodes=frozenset(node), from_s=5 * (seed % 2), to_s=rng.uniform(12, 26))
+        for node in "123"
+    ]
+    daemon = {"wait_s": 1.0, "checkpoint_every": seed % 3}
+    played = play(nx.path_graph(4), {}, away, daemon=daemon, **TIMED_PUSH)
+    assert all(30 <= trained_until(played, node) < 31 + 2 * ROUND_S for node in "0123")
+
+
+@pytest.mark.parametrize("speed", [0.002, 0.02, 0.04, 0.1])
+def test_a_slow_pusher_counts_only_what_fits_and_warns_if_it_sent_nothing(speed):
+    played = play(four(), {"3": speed}, **TIMED_PUSH)
+    assert iterations(played, "3") * ROUND_S / PERIOD / speed <= trained_until(played, "3")
+    for node in "0123":
+        assert bool(played.of(node, NodeStopped)[-1].warnings) != bool(played.of(node, VectorSent))
+
+
+@pytest.mark.parametrize("kind", ["crash", "freeze"])
+@pytest.mark.parametrize(("from_s", "to_s"), [(70, 92), (55, 92), (20, 60), (3, 85)])
+def test_one_outage_is_warned_of_only_if_it_took_most_of_the_run(kind, from_s, to_s):
+    away = outage(kind, from_s, to_s)
+    played = play(four(), {}, away, daemon={"checkpoint_every": 3}, minutes=1.5)
+    named = [node for node in "0123" if played.of(node, NodeStopped)[-1].warnings]
+    assert named == (["3"] if to_s - from_s > 70 else [])
+
+
+@pytest.mark.parametrize("at_s", [3, 9])
+def test_a_resumed_timed_pair_repeats_no_round(at_s):
+    crash = [Outage(kind="crash", nodes=frozenset(n), from_s=at_s, to_s=at_s + 0.1) for n in "01"]
+    played = play(nx.path_graph(2), {}, crash, daemon={"checkpoint_every": 1}, minutes=0.3)
+    rounds = [one.round for one in played.of("0", RoundFinished)]
+    assert rounds == sorted({*rounds})
 
 
 def test_a_long_round_ends_with_the_time():
