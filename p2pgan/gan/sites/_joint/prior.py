@@ -36,22 +36,12 @@ class Flow(NamedTuple):
     velocities_BD: Tensor
 
 
-def prior_loss(
-    generator: JointGenerator, weights: Weights, flow: Flow, *, favors_tone: bool = False
-) -> Tensor:
-    """Returns the squared error of the prior's velocities, plus that of its centers.
-
-    With `favors_tone`, color and contrast count as much as all other values together. They are few,
-    but the decoder copies them exactly, and they often tell classes apart.
-    """
+def prior_loss(generator: JointGenerator, weights: Weights, flow: Flow) -> Tensor:
+    """Returns the squared error of the prior's velocities, plus that of its centers."""
     *inputs, wanted_BD = flow
     ends_BD = flow.points_BD + (1 - flow.times_B1) * wanted_BD
     misses_B = (generator.centers(weights, flow.codes) - ends_BD).square().sum(1)
-    made_BD = generator.velocity(weights, *inputs)
-    error = functional.mse_loss(made_BD, wanted_BD)
-    if favors_tone:
-        tone = slice(generator.channels + 1)
-        error = error + functional.mse_loss(made_BD[:, tone], wanted_BD[:, tone])
+    error = functional.mse_loss(generator.velocity(weights, *inputs), wanted_BD)
     return error + misses_B.mean() / (2 * flow.codes.shape[1])
 
 

@@ -395,7 +395,7 @@ class JointTask:
     def _prior_loss(self, weights: Weights, drawn: _Drawn) -> Tensor:
         flows = [drawn.flow] if drawn.replayed is None else [drawn.flow, drawn.replayed.flow]
         joined = Flow._make(map(torch.cat, zip(*flows, strict=True)))
-        return prior_loss(self.generator, weights, joined, favors_tone=self.adapts)
+        return prior_loss(self.generator, weights, joined)
 
 
 def judged(
