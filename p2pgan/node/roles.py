@@ -291,6 +291,7 @@ def peer_settings(
         is_again=resumption is not None,
         is_site=bool(design.images_told and design.algorithm.groups) and config.revision > 2,
         is_paced=design.model.kind.traits.is_paced,
+        trusts_time=config.robust.is_trusting,
         paces_links=design.model.kind.traits.is_paced and config.revision > 6,
         last_step=_last_step(design, overlay, seat.node, draws.judges),
         common=sum_settings(design, seat, ways=2),

@@ -442,6 +442,8 @@ class PeerSettings(NodeSettings):
     that share a slow link would all be late. Such a link thus lengthens the period, and the rounds
     of the last step.
     """
+    trusts_time: bool = True
+    """Whether the node believes a neighbor that says how much of the time limit has passed."""
     paces_links: bool = False
     """Whether a paced node goes on pushing over its fast links during a transfer on a slow one."""
     slow_transfer_s: float | None = None

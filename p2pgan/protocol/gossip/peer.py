@@ -219,6 +219,8 @@ class PeerMachine(Machine):
                 self._core.emit(do.Send(peer=link.peer, message=message))
 
     def _hear_time(self, used_s: float) -> None:
+        if not self._settings.trusts_time:
+            return
         is_news = used_s > self.used_s(self._core.now) + _TIME_NEWS_S
         self._pace.limit.hear(used_s, self._core.now)
         if is_news:

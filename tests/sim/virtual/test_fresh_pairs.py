@@ -178,6 +178,12 @@ def test_pushing_nodes_end_together_after_late_starts_and_restarts(seed):
     assert all(30 <= trained_until(played, node) < 31 + 2 * ROUND_S for node in "0123")
 
 
+def test_under_a_robust_rule_no_neighbor_shortens_the_time_of_a_node():
+    settings = {"daemon": {"wait_s": 1.0}, "robust": {"generator": "clipped-gossip"}}
+    played = play(four(), {}, outage("late", 0, 15), **settings, **TIMED_PUSH)
+    assert trained_until(played, "3") >= 15 + 30
+
+
 @pytest.mark.parametrize("speed", [0.002, 0.02, 0.04, 0.1])
 def test_a_slow_pusher_counts_only_what_fits_and_warns_if_it_sent_nothing(speed):
     played = play(four(), {"3": speed}, **TIMED_PUSH)
