@@ -156,12 +156,12 @@ def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, cl
 
 @pytest.mark.usefixtures("pretrained", "rough_site_models")
 def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monkeypatch):
-    waits, train = [], JointTask.train
+    starts, waits, train = [], [], JointTask.train
 
     def counted(*arguments):
-        before = gpu.waits
+        starts.append(gpu.waits)
         losses = train(*arguments)
-        waits.append(gpu.waits - before)
+        waits.append(gpu.waits - starts[-1])
         return losses
 
     monkeypatch.setattr(JointTask, "train", counted)
@@ -176,10 +176,11 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
     for name in ("_CLUSTERED_MAX", "_CLUSTERED_OF_CLASS_MIN"):
         monkeypatch.setattr(f"p2pgan.gan.sites._joint.examples.{name}", 1)
     given = FEATURES["site model"] | {"model": "joint-16-gray", "batch_size": 2}
-    run = p2pgan.simulate(**SMALL | given | {"iterations": 8, "exchange_every": 4})
-    assert 0 < max(waits[-2:]) <= 4
+    run = p2pgan.simulate(**SMALL | given | {"iterations": 16, "exchange_every": 4})
+    assert 0 < max(waits[2:]) <= 4
+    assert starts[4] - starts[2] <= 2 * 4 + 2  # a round of both nodes, with its exchange
     saved = Run.open(run.path)
-    assert SiteTable.of(saved.checkpoint("0").generator, saved.model.sites).iterations() == 8
+    assert SiteTable.of(saved.checkpoint("0").generator, saved.model.sites).iterations() == 16
 
 
 @pytest.mark.always

@@ -9,6 +9,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan._devices import to_device
 from p2pgan.gan.models import Model
 
 VALUES_AT_ONCE = 200_000
@@ -115,14 +116,6 @@ def ask_for(labels: Tensor, z: Tensor, classes: int) -> None:
     """
     if classes:
         z[..., -classes:] = functional.one_hot(labels, classes)
-
-
-def to_device(values: np.ndarray | Tensor, device: torch.device) -> Tensor:
-    """Moves values to a device. A copy to a GPU does not block."""
-    tensor = values if isinstance(values, Tensor) else torch.from_numpy(values)
-    if device.type == "cuda" and tensor.is_cpu:
-        return tensor.pin_memory().to(device, non_blocking=True)
-    return tensor.to(device)
 
 
 # --------------------------------------------------------------------------------------------------

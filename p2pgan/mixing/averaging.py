@@ -17,6 +17,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import embedding_bag
 
+from p2pgan._devices import to_device
 from p2pgan.mixing.peer_selection import Arrivals
 
 if TYPE_CHECKING:
@@ -160,7 +161,7 @@ def mix(rows: Rows, vectors_NP: Tensor) -> None:
     if 2 * len(needed) > len(moved):  # too few equal sums to be worth sharing
         needed, sum_of = rows.row_of_N[moved], np.arange(len(moved))
     bags = _bags(rows.w_MN[needed], vectors_NP)
-    index, source = (torch.from_numpy(i).to(vectors_NP.device) for i in (moved, sum_of.ravel()))
+    index, source = (to_device(i, vectors_NP.device) for i in (moved, sum_of.ravel()))
     for columns in _columns(vectors_NP.shape[1], len(needed)):
         part_NC = vectors_NP[:, columns]
         sums_MC = _sums(bags, part_NC)
@@ -218,12 +219,8 @@ def _one_row(
 
 def _bags(w_MN: "csr_array", vectors_NP: Tensor) -> _Bags:
     sources, starts = (i.astype(np.int64) for i in (w_MN.indices, w_MN.indptr))
-    device = vectors_NP.device
-    return _Bags(
-        torch.from_numpy(sources).to(device),
-        torch.from_numpy(starts).to(device),
-        torch.from_numpy(w_MN.data).to(vectors_NP),
-    )
+    weights = torch.from_numpy(w_MN.data).to(vectors_NP.dtype)
+    return _Bags._make(to_device(one, vectors_NP.device) for one in (sources, starts, weights))
 
 
 def _sums(bags: _Bags, vectors_NC: Tensor) -> Tensor:

@@ -13,13 +13,14 @@ import torch
 from torch import Tensor
 
 from p2pgan import optional
+from p2pgan._devices import to_device
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.batches import BatchSampler, PoissonSampler
 from p2pgan.data.datasets import Dataset, scaled
 from p2pgan.errors import ConfigError
-from p2pgan.gan.latents import GPU_AT_ONCE, to_device
+from p2pgan.gan.latents import GPU_AT_ONCE
 from p2pgan.gan.training_step import Batch
 from p2pgan.pixels import as_inputs
 from p2pgan.run.systems import system_of

@@ -11,8 +11,8 @@ import torch
 from torch import Tensor
 from torch.utils._pytree import tree_map_only
 
+from p2pgan._devices import to_device
 from p2pgan.errors import ConfigError
-from p2pgan.gan.latents import to_device
 from p2pgan.gan.modules._contents import selected_state
 from p2pgan.gan.modules._local_state import local_state_of
 from p2pgan.gan.modules._randomness import own_randomness as own_randomness

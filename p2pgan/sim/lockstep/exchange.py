@@ -17,6 +17,7 @@ from scipy.sparse import csr_array
 from torch import Tensor
 
 from p2pgan import optional
+from p2pgan._devices import to_device
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.mixing.averaging import Incoming, Rows
 from p2pgan.mixing.own import Arrival
@@ -266,12 +267,14 @@ class LossyExchange:
             self._rank.mix(w, vectors_OE)
             return
         own = np.arange(self._rank.own.start, self._rank.own.stop)
-        kept_O = torch.from_numpy(np.asarray(w.w_MN[w.row_of_N[own], own])).to(vectors_OE)
+        kept_O = torch.from_numpy(np.asarray(w.w_MN[w.row_of_N[own], own])).to(vectors_OE.dtype)
+        kept_O1 = to_device(kept_O, vectors_OE.device)[:, None]
         error_OE = self._buffer(net, vectors_OE)
         error_OE.copy_(vectors_OE)
         sender.round_(vectors_OE, self._sending_rows(arrivals) if sender.has_feedback else None)
-        error_OE.sub_(vectors_OE).mul_(kept_O[:, None])
-        error_OE[kept_O == 0] = 0.0  # NaN * 0 would keep a diverged network that leaves
+        error_OE.sub_(vectors_OE).mul_(kept_O1)
+        if not kept_O.all():  # NaN * 0 would keep a diverged network that leaves
+            error_OE.masked_fill_(kept_O1 == 0, 0.0)
         self._rank.mix(w, vectors_OE)
         vectors_OE += error_OE
         without_negative_moments(vectors_OE, self._networks[net])

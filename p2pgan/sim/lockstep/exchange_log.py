@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 
 from p2pgan import optional
-from p2pgan.gan.latents import to_device
+from p2pgan._devices import to_device
 from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Rows, arrival_weight
 from p2pgan.mixing.peer_selection import Arrivals, in_turns
 from p2pgan.record import schema

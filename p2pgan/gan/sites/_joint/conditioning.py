@@ -25,7 +25,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan.gan.latents import to_device
+from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._shared.backgrounds import background_of
 from p2pgan.gan.sites.networks import VIEW

@@ -13,7 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.latents import to_device
+from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages, standardized
 from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator

@@ -20,8 +20,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan._devices import to_device
 from p2pgan.gan.hardware import arithmetic
-from p2pgan.gan.latents import to_device
 from p2pgan.gan.losses import Loss
 from p2pgan.gan.modules.game import Bound
 from p2pgan.gan.modules.layer import ModuleLayer, recordable

@@ -16,7 +16,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan.gan.latents import to_device
+from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 
 _CLUSTER_MAX: Final = 35

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 import torch
 from torch import Tensor
 
-from p2pgan.gan.latents import to_device
+from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, iterations_of

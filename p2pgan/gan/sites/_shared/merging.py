@@ -41,7 +41,8 @@ def newer(own: Sequence[Tensor], other: Sequence[Tensor]) -> Tensor:
 def copy_slots(own: Sequence[Tensor], other: Sequence[Tensor], is_wanted_S: Tensor) -> None:
     """Copies the wanted slots of `other` into `own`. The slot is each tensor's first dimension."""
     for mine, theirs in zip(own, other, strict=True):
-        mine[is_wanted_S] = theirs[is_wanted_S]
+        # Indexing by the mask would wait for a GPU.
+        mine.copy_(theirs.where(is_wanted_S.view(-1, *[1] * (mine.dim() - 1)), mine))
 
 
 def counts_guarded(
