@@ -49,6 +49,9 @@ class Played:
         self.named = {
             line.split("`")[1] for line in self.summary["warnings"] if "was not used" in line
         }
+        self.slight = {
+            line.split("`")[1] for line in self.summary["warnings"] if "contributed only" in line
+        }
         self.ends = {
             one.node: (one.body.reason, one.time_s)
             for one in self.records
@@ -100,6 +103,26 @@ def test_a_worker_that_slows_down_and_is_left_out_is_named(
 ):
     slow_down(iteration_s=0.5, times=2 * times, from_s=random.Random(seed).uniform(6, 16))
     assert Played(tmp_path, [1, 1, 2], algorithm=algorithm, iterations=45).named == {"2"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+def test_a_timed_run_counts_all_rounds_without_a_hung_worker(tmp_path, slow_down, seed):
+    rng = random.Random(seed)
+    slow_down(iteration_s=1 / 1.01, times=1000, from_s=rng.uniform(6, 16))
+    played = Played(tmp_path, [1, 1, 1.01], algorithm="fl-gan", minutes=rng.uniform(0.85, 1.3))
+    rounds = played.summary["rounds"]
+    (warning,) = played.summary["warnings"]
+    assert f"`2` was not used in {rounds - played.used['2']} of {rounds} rounds" in warning
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("algorithm", BOTH)
+@pytest.mark.parametrize("speed", [0.5, 0.3, 0.08, 0.04])
+def test_a_timed_run_names_the_workers_that_contribute_little(tmp_path, algorithm, speed):
+    minutes = 1.5 if algorithm == "fl-gan" else 0.7
+    played = Played(tmp_path, [1, speed], algorithm=algorithm, minutes=minutes)
+    assert played.slight | played.named == ({"1"} if speed < 0.1 else set())
 
 
 @pytest.mark.parametrize("seed", range(4))

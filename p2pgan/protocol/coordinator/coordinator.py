@@ -55,6 +55,9 @@ MAX_OPEN: Final = 8
 _ABSENT_SHARE: Final = 0.1
 """A worker is named if it was left out of more than this share of the rounds, and of several."""
 
+_WORK_SHARE: Final = 1 / 6
+"""A worker of a timed run is named if it has done less than this share of the most work."""
+
 Key = tuple[int, int]
 """Round and slot of a request."""
 
@@ -74,6 +77,8 @@ class WorkerRequests:
     """Whether that answer has missed its round."""
     since_s: float = 0.0
     """When the worker's silence began."""
+    missed: int = 0
+    """The rounds that have ended in this silence, and do not count as absences yet."""
     pace: WorkerPace = field(default_factory=WorkerPace)
 
     def ask(self, key: Key, now: float) -> None:
@@ -83,7 +88,7 @@ class WorkerRequests:
         If the worker still owed an answer, the time for which it has been silent is not reset.
         """
         if self.owed is None:
-            self.since_s = now
+            self.since_s, self.missed = now, 0
         self.asked.append(key)
         self.open.pop(key, None)
         if len(self.open) >= MAX_OPEN:
@@ -124,6 +129,8 @@ class CoordinatorState(msgspec.Struct, frozen=True, kw_only=True):
     """How many of each worker's answers were used."""
     absences: dict[str, int] | UnsetType = UNSET
     """The rounds that each worker was left out of, because it had missed a deadline."""
+    work: dict[str, int] | UnsetType = UNSET
+    """The iterations in each worker's answers that were used."""
 
 
 class CoordinatorMachine(Machine):
@@ -136,7 +143,7 @@ class CoordinatorMachine(Machine):
     __slots__ = ("_absences", "_alone", "_asked_at_s", "_closes_s", "_contributions", "_deadline",
                  "_debtors", "_is_gathered", "_is_overdue", "_is_watching", "_laggards", "_limit",
                  "_moves_due", "_patience", "_register", "_requests", "_round_at_s",
-                 "_scored_parts", "_settings", "_silent", "_updates")  # fmt: skip
+                 "_scored_parts", "_settings", "_silent", "_updates", "_work")  # fmt: skip
 
     def __init__(self, settings: CoordinatorSettings) -> None:
         super().__init__(settings, self)
@@ -167,7 +174,7 @@ class CoordinatorMachine(Machine):
         self._closes_s: float | None = None
         """When a round under a time limit ends, once a quorum has answered."""
         self._requests, self._contributions = Counter[str](), Counter[str]()
-        self._absences = Counter[str]()
+        self._absences, self._work = Counter[str](), Counter[str]()
         if settings.state:
             self._restore(settings.state)
 
@@ -474,7 +481,7 @@ class CoordinatorMachine(Machine):
         debtor = self._debtors[arrival.peer]
         since_s = debtor.open.pop(key, None)
         self._silent.discard(arrival.peer)
-        debtor.since_s = self._core.now
+        debtor.since_s, debtor.missed = self._core.now, 0
         if since_s is not None and self._tells_usual(key):
             self._deadline.observe(self._core.now - since_s)
             debtor.pace.observe(self._core.now - since_s)
@@ -529,7 +536,7 @@ class CoordinatorMachine(Machine):
 
     def _finish_round(self) -> None:
         self._round += 1
-        self._absences.update(sorted(self._silent))
+        self._count_absences()
         self._core.log(
             schema.RoundFinished(
                 round=self._round,
@@ -538,6 +545,20 @@ class CoordinatorMachine(Machine):
                 used_s=self._logged_used_s(),
             )
         )
+
+    def _count_absences(self) -> None:
+        """A timed round does not await a deadline, so missed rounds count once that has passed."""
+        for worker, debtor in self._debtors.items():
+            is_owed = debtor.owed is not None
+            debtor.missed += is_owed or worker in self._silent
+            is_overdue = 0 < self._own_limit_s(worker) < self._core.now - debtor.since_s
+            if worker in self._silent or (is_owed and is_overdue):
+                self._absences[worker] += debtor.missed
+                debtor.missed = 0
+
+    def _count_use(self, worker: str) -> None:
+        self._contributions[worker] += 1
+        self._work[worker] += self._debtors[worker].pace.iterations
 
     def _after_round(self, cause: Cause) -> None:
         """Starts what follows a round: a stop, scoring or a checkpoint if due, or else the next
@@ -603,10 +624,10 @@ class CoordinatorMachine(Machine):
             self._tell_time(link.peer)
 
     def _warnings(self) -> list[str]:
-        """Names the workers that were often left out, or whose work was mostly not used."""
+        """Names the workers that were often left out, or of whose work little was used."""
         if self._settings.pacing is None or self._reason != "finished":
             return []
-        faults = []
+        faults, most = [], max(self._work.values(), default=0)
         for worker, asked in self._requests.items():
             used, absences = self._contributions[worker], self._absences[worker]
             if not used or 2 * used < asked - 1:  # the end may cut off one request
@@ -619,6 +640,11 @@ class CoordinatorMachine(Machine):
                 faults.append(
                     f"`{worker}` was not used in {absences} of {self._round} rounds: it took far "
                     "longer to answer than expected"
+                )
+            elif self._limit.is_set and (work := self._work[worker]) < _WORK_SHARE * most:
+                faults.append(
+                    f"`{worker}` has contributed only {count_text(work, 'iteration')}, against "
+                    f"{most} of the fastest worker"
                 )
         return [f"{fault}, so the result may lack its data" for fault in faults]
 
@@ -642,6 +668,7 @@ class CoordinatorMachine(Machine):
                 requests=dict(self._requests) if is_paced else UNSET,
                 contributions=dict(self._contributions) if is_paced else UNSET,
                 absences=dict(self._absences) if is_paced else UNSET,
+                work=dict(self._work) if is_paced else UNSET,
             )
         )
 
@@ -661,6 +688,7 @@ class CoordinatorMachine(Machine):
         self._requests.update(state.requests or {})
         self._contributions.update(state.contributions or {})
         self._absences.update(state.absences or {})
+        self._work.update(state.work or {})
         self._register.recall(state.joined)
         self._debtors |= {row.node: WorkerRequests() for row in self._register.joined}
         self._restored(state)

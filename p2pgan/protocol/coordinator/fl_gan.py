@@ -207,7 +207,7 @@ class FlGanCoordinator(CoordinatorMachine):
             raise self._impossible(event)
         for arrival in self._averaging:
             weight = weights[arrival.exchange]
-            self._contributions[arrival.peer] += 1
+            self._count_use(arrival.peer)
             self._exchanges.mixed(arrival, weight=weight, round=self._round + 1)
         self._averaging = ()
         return len(weights)

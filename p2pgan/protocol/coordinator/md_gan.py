@@ -425,7 +425,7 @@ class MdGanCoordinator(CoordinatorMachine):
                 self._exchanges.refuse(link, arrival, "positions")
                 self._neighborhood.blame(link)
             else:
-                self._contributions[arrival.peer] += 1
+                self._count_use(arrival.peer)
 
     def _learned(self) -> None:
         self._learning = ()
