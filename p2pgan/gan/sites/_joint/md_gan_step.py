@@ -30,7 +30,7 @@ from p2pgan.gan.sites._joint import rates, replay
 from p2pgan.gan.sites._joint.blends import Blends
 from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.gan.sites._joint.examples import Described, Examples
-from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, pixel_distance
+from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, overhang, pixel_distance
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Flow, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, Teacher
@@ -248,6 +248,10 @@ class JointSource:
             if (images := self._recorded.pop(worker, None)) is None:
                 images = self._decoded(*self._sent[worker])
             loss = loss + (images * answer.gradient).sum()
+            if self.adapts:
+                weights = self._descent.named(self._tensors)
+                style = self._generator.styled(weights, *self._sent[worker]).detach()
+                loss = loss + WEIGHTS["overhang"] * overhang(self._generator.pose(weights, style))
         return _flat(torch.autograd.grad(loss, self._tensors, materialize_grads=True))
 
     def _replayed(self) -> Tensor:
