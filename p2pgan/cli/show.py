@@ -127,7 +127,8 @@ def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
     least = summary.get("least_iterations", summary["iterations"])
     if minutes := summary.get("minutes"):
         run_s = min(60 * minutes, (summary.get("virtual") or {}).get("duration_s", 60 * minutes))
-        rounds = f"a run of {duration_text(run_s)}"  # its peers skip round numbers
+        planned = "planned " if summary["interrupted"] else ""
+        rounds = f"a {planned}run of {duration_text(run_s)}"  # its peers skip round numbers
     elif summary["rounds"] != 1:
         rounds += f" of {summary['exchange_every']}"
     length = (
@@ -346,7 +347,7 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
         if says(key, summary["scorer"])
     )
     before = f"before it: {means}"
-    if not final["rounds"]:
+    if not (final["rounds"] or final.get("apart")):
         return [f"{rounds}: the nodes were equal already"]
     if final["agreed"] is None:
         return [rounds, before]

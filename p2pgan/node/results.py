@@ -21,6 +21,7 @@ from p2pgan.run.md_gan import Parties
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.results._agreement import nodes_apart, warnings_of
 from p2pgan.run.results.summary import LastStep, Outcome, Standing, summary
+from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR, Net
 
 
@@ -88,9 +89,13 @@ def sum_up(
     if outcome.last_step is not None and not interrupted:
         base["final"]["apart"] = nodes_apart(design, directory, finished)
         base["warnings"] += warnings_of(base["final"]["apart"])
-    for warning in (lag_warning, unsent_warning):
-        if named := [one for one in finished if warning([one]) in history.warnings.get(one, ())]:
-            base["warnings"].append(warning(named))
+    dead = [node.node for node in logged.nodes if node.stopped == "crash"]
+    if dead and design.config.minutes:  # no count of iterations shows that they are incomplete
+        warning = f"{names_text(dead)} failed for good, so the result may lack some data"
+        base["warnings"].append(warning)
+    for warning_of in (lag_warning, unsent_warning):
+        if named := [one for one in finished if warning_of([one]) in history.warnings.get(one, ())]:
+            base["warnings"].append(warning_of(named))
     return {
         **base,
         "warnings": [
@@ -103,7 +108,8 @@ def sum_up(
             node.node: node.iterations for node in logged.nodes if node.node != COORDINATOR
         },
         "least_iterations": min(
-            (node.iterations for node in standing if node.node != COORDINATOR), default=0
+            (node.iterations for node in standing or logged.nodes if node.node != COORDINATOR),
+            default=0,
         ),
         "unaccounted": len(logged.unaccounted),
     }

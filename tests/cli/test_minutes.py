@@ -131,7 +131,17 @@ def test_traffic_counts_the_rounds_that_a_timed_run_has_made():
 def test_the_result_names_a_pusher_that_sent_nothing():
     Path("speeds.csv").write_text("node,speed\n0,1\n1,0.1")
     options = "--set exchange.draw=auto --set final=none --set virtual.speeds=file:speeds.csv"
-    assert "`1` sent no round" in said(f"{VIRTUAL} {options} --minutes 0.2")
+    assert "`1` exchanged no networks" in said(f"{VIRTUAL} {options} --minutes 0.2")
+
+
+def test_the_result_names_a_node_that_has_failed_for_good():
+    Path("sessions.csv").write_text("node,on_s,off_s\n0,0,999\n1,0,999\n2,0,2")
+    options = "-n 3 --set virtual.sessions=file:sessions.csv"
+    assert "`2` failed for good" in said(f"{VIRTUAL} {options} --minutes 0.2")
+
+
+def test_no_other_limit_cuts_a_timed_run_before_its_last_step():
+    assert "last step" in refusal(f"{VIRTUAL} --minutes 0.2 --set virtual.duration_s=5")
 
 
 def test_a_run_of_iterations_gets_no_time_limit_later():

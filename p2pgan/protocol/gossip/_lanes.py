@@ -1,9 +1,11 @@
 """Paces pushes for each link, so that a slow link holds up no fast one.
 
-A link carries one transfer at a time. Slow links also take turns, because what makes them slow may
-be the node's own uplink, on which transfers at the same time would all be late.
+A link gets no new transfer until its last one is answered or counts as lost. Slow links also take
+turns, because what makes them slow may be the node's own uplink, on which transfers at the same
+time would all be late.
 """
 
+from collections.abc import Sequence
 from typing import Final
 
 from p2pgan.protocol.vectors.exchanges import Exchanges
@@ -32,10 +34,18 @@ class Lanes:
     def is_sending(self, since_s: float) -> bool:
         return any(sent_s <= since_s for _, sent_s in self._open.values())
 
-    def has_room(self, peer: str) -> bool:
-        if peer not in self._is_slow:
-            return len(self._open) < _UNTRIED_MAX
-        return not (self._is_slow[peer] and self._open)
+    def with_room(self, peers: Sequence[str]) -> list[str]:
+        """Returns those of the `peers` whose links have room, if all of these get a push."""
+        chosen: list[str] = []
+        taken = len(self._open)
+        for peer in peers:
+            is_slow = self._is_slow.get(peer)
+            if is_slow is False:
+                chosen.append(peer)
+            elif taken < (1 if is_slow else _UNTRIED_MAX):
+                chosen.append(peer)
+                taken += 1
+        return chosen
 
     def sent(self, peer: str, exchange: str, now: float) -> None:
         self._open[peer], self._is_slow[peer] = (exchange, now), False

@@ -25,6 +25,7 @@ from p2pgan.protocol.messages import MAX_COUNT, Branch
 from p2pgan.protocol.settings import LastStepSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 from p2pgan.record import schema
+from p2pgan.text.wording import names_text
 from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 
 _ASK_S: Final = 2.0
@@ -240,9 +241,11 @@ class LastMean:
         return Mix(arrivals=arrivals, own=own, weights=tuple(weights))
 
     def _expects_a_return(self) -> bool:
-        """Returns whether a neighbor was lost a short time ago, and is not known to be dead."""
+        """Returns whether the node still waits for a lost neighbor that is not known to be dead."""
         links, since_s = self._neighborhood.links, self._core.now - self.settings.wait_s
-        recent = (peer for peer, lost_s in self._lost_s.items() if lost_s > since_s)
+        recent = (
+            peer for peer, lost_s in self._lost_s.items() if max(lost_s, self._began_s) > since_s
+        )
         return any(peer in links and not links[peer].is_settled for peer in recent)
 
     def _spread(self, mean: Arrival, peers: Mapping[str, Branch | None], round: int) -> None:
@@ -292,14 +295,25 @@ class LastMean:
         living = (self._branches.get(link.peer) for link in links if link.is_ready or link.left)
         if any(_mean_of(branch) > _mean_of(self._own) for branch in living):
             return "the last step has failed: the other nodes' mean did not reach this node"
+        known = self._neighborhood.links
+        apart = [
+            peer
+            for peer in self._heard_s
+            if not (peer in known and known[peer].left) and not self._confirms(peer)
+        ]
+        if apart and len(apart) >= self._own.nodes:  # the node is not among a majority
+            return f"the last step has failed: the mean lacks {names_text(apart)}"
         return ""
+
+    def _confirms(self, peer: str) -> bool:
+        return _mean_of(self._branches.get(peer)) == _mean_of(self._own)
 
     def record(self) -> None:
         """Logs which mean the node holds, and the neighbors that have not confirmed it."""
         own, links = _mean_of(self._own), self._neighborhood.links
         attached = (peer for peer, link in links.items() if link.is_attached)
         peers = sorted({*self._core.settings.neighbors, *attached, *self._lost_s})
-        unconfirmed = [peer for peer in peers if _mean_of(self._branches.get(peer)) != own]
+        unconfirmed = [peer for peer in peers if not self._confirms(peer)]
         if self._own.state == "done":
             body = schema.Averaged(nodes=own[0], origin=own[1], unconfirmed=unconfirmed or None)
             self._core.log(body)

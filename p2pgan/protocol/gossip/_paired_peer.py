@@ -11,7 +11,7 @@ from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import LastMean
-from p2pgan.protocol.gossip._progress import lag_warning
+from p2pgan.protocol.gossip._progress import lag_warning, unsent_warning
 from p2pgan.protocol.gossip.peer import ROUND_TIMER, PeerMachine
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Branch, Message, Offer
@@ -21,6 +21,9 @@ from p2pgan.protocol.vectors.exchanges import Outgoing
 
 _OF_THE_MEAN: Final = ("average", "adopt")
 """The purposes of the networks that travel toward the root of the last mean, and back."""
+
+_ROUNDS_TO_MEET: Final = 8
+"""In a run of fewer rounds, a healthy node may have had no partner."""
 
 
 def peer_kind(settings: PeerSettings) -> type[PeerMachine]:
@@ -71,6 +74,21 @@ class PairedPeer(PeerMachine):
         else:
             super()._round_trained()
 
+    @property
+    def _lead(self) -> int:
+        """The progress of the furthest networks that the node knows of at its end."""
+        return self._trade.progress[0]
+
+    def _warnings(self) -> list[str]:
+        lag, limit, us = self._trade.lag, self._pace.limit, [self._core.us.node]
+        if self._reason != "finished":
+            return []
+        if limit.is_set and lag.is_lasting(self._trade.progress[0], self._lead, limit.limit_s):
+            return [lag_warning(us)]
+        is_due = limit.is_set or self._round >= _ROUNDS_TO_MEET
+        is_alone = self._neighborhood.links and not lag.has_merged
+        return [unsent_warning(us)] if is_due and is_alone else []
+
     def _peer_state(self) -> PeerState:
         return replace(super()._peer_state(), progress=self._trade.progress[0])
 
@@ -79,7 +97,8 @@ class PairedPeer(PeerMachine):
         settings, self._trade.round = self._settings, self._round
         self._trade.progress = [state.progress or 0] * len(settings.groups)
         lag = self._trade.lag  # it is not saved, so the node counts as in step at its checkpoint
-        lag.trained, lag.merged_s = state.progress or 0, self._pace.used_s
+        lag.trained = state.progress or 0
+        lag.merged(0, self._pace.used_s)
         if not self._pace.limit.is_set:  # it may have stopped within a round
             self._trade.trained(max(0, self._iterations - self._round * settings.exchange_every))
 
@@ -162,11 +181,9 @@ class LastMeanPeer(PairedPeer):
         if self._mixing is None and (self._reason or self._last.is_over):
             self._conclude()
 
-    def _warnings(self) -> list[str]:
-        trade, limit = self._trade, self._pace.limit
-        lags = trade.lag.is_lasting(trade.progress[0], self._last.lead, limit.limit_s)
-        is_told = lags and limit.is_set and self._reason == "finished"
-        return [lag_warning([self._core.us.node])] if is_told else []
+    @property
+    def _lead(self) -> int:
+        return self._last.lead
 
     def _let_go(self) -> None:
         super()._let_go()

@@ -27,18 +27,19 @@ def discount(progress: int, other: int) -> float:
 class Lag:
     """Notices that a node's training is lost, because networks far ahead keep replacing its own."""
 
-    __slots__ = ("_largest", "_taken", "merged_s", "trained")
+    __slots__ = ("_largest", "_taken", "has_merged", "merged_s", "trained")
 
     def __init__(self) -> None:
         self.trained = 0
         """The progress that the node has made itself."""
         self._taken = self._largest = 0
         """The progress that it has gained by replacements: in all, and in the largest one."""
+        self.has_merged = False
         self.merged_s = 0.0
         """For how long the run had trained at the node's last merge."""
 
     def merged(self, gain: int, used_s: float) -> None:
-        self.merged_s = used_s
+        self.has_merged, self.merged_s = True, used_s
         if gain > ROUND:  # less than a fifth of the node's own networks is left
             self._taken, self._largest = self._taken + gain, max(self._largest, gain)
 
@@ -66,6 +67,6 @@ def lag_warning(nodes: Sequence[str]) -> str:
 
 def unsent_warning(nodes: Sequence[str]) -> str:
     return (
-        f"{names_text(nodes)} sent no round of training within the time limit; give more "
-        "`--minutes`, lower `--exchange-every`, or check the links"
+        f"{names_text(nodes)} exchanged no networks during the training; train for longer, lower "
+        "`--exchange-every`, or check the links"
     )

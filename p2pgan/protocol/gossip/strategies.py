@@ -192,7 +192,7 @@ class Push(Strategy):
             encodes = slow_s is None or round < self._slow_until
             peers = self.targets(ready, round, nets, taken=peers)
             if lanes:
-                peers = [*filter(lanes.has_room, peers)]
+                peers = lanes.with_room(peers)
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
             for peer in peers:
                 data = self.settings.encode(peer, nets) if encodes else b""

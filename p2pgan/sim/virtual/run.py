@@ -162,9 +162,16 @@ def prepared(config: RunConfig | Experiment, data_dir: Path) -> RunPlan:
     else:
         plan = prepare_all(given, data_dir, clock="virtual")
         check_own_draw(plan)
-    length_s = _limit_s(plan) if config.minutes else config.virtual.duration_s
+    if config.minutes and 0 < config.virtual.duration_s <= plan.limit_s:
+        raise ConfigError(
+            expected=f"more than `minutes` ({plan.limit_s:g} s)",
+            got=f"`{config.virtual.duration_s:g}`",
+            at="virtual.duration_s",
+            hint="it would stop the nodes before their last step; set it to 0",
+        )
+    length_s = plan.limit_s if config.minutes else config.virtual.duration_s
     if config.virtual.calm_s and config.virtual.calm_s >= length_s:
-        key = "minutes" if length_s == plan.limit_s else "virtual.duration_s"
+        key = "minutes" if config.minutes else "virtual.duration_s"
         raise ConfigError(
             expected=f"less than `{key}` ({length_s:g} s)",
             got=f"`{config.virtual.calm_s:g}`",

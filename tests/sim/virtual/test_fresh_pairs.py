@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
+from p2pgan.protocol.gossip._progress import lag_warning
 from p2pgan.record.schema import Averaged, NodeStopped, RoundFinished, VectorMixed, VectorSent
 from p2pgan.sim.virtual import roles
 from p2pgan.sim.virtual.faults import Outage
@@ -139,7 +140,7 @@ def test_the_leaves_of_a_very_slow_hub_all_count(seed):
     speed = np.random.default_rng(seed).uniform(0.02, 0.05)
     played = play(nx.star_graph(4), {"0": speed}, minutes=1.5, seed=seed)
     for leaf in "1234":
-        assert not played.of(leaf, NodeStopped)[-1].warnings
+        assert lag_warning([leaf]) not in (played.of(leaf, NodeStopped)[-1].warnings or ())
     root = played.of("0", Averaged)[-1].origin
     assert played.of(root, VectorMixed)[-1].weight > 1 / 3
 
@@ -150,6 +151,49 @@ def test_the_leaves_of_a_very_slow_hub_all_count(seed):
 def test_nodes_that_hardly_count_in_the_result_say_so(transfer, speed, named):
     played = play(four(transfer), {"3": speed}, minutes=1.0)
     assert {node for node in "0123" if played.of(node, NodeStopped)[-1].warnings} == {*named}
+
+
+@pytest.mark.parametrize("final", ["none", "agree"])
+def test_nodes_that_fall_behind_say_so_with_any_last_step(final):
+    played = play(nx.complete_graph(3), {"0": 30}, minutes=0.3, final=final)
+    assert {node for node in "012" if played.of(node, NodeStopped)[-1].warnings} == {*"12"}
+
+
+@pytest.mark.parametrize("length", [{"minutes": 0.3}, {"iterations": 9 * PERIOD}], ids=str)
+@pytest.mark.parametrize("transfer", [0.01, 2, 10, 20])
+def test_a_pair_says_so_if_it_has_never_merged(transfer, length):
+    played = play(nx.Graph([(0, 1, {"transfer": transfer})]), **length)
+    for node in "01":
+        warnings = played.of(node, NodeStopped)[-1].warnings or []
+        assert any("exchanged no networks" in one for one in warnings) != bool(merges(played, node))
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_of_nodes_that_end_apart_those_without_a_majority_fail(seed):
+    rng = np.random.default_rng(seed)
+    nodes = int(rng.integers(2, 7))
+    part = frozenset(map(str, range(rng.integers(1, nodes))))
+    cut = Outage(kind="partition", nodes=part, from_s=rng.uniform(3, 11), to_s=999)
+    played = play(nx.complete_graph(nodes), {}, [cut], minutes=0.2)
+    for node, failure in played.failures.items():
+        own = len(part) if node in part else nodes - len(part)
+        assert bool(failure) == (2 * own <= nodes)
+
+
+@pytest.mark.parametrize("back_s", [88, 95, 130])
+def test_the_last_step_waits_for_a_neighbor_however_long_ago_it_was_lost(back_s):
+    assert play(nx.Graph([(0, 3)]), {}, outage("partition", 3, back_s), minutes=1.5).agree
+
+
+@pytest.mark.parametrize("fanout", [2, 5])
+def test_pushes_of_one_round_take_turns_on_slow_links(monkeypatch, fanout):
+    paced = {"is_paced": True, "paces_links": True}
+    monkeypatch.setattr(roles, "_simulated", lambda settings: replace(settings, **paced))
+    graph, exchange = nx.star_graph(5), {"draw": "auto", "fanout": fanout}
+    nx.set_edge_attributes(graph, 3, "transfer")
+    played = play(graph, iterations=30 * PERIOD, exchange=exchange, final="none")
+    rounds = [one.round for one in played.of("0", VectorSent)]
+    assert max(map(rounds.count, rounds)) <= 2 < len(rounds)
 
 
 @pytest.mark.parametrize("seed", range(3))
