@@ -3,8 +3,9 @@
     python -m tools.studies.daemons OUT --images brain.npz eurosat.npz --seeds 11,12,13
 
 Each row compares two trials by the medians of their seeds. A trial runs the daemons' code in
-virtual time with default settings, unless it is in lockstep. Built-in data is judged by the nodes'
-mean FID on 2,000 samples, and the `--images` as in `gossip.py`, which also says how to give them.
+virtual time with default settings, unless it is in lockstep. Rows that end in `-real` start real
+processes instead, and `unequal-real` needs root. Built-in data is judged by the nodes' mean FID on
+2,000 samples, and the `--images` as in `gossip.py`, which also says how to give them.
 
 All rows take many hours on one core. OUT keeps every result, so the command can be stopped and run
 again, and `--rows` selects some.
@@ -17,6 +18,7 @@ import math
 import shutil
 import statistics
 import warnings
+from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -28,9 +30,12 @@ import torch
 
 import p2pgan
 from p2pgan.config.toml import merge
+from p2pgan.inspect.summary import summarise
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual import run as virtual_run
 from p2pgan.sim.virtual.faults import Outage
 from tools.studies import gossip, worth
+from tools.studies._real_daemons import on_one_machine, on_unequal_machines
 from tools.studies.judge import IMAGES, Judge
 
 ITERATION_S, MBPS = 0.15, 50.0
@@ -50,6 +55,8 @@ class Trial(NamedTuple):
     speed: float = 1.0
     mbps: float = MBPS
     is_killed: bool = False
+    real: Callable[[dict[str, Any], Path], p2pgan.Run] | None = None
+    """Runs the trial with real processes."""
 
 
 FL_GAN, RING, TIMED = {"algorithm": "fl-gan"}, {"overlay": "ring"}, {"minutes": MINUTES}
@@ -77,6 +84,9 @@ TRIALS = {
     "4-sites": Trial(TIMED, "alike:4:50"),
     "16-sites": Trial(TIMED, "alike:16:50"),
     "16-sites-ring": Trial(TIMED | RING, "alike:16:50"),
+    "digits-real": Trial({}, real=on_one_machine),
+    "digits-fl-gan-real": Trial(FL_GAN, real=on_one_machine),
+    "unequal-real": Trial({}, ALIKE, real=on_unequal_machines),
 }
 
 ROWS = (
@@ -93,6 +103,8 @@ ROWS = (
     ("killed", "three-sites"),
     ("16-sites", "4-sites"),
     ("16-sites-ring", "4-sites"),
+    ("digits-real", "digits-fl-gan-real"),
+    ("unequal-real", "lockstep"),
 )
 """Each trial, and the one that it is compared with."""
 
@@ -102,16 +114,21 @@ class Result(NamedTuple):
     usefulness: float
     """For a classifier that learns from scratch; NaN without classes."""
     seconds: float
-    """The virtual time, with the last step."""
+    """The virtual time with the last step, or the time of real processes."""
     megabytes: float
 
 
 def result_of(run: p2pgan.Run, distance: float, usefulness: float = math.nan) -> Result:
+    if "virtual" not in run.summary and not (run.path / "events.jsonl").exists():
+        logged = summarise(RunDirectory.open(run.path))  # real daemons have a log each
+        return Result(distance, usefulness, logged.wall_s, logged.bytes_sent / 1e6)
     seconds = run.summary.get("virtual", {}).get("duration_s", math.nan)
     return Result(distance, usefulness, seconds, run.summary["traffic"]["bytes_total"] / 1e6)
 
 
 def simulated(trial: Trial, usual: dict[str, Any], seed: int, out: Path) -> p2pgan.Run:
+    if trial.real:
+        return trial.real(merge(usual, trial.settings, {"seed": seed}), out)
     common = {"clock": "virtual", "engine": {"threads": 1}, "virtual": {"score_every_s": 0.0}}
     settings = merge(common, usual, trial.settings)
     if settings["clock"] == "lockstep":
