@@ -99,6 +99,7 @@ def test_a_daemon_takes_its_batch_from_the_settings_alone(side, minutes, batch):
     assert best_settings(config, ["model"], "one node", Path())["batch_size"] == batch
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["gossip", "fl-gan", "md-gan"])
 def test_no_view_shows_the_cap_and_a_resume_extends_the_total(algorithm):
     Path("speeds.csv").write_text("node,speed\n0,1\n1,0.4\n" + "coordinator,9" * ("-" in algorithm))
@@ -121,6 +122,7 @@ def test_no_view_shows_the_cap_and_a_resume_extends_the_total(algorithm):
     assert "the same as" in said("simulate --replay run")
 
 
+@pytest.mark.slow
 def test_traffic_counts_the_rounds_that_a_timed_run_has_made():
     said(f"{VIRTUAL} --minutes 2 --set virtual.latency_s=3")
     rounds = max(measure(RunDirectory.open(Path("run"))).rounds.values())
@@ -134,6 +136,7 @@ def test_the_result_names_a_pusher_that_sent_nothing():
     assert "`1` exchanged no networks" in said(f"{VIRTUAL} {options} --minutes 0.2")
 
 
+@pytest.mark.slow
 def test_the_result_names_a_node_that_has_failed_for_good():
     Path("sessions.csv").write_text("node,on_s,off_s\n0,0,999\n1,0,999\n2,0,2")
     options = "-n 3 --set virtual.sessions=file:sessions.csv"
@@ -154,6 +157,7 @@ def test_a_run_without_time_for_a_round_fails():
     assert "nothing was trained" in said(f"{VIRTUAL} {options}", status=1)
 
 
+@pytest.mark.slow
 def test_lockstep_fits_its_iterations_to_the_time(monkeypatch):
     """On this clock, an iteration takes a second, and each start has a minute more."""
     end_s = [60]

@@ -183,6 +183,7 @@ def test_other_commands_take_paths_and_say_what_they_will_do(words, nodes):
         assert said in result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("offline")
 def test_train_takes_an_algorithm():
     asked = ("--algorithm", "fl-gan", "--size", "16", "-i", "2", "--json", *QUICK)

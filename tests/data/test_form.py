@@ -60,6 +60,7 @@ def test_images_of_mixed_shapes_stay_whole_and_undistorted(tmp_path, seed):
         assert bright.any(0).sum() == pytest.approx(bright.any(1).sum(), abs=3)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("way", ["jpg", "png", "tif", "dpi", "dicom", "nifti"])
 def test_proportions_are_those_in_which_images_are_shown(tmp_path, rng, way):
     (folder := tmp_path / "scans").mkdir()
@@ -144,6 +145,7 @@ def assert_values_return(config, real):
     assert np.abs(errors).max() <= abs(units.white - units.black) / 255
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", sorted(FORMATS.keys() - {"8-bit PNG", "ImageJ channels"}))
 def test_files_in_source_units_have_the_values_of_the_real_ones(tmp_path, rng, name):
     groups = [stored(name, organs(rng, 2)) for _ in range(4)]
@@ -193,6 +195,7 @@ def scan(rng, kind):
     return np.uint8(np.asarray(image) * ([1, 0.9, 0.95] if kind == "pale" else 1))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("suffix", ["png", "jpg", "npy"])
 @pytest.mark.parametrize(
     ("sites", "channels"),

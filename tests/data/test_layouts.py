@@ -77,6 +77,7 @@ def test_a_private_run_reads_every_layout_alike_or_names_a_setting(root, rng, la
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "names",
     [

@@ -70,6 +70,7 @@ def begun(tmp_path, monkeypatch):
     return settings
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.parametrize(("fitting", "batch"), [((50, 639), 6), ((641, 5000), 24)])
 def test_a_time_limit_is_filled_with_the_batch_that_suits_it(begun, command, fitting, batch):
@@ -80,6 +81,7 @@ def test_a_time_limit_is_filled_with_the_batch_that_suits_it(begun, command, fit
     assert config.iterations == pytest.approx(seconds / ITERATION_S[batch], abs=8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS)
 def test_the_batch_of_a_user_is_kept(begun, command):
     assert begun(f"{COMMANDS[command]} --minutes 1 --set batch_size=24").batch_size == 24
@@ -120,6 +122,7 @@ def test_only_a_site_that_cannot_fill_the_small_batch_is_warned(
     assert not any("a batch of" in line for line in told)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["train", "simulate", "study"])
 def test_a_short_run_names_at_its_start_a_time_that_suffices(begun, command):
     minutes = np.random.default_rng(len(command)).uniform(0.1, 1.4)
@@ -128,6 +131,7 @@ def test_a_short_run_names_at_its_start_a_time_that_suffices(begun, command):
     assert 300 <= 60 * int(enough) / ITERATION_S[24] < 600
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("spent_s", "closing_s"), [(50, 0), (0, 50), (500, 200)])
 def test_the_start_and_the_end_of_a_run_count_toward_its_time(
     begun, monkeypatch, spent_s, closing_s
@@ -152,6 +156,7 @@ def test_a_smaller_size_is_not_advised_in_virtual_time(begun):
     assert "--size" not in said[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "length", ["--minutes 5", "--minutes 5 --set exchange_every=4", "--iterations 99"]
 )
@@ -161,6 +166,7 @@ def test_a_studys_terms_tell_if_faster_machines_send_more(begun, monkeypatch, le
     assert ("among faster machines" in begun.output) == (length == "--minutes 5")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "times"),
     [

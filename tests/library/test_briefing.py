@@ -21,6 +21,7 @@ def sites(tmp_path_factory):
     return f"sites:{root}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("given", "is_warned"),
     [

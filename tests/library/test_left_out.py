@@ -94,6 +94,7 @@ def test_the_audit_samples_a_site_that_has_withdrawn_and_notices_a_restart(tmp_p
     assert has_restarted(sampler)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [train, simulate])
 def test_a_run_that_shows_no_progress_still_warns(tmp_path, way):
     for site, light in (("a", 40), ("b", 14)):

@@ -100,6 +100,7 @@ def word_of(meeting):
     return ev.Received(route=b"other", message=decode(encode(call.message))[0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_daemons_choose_the_form_that_a_simulation_of_their_images_has(tmp_path, seed):
     rng, meetings = np.random.default_rng(seed), []

@@ -68,6 +68,7 @@ def daemons(tmp_path, monkeypatch):
     return daemons
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("joins", [False, True])
 @pytest.mark.parametrize(
     ("fit", "window", "white"),
@@ -81,6 +82,7 @@ def test_a_newcomer_reads_its_images_as_the_run_does(daemons, joins, fit, window
     assert not any("override" in line or "site.units" in line for line in daemons.said)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("joins", [False, True])
 def test_a_newcomer_is_warned_of_exactly_the_values_that_differ(daemons, joins):
     daemons.begin("site.fit=crop")
@@ -88,6 +90,7 @@ def test_a_newcomer_is_warned_of_exactly_the_values_that_differ(daemons, joins):
     assert any("of `site.fit`, `site.window` override" in line for line in daemons.said)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("cropping", "aspect"), [("0", "1:1"), ("1", "3:2"), ("01", "1:1")])
 def test_daemons_agree_on_the_proportions_whichever_of_them_crop(daemons, cropping, aspect):
     _, *met = (daemons.start(node, *["site.fit=crop"] * (node in cropping)) for node in "010")
@@ -95,6 +98,7 @@ def test_daemons_agree_on_the_proportions_whichever_of_them_crop(daemons, croppi
     assert any("`site.fit=crop` crops to" in line for line in daemons.said) == (aspect != "1:1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("joins", [False, True])
 def test_a_slow_daemon_scores_less_often_unless_told_otherwise(daemons, monkeypatch, joins):
     daemons.begin("minutes=1")

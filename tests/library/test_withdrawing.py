@@ -129,6 +129,7 @@ def test_the_rest_of_the_run_stays_usable_but_cannot_resume_or_lose_its_last_sit
     done(f"train {north} --from {start} --out {path}-2 {QUICK} --set score.times=1")
 
 
+@pytest.mark.slow
 def test_an_interrupted_withdrawal_refuses_to_sample_until_it_is_finished(path, monkeypatch):
     def fail(file, *_):
         raise CheckpointError(message="the disk is full", at=str(file))

@@ -55,6 +55,7 @@ def test_what_is_said_counts_even_where_it_is_the_plain_value():
     assert best().keys() - left == {"train.ema", "train.conditional", "train.projection", "classes"}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_every_algorithm_gets_the_loss_and_rates_of_its_model(algorithm):
     found = best(algorithm=algorithm)
@@ -167,6 +168,7 @@ def test_many_nodes_exchange_more_often_unless_the_period_is_given():
     assert "exchange_every" not in best(nodes=20, revision=6)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "given",
     [

@@ -62,6 +62,7 @@ def test_it_is_the_default_on_own_images(sites, given):
     assert defaults_of(sites, algorithm="md-gan", revision=5, **given).model != "joint-17"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "given",
     [
@@ -164,7 +165,7 @@ def test_a_late_worker_is_credited_only_with_its_own_answers(sites):
     assert site_table.clocks() == {plan.size_table.slot("0"): 3, plan.size_table.slot("1"): 1}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["none", "count", "class", "look"])
 def test_a_worker_with_other_images_begins_a_new_edition(sites, change):
     parties, rng = parties_of(sites), np.random.default_rng(0)

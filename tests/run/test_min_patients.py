@@ -223,6 +223,7 @@ def test_no_layout_model_fallback_or_way_trains_on_a_small_group(tmp_path, monke
     assert len({*labels}) == 1 + plan.config.train.conditional
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "words",
     [
@@ -253,6 +254,7 @@ def test_the_default_limit_holds_for_other_models_from_revision_7(site, tmp_path
         started(given(7).with_sites(paths), tmp_path)
 
 
+@pytest.mark.slow
 def test_a_fallback_names_its_losses_and_no_diagnostic_causes_one(site, tmp_path):
     paths = [site("a", {0: 30, 1: 30}), site("b", {0: 30, 1: 31})]
     for words, losses in (
@@ -277,6 +279,7 @@ def test_no_cluster_of_an_older_model_has_too_few_patients(seed):
     assert 5 <= min(len(one[:, 0].unique()) for one in clusters) < 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", IDS)
 def test_folders_that_may_be_patients_stop_a_run_until_the_user_says_what_they_are(tmp_path, name):
     rng = np.random.default_rng(0)
@@ -316,6 +319,7 @@ def test_the_test_split_takes_no_patient_from_a_pool(site, tmp_path):
     assert [*map(len, started(given, tmp_path)[0].shards.values())] == [4, 6]
 
 
+@pytest.mark.slow
 def test_a_small_site_has_no_say_in_size_color_and_classes(site, tmp_path):
     images = np.random.default_rng(0).integers(256, size=(90, 32, 32, 3), dtype="u1")
     paths = [site("a", {0: 30, 1: 30}), tmp_path / "few.npz"]
@@ -329,6 +333,7 @@ def test_a_small_site_has_no_say_in_size_color_and_classes(site, tmp_path):
         checked(sources("site.small_groups=pool"), paths, tmp_path / "sheet.png", print)
 
 
+@pytest.mark.slow
 def test_a_small_site_has_no_say_in_the_gray_window(tmp_path):
     rng, paths = np.random.default_rng(0), [tmp_path / "a.npy", tmp_path / "few.npy"]
     np.save(paths[0], rng.integers(4096, size=(40, 24, 24), dtype="u2"))

@@ -66,6 +66,7 @@ class Played:
         return [body for body in self.logged(schema.VectorDropped) if body.reason == "late"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("algorithm", BOTH)
 @pytest.mark.parametrize("slowness", ["half", "fiftieth", "link"])
 def test_with_iterations_all_work_of_a_slow_worker_is_used(tmp_path, algorithm, slowness):
@@ -78,12 +79,14 @@ def test_with_iterations_all_work_of_a_slow_worker_is_used(tmp_path, algorithm, 
     assert not played.named
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("iteration_s", [7, 25, 500])
 def test_a_worker_that_is_cut_counts_only_the_iterations_that_fit(tmp_path, iteration_s):
     played = Played(tmp_path, [1, 1 / iteration_s], algorithm="fl-gan", minutes=0.5)
     assert played.made["1"] * iteration_s <= played.ends["1"][1]
 
 
+@pytest.mark.slow
 def test_revision_6_keeps_one_deadline_for_all(tmp_path):
     assert Played(tmp_path, [1, 1, 0.5], algorithm="fl-gan", iterations=40, revision=6).late()
 
@@ -96,6 +99,7 @@ def test_a_hung_worker_is_waited_for_once_and_is_named(tmp_path, algorithm):
     assert played.named == {"2"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("algorithm", "times"), [("fl-gan", 10), ("md-gan", 100)])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_worker_that_slows_down_and_is_left_out_is_named(
@@ -116,7 +120,7 @@ def test_a_timed_run_counts_all_rounds_without_a_hung_worker(tmp_path, slow_down
     assert f"`2` was not used in {rounds - played.used['2']} of {rounds} rounds" in warning
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", BOTH)
 @pytest.mark.parametrize("speed", [0.5, 0.3, 0.08, 0.04])
 def test_a_timed_run_names_the_workers_that_contribute_little(tmp_path, algorithm, speed):
@@ -125,6 +129,7 @@ def test_a_timed_run_names_the_workers_that_contribute_little(tmp_path, algorith
     assert played.slight | played.named == ({"1"} if speed < 0.1 else set())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_a_worker_is_used_even_if_a_whole_round_of_it_would_outlast_the_run(tmp_path, seed):
     speed = 1 / random.Random(seed).uniform(13, 25)
@@ -139,6 +144,7 @@ def test_a_worker_that_loses_every_race_of_a_fraction_is_used(tmp_path):
     assert played.used["2"] >= 3
 
 
+@pytest.mark.slow
 def test_with_minutes_a_slow_machine_makes_shorter_rounds(tmp_path):
     played = Played(tmp_path, [1, 1, 0.4], algorithm="fl-gan", minutes=1.5)
     assert played.made["0"] >= 85
@@ -147,6 +153,7 @@ def test_with_minutes_a_slow_machine_makes_shorter_rounds(tmp_path):
     assert len(played.logged(schema.Scores)) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algorithm", BOTH)
 @pytest.mark.parametrize("slowness", ["machine", "link"])
 def test_with_minutes_a_laggard_is_used_and_holds_nobody_back(tmp_path, algorithm, slowness):
@@ -205,6 +212,7 @@ def test_any_machines_and_links_end_on_time_and_unused_workers_are_named(tmp_pat
         assert unused <= played.named
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(24))
 def test_a_run_with_faults_ends_and_accounts_for_every_vector(tmp_path, seed):
     rng, settings = random.Random(seed), VARIANTS[seed % len(VARIANTS)]
@@ -217,6 +225,7 @@ def test_a_run_with_faults_ends_and_accounts_for_every_vector(tmp_path, seed):
     assert played.summary["unaccounted"] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mbps", [2, 1, 0.7, 0.6, 0.4])
 def test_with_minutes_a_worker_on_a_middling_link_does_a_fair_part(tmp_path, mbps):
     played = Played(tmp_path, [1, 1], [1000, mbps], algorithm="fl-gan", minutes=2)

@@ -52,6 +52,7 @@ def test_a_run_ends_and_its_nodes_agree_or_say_that_they_do_not(seed):
     assert check(seed).startswith(("agree", "differ and say so"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("algorithm", "overlay"), [("gossip", "star"), ("gossip-ind", "ring")])
 def test_unequal_daemons_compute_what_lockstep_does(algorithm, overlay):
     given = {"algorithm": algorithm, "overlay": overlay, "nodes": 5, "iterations": 7}
@@ -89,6 +90,7 @@ def test_with_iterations_a_slow_node_is_awaited_in_every_round():
     assert {iterations(played, node) for node in played.generators} == {10 * PERIOD}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("speed", [0.5, 0.2, 0.1, 0.02])
 def test_with_minutes_each_node_does_what_it_can_and_all_end_together(speed):
     played = play(four(), {"3": speed}, minutes=1.0)
@@ -100,6 +102,7 @@ def test_with_minutes_each_node_does_what_it_can_and_all_end_together(speed):
     assert played.agree
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("transfer", [0.45, 1.0])
 def test_with_minutes_rounds_grow_until_all_links_carry_fresh_networks(transfer):
     graph = four()
@@ -110,6 +113,7 @@ def test_with_minutes_rounds_grow_until_all_links_carry_fresh_networks(transfer)
     assert played.agree
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "transfer"), [(3, 2), (3, 5), (4, 2), (5, 4)])
 def test_equal_nodes_take_turns_on_slow_links(nodes, transfer):
     graph = nx.complete_graph(nodes)
@@ -124,6 +128,7 @@ def test_a_link_on_which_one_chunk_takes_many_rounds_is_used_in_training():
     assert merges(played, "0")
 
 
+@pytest.mark.slow
 def test_the_last_step_takes_one_transfer_for_a_node_that_is_far_behind():
     played = play(four(transfer=30), minutes=5.0)
     assert played.seconds < 300 + 1.2 * 30 * ROUND_S
@@ -145,6 +150,7 @@ def test_the_leaves_of_a_very_slow_hub_all_count(seed):
     assert played.of(root, VectorMixed)[-1].weight > 1 / 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("transfer", "speed", "named"), [(8, 5, HEALTHY), (8, 1, "3"), (0.01, 0.2, "")]
 )
@@ -153,6 +159,7 @@ def test_nodes_that_hardly_count_in_the_result_say_so(transfer, speed, named):
     assert {node for node in "0123" if played.of(node, NodeStopped)[-1].warnings} == {*named}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("final", ["none", "agree"])
 def test_nodes_that_fall_behind_say_so_with_any_last_step(final):
     played = play(nx.complete_graph(3), {"0": 30}, minutes=0.3, final=final)
@@ -180,11 +187,13 @@ def test_of_nodes_that_end_apart_those_without_a_majority_fail(seed):
         assert bool(failure) == (2 * own <= nodes)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("back_s", [88, 95, 130])
 def test_the_last_step_waits_for_a_neighbor_however_long_ago_it_was_lost(back_s):
     assert play(nx.Graph([(0, 3)]), {}, outage("partition", 3, back_s), minutes=1.5).agree
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fanout", [2, 5])
 def test_pushes_of_one_round_take_turns_on_slow_links(monkeypatch, fanout):
     paced = {"is_paced": True, "paces_links": True}
@@ -196,6 +205,7 @@ def test_pushes_of_one_round_take_turns_on_slow_links(monkeypatch, fanout):
     assert max(map(rounds.count, rounds)) <= 2 < len(rounds)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_slow_link_holds_up_no_pushes_on_fast_ones(monkeypatch, seed):
     paced = {"is_paced": True, "paces_links": True}
@@ -236,6 +246,7 @@ def test_a_slow_pusher_counts_only_what_fits_and_warns_if_it_sent_nothing(speed)
         assert bool(played.of(node, NodeStopped)[-1].warnings) != bool(played.of(node, VectorSent))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["crash", "freeze"])
 @pytest.mark.parametrize(("from_s", "to_s"), [(70, 92), (55, 92), (20, 60), (3, 85)])
 def test_one_outage_is_warned_of_only_if_it_took_most_of_the_run(kind, from_s, to_s):
@@ -257,6 +268,7 @@ def test_a_long_round_ends_with_the_time():
     assert play(nx.path_graph(2), exchange_every=500, minutes=0.1).seconds < 6 + ROUND_S
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("draw", ["pairs", "auto"])
 @pytest.mark.parametrize("seed", range(4))
 def test_a_node_that_slows_down_near_the_end_stops_on_time(slow_down, draw, seed):
@@ -268,6 +280,7 @@ def test_a_node_that_slows_down_near_the_end_stops_on_time(slow_down, draw, seed
     assert played.agree or draw == "auto"
 
 
+@pytest.mark.slow
 @LENGTHS
 def test_a_slow_link_is_used_and_does_not_hold_up_the_others(length):
     played = play(four(transfer=8), **length)
@@ -280,6 +293,7 @@ def test_a_slow_link_is_used_and_does_not_hold_up_the_others(length):
     assert played.agree
 
 
+@pytest.mark.sampled
 @LENGTHS
 @pytest.mark.parametrize(("kind", "every"), [("freeze", 0), ("crash", 4), ("crash", 0)])
 def test_old_or_untrained_networks_set_no_one_back(kind, every, length):
@@ -323,6 +337,7 @@ def test_a_node_that_returns_only_for_the_last_step_does_not_undo_the_training(k
     assert played.of("3", Averaged)[-1].origin == "0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("back_s", range(40, 46))
 def test_a_node_that_returns_over_a_slow_link_catches_up_only_once(back_s):
     graph = nx.Graph([(0, 1), (1, 3), (0, 3, {"transfer": 4})])
@@ -345,6 +360,7 @@ def test_a_late_node_ends_with_the_others_and_counts_only_its_own_iterations():
     assert played.agree
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("node", "0123")
 @pytest.mark.parametrize("at_s", [2.5, 3.0, 3.4])
 def test_the_others_agree_if_a_node_dies_in_the_last_step(node, at_s):

@@ -16,6 +16,7 @@ SLOW = {"iteration_s": 1.5, "bandwidth_mbps": "home:1,1"}
 """A link on which whole networks take over four seconds, and so three rounds."""
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.usefixtures("pretrained"),
     pytest.mark.filterwarnings("ignore::UserWarning"),
 ]
@@ -66,9 +67,7 @@ def test_a_pushing_node_skips_rounds_only_while_its_link_is_full(tmp_path, link)
         assert SITES < sent < SITES * ROUNDS * 0.6
 
 
-@pytest.mark.parametrize(
-    "algorithm", ["gossip", pytest.param("gossip-ind", marks=pytest.mark.slow)]
-)
+@pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind"])
 @pytest.mark.parametrize("draw", ["pairs", "auto"])
 def test_a_node_on_a_slow_link_sends_changes_that_its_peer_mixes(tmp_path, algorithm, draw):
     given = {"algorithm": algorithm, "exchange": {"draw": draw}}
@@ -84,7 +83,6 @@ def test_a_node_on_a_slow_link_sends_changes_that_its_peer_mixes(tmp_path, algor
     assert reasons <= {"finished", "superseded"}
 
 
-@pytest.mark.slow
 def test_a_pushing_node_tries_whole_networks_again_and_keeps_its_copy(tmp_path, monkeypatch):
     monkeypatch.setattr(strategies, "SLOW_ROUNDS", 5)
     _, bodies = simulated(tmp_path, 2, 24, virtual=SLOW, final="none", exchange={"draw": "auto"})
@@ -96,7 +94,6 @@ def test_a_pushing_node_tries_whole_networks_again_and_keeps_its_copy(tmp_path, 
     assert kinds.count("f") == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("codec", [{"sparse": "none"}, {"format": "float32"}])
 def test_a_node_that_is_told_to_sends_whole_networks_on_a_slow_link(tmp_path, codec):
     _, bodies = simulated(tmp_path, 2, 14, virtual=SLOW, codec=codec, final="none")

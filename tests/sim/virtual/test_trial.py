@@ -44,7 +44,7 @@ TRACED_S = 120.0
 """Six rounds, with all kinds of faults in them."""
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_no_check_fails(seed: int) -> None:
     assert clean_trial(seed, watched=False).events > 0

@@ -64,6 +64,7 @@ def in_pairs(sites, step, rng, *, is_ring=False):
     return torch.stack(history)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("sites", "share"), [(4, 0.65), (8, 0.725), (16, 0.8), (32, 0.8)])
 def test_more_paired_sites_descend_a_noisy_slope_faster(sites, share):
     rng = torch.Generator().manual_seed(sites)
@@ -71,6 +72,7 @@ def test_more_paired_sites_descend_a_noisy_slope_faster(sites, share):
     assert float(history[50:].diff(dim=0).mean()) == pytest.approx(1 / (1 - share), rel=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_ring", [False, True])
 @pytest.mark.parametrize("seed", range(2))
 def test_many_paired_sites_settle_at_a_minimum(seed, is_ring):

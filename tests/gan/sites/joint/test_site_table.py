@@ -113,7 +113,7 @@ def lived(rng):
     return peers
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, 200, 20))
 def test_every_offered_class_is_made_or_reported(first):
     for seed in range(first, first + 20):

@@ -50,6 +50,7 @@ def test_a_pool_is_sampled_only_if_it_is_full_and_an_export_hides_its_sites(seed
     assert not sizes[1:, :4].any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("large", [12, 0])
 def test_a_site_trains_on_a_small_class_only_once_the_others_have_enough(tmp_path, large):
     def trained(seed):

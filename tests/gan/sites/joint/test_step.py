@@ -211,6 +211,7 @@ def test_a_long_ring_of_revision_6_elects_one_generator(tmp_path, clock):
         torch.testing.assert_close(other[trained_values], first[trained_values], atol=0.02, rtol=0)
 
 
+@pytest.mark.slow
 def test_a_state_without_momentum_resumes_at_rest(plan):
     cohort = plan.cohort(plan.nodes, threads=1)
     for _ in range(2):
