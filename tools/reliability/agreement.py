@@ -165,7 +165,9 @@ def check(seed: int) -> str:
             if (played.generators[node] != played.generators[peer]).any():
                 is_said = played.failures[node] or peer in (mean[0].unconfirmed or ())
                 assert is_said, f"`{node}` differs from `{peer}` and does not say so"
-    if len(played.generators) == 2 and not played.agree:
+    # A node that has met no one since its restart only warns, as one that is started alone does.
+    has_restarts = any(outage.kind == "crash" for outage in outages)
+    if len(nodes) == 2 and not (played.agree or has_restarts):
         assert any(played.failures.values()), "two nodes differ, and neither has failed"
     longest_s = max(outage.to_s - outage.from_s for outage in outages)
     return f"{'agree' if played.agree else 'differ and say so'}, after outages of {longest_s:.0f} s"
