@@ -9,13 +9,15 @@ from typing import Any
 import tomli_w
 
 import p2pgan
-from p2pgan.config.run import RunConfig
 from tools.reliability.hospitals import Machines
 
 ITERATION_S, SLOWER = 0.5, 5
 """The least time of an iteration, so that four sites share a core, and the slow site's factor."""
 
-MINUTES, LATE_S, UPLINK = 3, 60, "2mbit"
+MINUTES, UPLINK = 3, "2mbit"
+
+LATE_S = 90
+"""How late one site starts. The others wait for it for about a minute, and then begin."""
 
 
 def _written(settings: dict[str, Any], out: Path) -> Path:
@@ -50,7 +52,7 @@ def on_unequal_machines(settings: dict[str, Any], out: Path) -> p2pgan.Run:
             return machines.start(machines.names[node], f"{slowed} node start {own} {common} &>log")
 
         nodes = [start(0), start(1), start(3, SLOWER * ITERATION_S)]
-        time.sleep(RunConfig().daemon.wait_s + LATE_S)
+        time.sleep(LATE_S)
         nodes.append(start(2))
         if {node.wait() for node in nodes} != {0}:
             raise SystemExit(f"a node has failed; see the logs under {out / 'machines'}")
