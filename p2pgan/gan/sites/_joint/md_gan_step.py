@@ -259,6 +259,8 @@ class JointSource:
         descent, sizes_KS = self._descent, self._site_table.sizes_KS1[..., 0]
         teacher = Teacher(descent.named(descent.views(self._kept_P)), self._attendance.silent, None)
         (replayed,) = replay.batches(self._generator, teacher, sizes_KS, 1, self.rng)
+        if not len(replayed.images):
+            return torch.zeros_like(self._kept_P)
         made = self._decoded(replayed.noise_BZ, replayed.descriptions_BD, replayed.labels_B)
         losses = {"replay": replayed.loss(self._generator, made)}
         losses["prior"] = self._prior_loss(replayed.flow)

@@ -8,7 +8,7 @@ fallen silent, it is a copy of the generator from the time when a site last fell
 Shape letters: B batch, D description, K classes, S slots, Z noise.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -27,6 +27,12 @@ _PAUSE_MAX: Final = 256
 
 IMAGES, _POINTS = 2, 16
 """The images, and the points of the prior's flow, that are replayed in an iteration."""
+
+_SPEED_MAX: Final = 16.0
+"""The greatest speed of a replayed point along any axis. No image's description needs more.
+
+Between a site's kinds of image, a few draws of the prior run away. Their errors would outweigh all
+others, so that more draws run away in the next round, until the generator diverges."""
 
 
 class ReplayBatch(NamedTuple):
@@ -111,13 +117,23 @@ def batches(
     points = torch.lerp(others, descriptions, times)
     flow = Flow(points, times, codes, generator.velocity(teacher.weights, points, times, codes))
     noise = normal(rng, len(drawn), generator.NOISE, like=starts)
-    is_shown = torch.arange(len(drawn)) % _POINTS < IMAGES
-    if teacher.known is not None:
-        is_shown &= teacher.known.are_foreign(descriptions, labels).cpu()
-    rows = to_device(is_shown.nonzero().flatten(), like.device)
-    shown = noise[rows], descriptions[rows], labels[rows]
-    images = generator.decode(teacher.weights, *shown) if is_shown.any() else noise[rows]
-    counts = is_shown.view(count, -1).sum(1).tolist()
-    flows = map(Flow._make, zip(*(torch.split(part, _POINTS) for part in flow), strict=True))
-    parts = [torch.split(part, counts) for part in (*shown, images)]
-    return [*map(ReplayBatch._make, zip(*parts, flows, strict=True))]
+    is_sound = torch.cat([descriptions, flow.velocities_BD], 1).abs().amax(1) < _SPEED_MAX
+    is_new = is_sound if teacher.known is None else teacher.known.are_foreign(descriptions, labels)
+    is_sound, is_new = torch.stack([is_sound, is_new]).cpu()
+    is_shown = is_sound & is_new & (torch.arange(len(drawn)) % _POINTS < IMAGES)
+    shown = _rows((noise, descriptions, labels), is_shown)
+    images = generator.decode(teacher.weights, *shown) if is_shown.any() else shown[0]
+    flows = map(Flow._make, _by_iteration(_rows(flow, is_sound), is_sound))
+    pairs = zip(_by_iteration([*shown, images], is_shown), flows, strict=True)
+    return [ReplayBatch._make((*of_images, of_flow)) for of_images, of_flow in pairs]
+
+
+def _rows(tensors: Sequence[Tensor], is_kept: Tensor) -> list[Tensor]:
+    rows = to_device(is_kept.nonzero().flatten(), tensors[0].device)
+    return [one[rows] for one in tensors]
+
+
+def _by_iteration(tensors: Sequence[Tensor], is_kept: Tensor) -> Iterator[tuple[Tensor, ...]]:
+    """Divides the kept rows of some tensors among the iterations for which they were drawn."""
+    counts = is_kept.view(-1, _POINTS).sum(1).tolist()
+    return zip(*(torch.split(one, counts) for one in tensors), strict=True)
