@@ -25,6 +25,9 @@ _CLUSTER_MAX: Final = 35
 _PATIENTS_PER_AXIS: Final = 2
 _VARIANCE_FLOOR: Final = 0.003
 
+_SOUND_MAX: Final = 16.0
+"""No real description, and no velocity on the way to one, has so large a value."""
+
 
 class Flow(NamedTuple):
     """Points on their way from noise to descriptions, and the prior's right velocity at each."""
@@ -43,6 +46,15 @@ def prior_loss(generator: JointGenerator, weights: Weights, flow: Flow) -> Tenso
     misses_B = (generator.centers(weights, flow.codes) - ends_BD).square().sum(1)
     error = functional.mse_loss(generator.velocity(weights, *inputs), wanted_BD)
     return error + misses_B.mean() / (2 * flow.codes.shape[1])
+
+
+def are_sound(values_BD: Tensor) -> Tensor:
+    """Returns which of the prior's own draws, or of its velocities, it may be trained on.
+
+    Between a site's kinds of image, a few draws run away. Their errors would outweigh all others,
+    so that more draws run away in the next round, until the generator diverges.
+    """
+    return values_BD.abs().amax(1) < _SOUND_MAX
 
 
 class Regression:

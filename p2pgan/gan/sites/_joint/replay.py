@@ -17,7 +17,7 @@ from torch import Tensor
 
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
-from p2pgan.gan.sites._joint.prior import Clusters, Flow, normal, times_of
+from p2pgan.gan.sites._joint.prior import Clusters, Flow, are_sound, normal, times_of
 
 PLANNED: Final = 8
 """The iterations whose replay batches are prepared at once."""
@@ -28,15 +28,9 @@ _PAUSE_MAX: Final = 256
 IMAGES, _POINTS = 2, 16
 """The images, and the points of the prior's flow, that are replayed in an iteration."""
 
-_SPEED_MAX: Final = 16.0
-"""The greatest speed of a replayed point along any axis. No image's description needs more.
-
-Between a site's kinds of image, a few draws of the prior run away. Their errors would outweigh all
-others, so that more draws run away in the next round, until the generator diverges."""
-
 
 class ReplayBatch(NamedTuple):
-    """What the generator should go on making in one iteration. It may hold no image."""
+    """What the generator should go on making in one iteration. It may be empty."""
 
     noise_BZ: Tensor
     descriptions_BD: Tensor
@@ -117,7 +111,7 @@ def batches(
     points = torch.lerp(others, descriptions, times)
     flow = Flow(points, times, codes, generator.velocity(teacher.weights, points, times, codes))
     noise = normal(rng, len(drawn), generator.NOISE, like=starts)
-    is_sound = torch.cat([descriptions, flow.velocities_BD], 1).abs().amax(1) < _SPEED_MAX
+    is_sound = are_sound(descriptions) & are_sound(flow.velocities_BD)
     is_new = is_sound if teacher.known is None else teacher.known.are_foreign(descriptions, labels)
     is_sound, is_new = torch.stack([is_sound, is_new]).cpu()
     is_shown = is_sound & is_new & (torch.arange(len(drawn)) % _POINTS < IMAGES)

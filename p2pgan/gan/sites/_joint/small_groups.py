@@ -25,7 +25,7 @@ from torch import Tensor
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.examples import Examples
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
-from p2pgan.gan.sites._joint.prior import Clusters, normal
+from p2pgan.gan.sites._joint.prior import Clusters, are_sound, normal
 
 _DRAWS: Final = 64
 
@@ -83,7 +83,8 @@ def taught_clusters(
         noise_BD = normal(rng, _DRAWS // 2, generator.described, like=means_GD)
         noise_BD = torch.cat([noise_BD, -noise_BD]) / generator.TEMPERATURE
         labels, slots = (own.labels_G.new_full((_DRAWS,), one) for one in (label, slot))
-        drawn_BD = generator.draw(weights, noise_BD, labels, slots).nan_to_num(0, 0, 0)
+        drawn_BD = generator.draw(weights, noise_BD, labels, slots)
+        drawn_BD = drawn_BD.masked_fill(~are_sound(drawn_BD)[:, None], 0)
         mean_D, variance_D = drawn_BD.mean(0), drawn_BD.var(0, correction=0)
         offset_D = own.means_GD[cluster] - mean_D
         pull = _PULL * share * bool(is_full_K[label])

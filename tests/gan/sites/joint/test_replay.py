@@ -6,6 +6,7 @@ import torch
 
 from p2pgan.gan.sites._joint import replay
 from p2pgan.gan.sites._joint.networks import new_joint
+from p2pgan.gan.sites._joint.prior import prior_loss
 
 SLOTS, ITERATIONS = (3, 7), 4
 
@@ -41,3 +42,12 @@ def test_no_draw_that_has_run_away_is_replayed(seed, gain):
         for values in (one.descriptions_BD, one.flow.points_BD, one.flow.velocities_BD):
             assert (values.abs() < 16).all()
         assert one.images.isfinite().all()
+
+
+def test_an_empty_replay_gives_no_gradient():
+    (batch, *_), generator = replayed(0, float("nan")), new_joint(1, 16, 0)
+    assert not len(batch.flow.points_BD)
+    prior_loss(generator, dict(generator.weights), batch.flow).backward()
+    gradients = [one.grad for one in generator.parameters() if one.grad is not None]
+    assert gradients
+    assert not any(one.any() for one in gradients)

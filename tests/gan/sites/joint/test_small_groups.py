@@ -86,6 +86,16 @@ def test_one_patient_moves_the_taught_mean_less_than_in_a_class_at_the_limit(tmp
     assert 0 < taught < own / 10 if is_full else taught == 0
 
 
+def test_draws_that_run_away_do_not_drag_a_pool_along(tmp_path):
+    plan = plan_of(write_sites(tmp_path, (12, 1), (12, 12)), **POOLING)
+    (examples,) = plan.cohort(plan.nodes[:1]).task.examples
+    sizes = torch.tensor([[0.0, 0.0], [0.01, JointGenerator.SHARE]])
+    weights, rng = dict(examples.generator.weights), np.random.default_rng(0)
+    for gain in (0.2, 0.5, 1.0, 1e6):
+        weights["prior_out"] = gain * torch.randn_like(weights["prior_out"])
+        assert taught_clusters(examples, weights, sizes, rng).means_GD.abs().max() < 16
+
+
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize(
