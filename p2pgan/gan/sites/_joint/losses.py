@@ -29,7 +29,6 @@ WEIGHTS: Final = {
     "spread": 10.0,  # each feature varies as much over the image
     "roughness": 5.0,  # neighboring pixels differ as much
     "spectrum": 5.0,  # and each band of frequencies is as strong
-    "overhang": 20.0,  # the warp stays on what the decoder has painted
     "replay": 20.0,  # other sites' images stay as they are
     "prior": 1.0,  # the prior's flow leads to the site's descriptions
 }
@@ -40,9 +39,6 @@ _BAND_EDGES: Final = (0.04, 0.08, 0.14, 0.21, 0.29, 0.37, 0.45)
 
 _STAGES: Final = 3
 """The number of the frozen network's stages. Losses sum over them, and average over the views."""
-
-_REACH_FREE: Final = 1.4
-"""How far from the center a warped corner may lie at no cost. The painted maps end at 1."""
 
 _THUMBNAIL: Final = 16
 _POWER_FLOOR, _SPREAD_FLOOR = 2e-6, 0.05
@@ -152,15 +148,6 @@ def pixel_distance(real: Tensor, fake: Tensor) -> Tensor:
     """Returns the mean of each image's root mean square error."""
     lengths: Tensor = relative_errors(real, fake).flatten(1).norm(dim=1)
     return lengths.mean() / math.sqrt(real[0].numel())
-
-
-def overhang(pose: Tensor) -> Tensor:
-    """Returns how far the affine warps `(B, 2, 3)` reach beyond the painted maps.
-
-    The maps are mirrored there. The heads judge patches, and do not notice such symmetry.
-    """
-    reaches = (pose + torch.eye(2, 3, device=pose.device)).abs().sum(2)
-    return (reaches - _REACH_FREE).relu().sum(1).mean()
 
 
 def _deviations(maps: Tensor) -> Tensor:

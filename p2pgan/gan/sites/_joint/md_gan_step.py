@@ -30,7 +30,7 @@ from p2pgan.gan.sites._joint import rates, replay
 from p2pgan.gan.sites._joint.blends import Blends
 from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.gan.sites._joint.examples import Described, Examples
-from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, overhang, pixel_distance
+from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, pixel_distance
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Flow, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, Teacher
@@ -248,10 +248,6 @@ class JointSource:
             if (images := self._recorded.pop(worker, None)) is None:
                 images = self._decoded(*self._sent[worker])
             loss = loss + (images * answer.gradient).sum()
-            if self.adapts:
-                weights = self._descent.named(self._tensors)
-                style = self._generator.styled(weights, *self._sent[worker]).detach()
-                loss = loss + WEIGHTS["overhang"] * overhang(self._generator.pose(weights, style))
         return _flat(torch.autograd.grad(loss, self._tensors, materialize_grads=True))
 
     def _replayed(self) -> Tensor:
@@ -259,11 +255,11 @@ class JointSource:
         descent, sizes_KS = self._descent, self._site_table.sizes_KS1[..., 0]
         teacher = Teacher(descent.named(descent.views(self._kept_P)), self._attendance.silent, None)
         (replayed,) = replay.batches(self._generator, teacher, sizes_KS, 1, self.rng)
-        if not len(replayed.images):
-            return torch.zeros_like(self._kept_P)
-        made = self._decoded(replayed.noise_BZ, replayed.descriptions_BD, replayed.labels_B)
-        losses = {"replay": replayed.loss(self._generator, made)}
-        losses["prior"] = self._prior_loss(replayed.flow)
+        losses = {}
+        if len(replayed.images):
+            made = self._decoded(replayed.noise_BZ, replayed.descriptions_BD, replayed.labels_B)
+            losses["replay"] = replayed.loss(self._generator, made)
+        losses["prior"] = self._prior_loss(replayed.flow)  # without points, its gradient is 0
         return _flat(descended(losses, self._tensors)[1])
 
     def _prior_loss(self, flow: Flow) -> Tensor:

@@ -254,7 +254,8 @@ class JointGenerator(nn.Module):
         self, weights: dict[str, Tensor], noise: Tensor, descriptions: Tensor, labels: Tensor
     ) -> Tensor:
         """Generates images `(B, C, H, W)` in [-1, 1] that fit the descriptions."""
-        style = self.styled(weights, noise, descriptions, labels)
+        given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
+        style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
         pattern = self.pattern(weights, noise, style)[..., : self.side, : self.side]
         shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
         pattern = self.rgb(pattern + self.blurred(shape * weights["sketch"]))
@@ -264,17 +265,6 @@ class JointGenerator(nn.Module):
         images = 1.01 * torch.tanh(shift + pattern * (contrast / self.CONTRAST))
         # Black and white are reached exactly, and gradients still pass.
         return images + (images.clamp(-1, 1) - images).detach()
-
-    def styled(
-        self, weights: dict[str, Tensor], noise: Tensor, descriptions: Tensor, labels: Tensor
-    ) -> Tensor:
-        """Returns the hidden layer that all stages of the decoder read."""
-        given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
-        return functional.leaky_relu(self.dense(weights, "style", given), 0.2)
-
-    def pose(self, weights: dict[str, Tensor], style: Tensor) -> Tensor:
-        """Returns the affine part of each image's warp, `(B, 2, 3)`."""
-        return torch.unflatten(self.dense(weights, "pose", style).float(), 1, (2, 3))
 
     def basis(self, like: Tensor) -> tuple[Tensor, Tensor, Tensor, Tensor]:
         """Returns each wave's channel (one-hot), its values down and across the image, and a gain.
@@ -312,7 +302,7 @@ class JointGenerator(nn.Module):
         maps = self.dense(weights, "first", style)
         maps = torch.unflatten(maps, 1, (self.start, self.start, -1))
         films = self.dense(weights, "film", style)[:, None, None]
-        pose = self.pose(weights, style)
+        pose = torch.unflatten(self.dense(weights, "pose", style).float(), 1, (2, 3))
         images, bends = noise.new_zeros(()), []
         gains = self.constant((1.0, 0.5, 0.5)[: self.channels], noise)[:, None, None]
         for stage, film in enumerate(torch.split(films, [2 * width for width in self.widths], 3)):

@@ -30,13 +30,7 @@ from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._joint import rates, replay
 from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, Examples
-from p2pgan.gan.sites._joint.losses import (
-    WEIGHTS,
-    distances,
-    feature_distances,
-    overhang,
-    pixel_distance,
-)
+from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, feature_distances, pixel_distance
 from p2pgan.gan.sites._joint.momentum import SHARE_MAX, OuterMomentum, paired_share_max
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Clusters, Flow, normal, prior_loss
@@ -356,9 +350,6 @@ class JointTask:
         examples, weights, real = learner.examples, learner.descent.named(tensors), drawn.real
         images, losses = self._made(weights, drawn)
         losses["prior"] = self._prior_loss(weights, drawn)
-        if self.adapts:
-            style = self.generator.styled(weights, drawn.noise_BZ, drawn.asked_BD, real.labels_B)
-            losses["overhang"] = overhang(self.generator.pose(weights, style.detach()))
         if drawn.is_warming_up:
             losses["pixels"] = relative_errors(real.images, images).abs().mean()
             return Gradients(images.new_zeros(()), (), *descended(losses, tensors))

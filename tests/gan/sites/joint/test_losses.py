@@ -8,7 +8,7 @@ import torch
 from scipy.spatial.distance import cosine
 
 from p2pgan.gan.sites._joint.examples import ORIENTATIONS, oriented
-from p2pgan.gan.sites._joint.losses import feature_distances, overhang
+from p2pgan.gan.sites._joint.losses import feature_distances
 
 
 def unlikeness(one, other):
@@ -48,13 +48,3 @@ def test_the_orientations_hide_no_mirrored_or_turned_samples():
         for made in forms
     ]
     assert np.linalg.matrix_rank(counts) == 8
-
-
-@pytest.mark.parametrize("spread", [0, 0.2, 1])
-def test_the_overhang_is_that_of_the_furthest_corners(spread):
-    poses, total = np.random.default_rng(0).normal(0, spread, (8, 2, 3)), 0
-    for pose in poses:
-        corners = itertools.product([-1, 1], repeat=2)
-        places = np.array([pose @ [*corner, 1] + corner for corner in corners])
-        total += sum(max(0, reach - 1.4) for reach in np.abs(places).max(0))
-    assert float(overhang(torch.from_numpy(poses))) == pytest.approx(total / len(poses))

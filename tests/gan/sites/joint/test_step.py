@@ -84,7 +84,6 @@ def test_one_generator_makes_both_sites_in_their_shares(warm):
 @pytest.mark.always
 @pytest.mark.usefixtures("no_warm_up")
 def test_every_loss_moves_the_generator(plan, monkeypatch):
-    monkeypatch.setattr(joint_losses, "_REACH_FREE", 0)  # a young warp has no overhang
     cohort, moved = plan.cohort(plan.nodes, threads=1), []
     cohort.train(2)
     average(cohort)
