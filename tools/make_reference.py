@@ -382,7 +382,7 @@ lead to the small one.
 
 A run on your own images usually gets [the `joint-` model](../methods/generator.md) and
 [gossip in pairs](../methods/pairs.md), and ends with the mean of all sites' networks. The rows that
-begin with *joint* have its other settings.
+begin with *joint* have its period, batch and codec.
 
 `--set defaults=plain` selects the untuned values of the [configuration page](configuration.md)
 instead. All recipes except `quickstart` use those. DP-SGD takes only a model that fits the images,

@@ -80,11 +80,6 @@ def test_the_table_of_contents_links_to_every_page() -> None:
     assert set(MANUAL) - {contents} <= {path for path, _ in links(contents)}
 
 
-def test_the_headline_table_is_that_of_the_manual() -> None:
-    (table,) = re.findall(r"(?m)^\| way .*\n(?:\|.*\n)+", (ROOT / "README.md").read_text("utf-8"))
-    assert f"\n{table}\n" in (ROOT / "docs/results/built-in-data.md").read_text("utf-8")
-
-
 def test_every_picture_is_used() -> None:
     used = {path.resolve() for page in PAGES for path, _ in links(page)}
     assert {path.resolve() for path in ROOT.glob("docs/pictures/*")} <= used

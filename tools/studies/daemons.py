@@ -111,19 +111,19 @@ ROWS = (
 
 class Result(NamedTuple):
     distance: float
-    usefulness: float
+    gain: float
     """For a classifier that learns from scratch; NaN without classes."""
     seconds: float
     """The virtual time with the last step, or the time of real processes."""
     megabytes: float
 
 
-def result_of(run: p2pgan.Run, distance: float, usefulness: float = math.nan) -> Result:
+def result_of(run: p2pgan.Run, distance: float, gain: float = math.nan) -> Result:
     if "virtual" not in run.summary and not (run.path / "events.jsonl").exists():
         logged = summarise(RunDirectory.open(run.path))  # real daemons have a log each
-        return Result(distance, usefulness, logged.wall_s, logged.bytes_sent / 1e6)
+        return Result(distance, gain, logged.wall_s, logged.bytes_sent / 1e6)
     seconds = run.summary.get("virtual", {}).get("duration_s", math.nan)
-    return Result(distance, usefulness, seconds, run.summary["traffic"]["bytes_total"] / 1e6)
+    return Result(distance, gain, seconds, run.summary["traffic"]["bytes_total"] / 1e6)
 
 
 def simulated(trial: Trial, usual: dict[str, Any], seed: int, out: Path) -> p2pgan.Run:
@@ -223,7 +223,7 @@ def on_images(trial: Trial, source: Path, side: int, seed: int, out: Path) -> Re
         worth.Labeled(features(one.pixels), one.labels)
         for one in (samples, test, *map(training.some, shards))
     )
-    return result_of(run, verdict.distance, worth.usefulness(sites, made, tested))
+    return result_of(run, verdict.distance, worth.gain(sites, made, tested))
 
 
 def measured(name: str, source: Path | None, options: argparse.Namespace) -> Result:

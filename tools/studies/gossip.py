@@ -141,7 +141,7 @@ def runs_of(
     way: str, folders: list[Path], out: Path, options: argparse.Namespace, seed: int, stage: int
 ) -> Iterator[p2pgan.Run]:
     """Trains in one of the `WAYS` up to a `stage`, and yields its run, or each site's run."""
-    settings = [{"seed": seed, "engine": {"threads": options.cores}}]
+    settings = [{"seed": seed, "size": options.side, "engine": {"threads": options.cores}}]
     for text in options.set:
         key, _, value = text.partition("=")
         is_word = value[:1].isalpha() and value not in ("true", "false")
@@ -194,8 +194,8 @@ def trained_on(run: p2pgan.Run, shard: np.ndarray, labels: np.ndarray) -> np.nda
     return shard[np.bincount(labels[shard])[labels[shard]] >= settings["site"]["min_patients"]]
 
 
-class Usefulness:
-    """Measures the usefulness of samples for a pretrained classifier, and for an untrained one."""
+class Gain:
+    """Measures the gain from samples for a pretrained classifier, and for an untrained one."""
 
     def __init__(self, judge: Judge, sites: list[Images], test: Images, spare: Images) -> None:
         self._kinds = [judge.features, worth.untrained_features(spare.pixels)]
@@ -206,7 +206,7 @@ class Usefulness:
 
     def __call__(self, samples: Images) -> list[float]:
         return [
-            worth.usefulness(sites, worth.Labeled(kind(samples.pixels), samples.labels), test)
+            worth.gain(sites, worth.Labeled(kind(samples.pixels), samples.labels), test)
             for kind, (test, *sites) in zip(self._kinds, self._real, strict=True)
         ]
 
@@ -261,7 +261,7 @@ def main() -> None:
     )
     judge, stages = Judge(*test), range(len(options.iterations or options.minutes))
     held = training.some(np.sort(np.concatenate(shards)))
-    useful = Usefulness(judge, [*map(training.some, shards)], test, spare) if has_labels else None
+    gain = Gain(judge, [*map(training.some, shards)], test, spare) if has_labels else None
     print(
         "way       seed  iterations  judge's distance  classes  judge's recall"
         "  gain: pretrained  untrained  membership  seconds  Mbit/s",
@@ -288,7 +288,7 @@ def main() -> None:
                 distances[way].append(verdict.distance)
             # All sites' bytes over all sites' seconds is the rate of a site that has its own core.
             rate = 8e-6 * summary["traffic"]["bytes_total"] / seconds
-            pretrained, untrained = useful(judged) if useful else (math.nan, math.nan)
+            pretrained, untrained = gain(judged) if gain else (math.nan, math.nan)
             auc = worth.membership(samples.pixels, members.pixels, test.pixels, spare.pixels)
             print(
                 f"{way:9} {seed:4} {summary['iterations']:11} {verdict.distance:17.0f} "

@@ -48,7 +48,7 @@ def pixels_of(file: Any) -> np.ndarray:
 
 
 def prepare(source: Path, out: Path, count: int = COUNT) -> str:
-    """Writes `images`, `labels` and the classes' `names` to `out`, and returns the checksum."""
+    """Writes `images`, `labels` and `class_names` to `out`, and returns the checksum."""
     if out.suffix != ".npz" or out.exists():
         raise SystemExit(f"cannot write {out}; name a new file that ends in .npz")
     files = selected(source, count)
@@ -56,7 +56,7 @@ def prepare(source: Path, out: Path, count: int = COUNT) -> str:
     images = np.stack([pixels_of(file) for file in files])
     is_gray = (images == images[..., :1]).all()
     out.parent.mkdir(parents=True, exist_ok=True)
-    np.savez(out, images=images[..., 0] if is_gray else images, labels=labels, names=names)
+    np.savez(out, images=images[..., 0] if is_gray else images, labels=labels, class_names=names)
     checksum = hashlib.sha256()
     for file in files:
         checksum.update(name_of(file).encode() + file.read_bytes())

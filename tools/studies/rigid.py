@@ -67,7 +67,8 @@ def main() -> None:
     out, rng = parser.parse_args().out, np.random.default_rng(0)
     labels = rng.integers(len(PARTS), size=COUNT)
     images = np.stack([photograph(label, rng) for label in labels])
-    np.savez_compressed(out, images=images, labels=labels, names=[one.__name__ for one in PARTS])
+    names = [one.__name__ for one in PARTS]
+    np.savez_compressed(out, images=images, labels=labels, class_names=names)
 
 
 if __name__ == "__main__":

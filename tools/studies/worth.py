@@ -72,7 +72,7 @@ def accuracy(test: Labeled, own: Labeled, added: Labeled | None = None) -> float
     return max(np.mean(fit.predict(test.features).argmax(1) == test.labels) for fit in fits)
 
 
-def usefulness(sites: Sequence[Labeled], samples: Labeled, test: Labeled) -> float:
+def gain(sites: Sequence[Labeled], samples: Labeled, test: Labeled) -> float:
     """Returns the gain from samples, or NaN if pooling gains less than a point of accuracy."""
     pool = Labeled(*map(np.concatenate, zip(*sites, strict=True)))
     alone, helped, pooled = (

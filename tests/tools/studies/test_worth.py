@@ -1,4 +1,4 @@
-"""Usefulness and membership have their stated values for samples whose worth is known."""
+"""Gain and membership have their stated values for samples whose worth is known."""
 
 import numpy as np
 import pytest
@@ -16,9 +16,9 @@ def test_real_images_are_as_useful_as_pooling_and_noise_is_useless():
     rng = np.random.default_rng(0)
     sites, test = [drawn(rng, 40) for _ in range(4)], drawn(rng, 1000)
     pool = worth.Labeled(*map(np.concatenate, zip(*sites, strict=True)))
-    assert worth.usefulness(sites, pool, test) == pytest.approx(1)
-    assert worth.usefulness(sites, drawn(rng, 160, signal=0), test) < 0.1
-    assert np.isnan(worth.usefulness(sites[:1], pool, test))
+    assert worth.gain(sites, pool, test) == pytest.approx(1)
+    assert worth.gain(sites, drawn(rng, 160, signal=0), test) < 0.1
+    assert np.isnan(worth.gain(sites[:1], pool, test))
 
 
 @pytest.mark.slow
