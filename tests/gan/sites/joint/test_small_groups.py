@@ -87,7 +87,7 @@ def test_one_patient_moves_the_taught_mean_less_than_in_a_class_at_the_limit(tmp
 
 
 def test_draws_that_run_away_do_not_drag_a_pool_along(tmp_path):
-    plan = plan_of(write_sites(tmp_path, (12, 1), (12, 12)), **POOLING)
+    plan = plan_of(write_sites(tmp_path / "sites", (12, 1), (12, 12)), **POOLING)
     (examples,) = plan.cohort(plan.nodes[:1]).task.examples
     sizes = torch.tensor([[0.0, 0.0], [0.01, JointGenerator.SHARE]])
     weights, rng = dict(examples.generator.weights), np.random.default_rng(0)
