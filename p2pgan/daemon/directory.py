@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from p2pgan import optional
 from p2pgan.config.run import RunConfig
@@ -361,8 +361,9 @@ def resumed_config(
     # A different split would put training images into the test set. Nodes that share a directory
     # may each have their own split, which is known only if they have stored it.
     is_known = has_its_overlay or len(directory.event_files()) == 1 or local_of(directory, node)
-    if was.site != wanted.site and is_known:
-        unlike.append("site")
+    if is_known:
+        site, asked_site = asdict(was.site), asdict(wanted.site)
+        unlike += [f"site.{key}" for key in site if site[key] != asked_site[key]]
     if has_its_overlay and was.overlay != wanted.overlay:
         unlike.insert(0, "overlay")
     if unlike:

@@ -66,6 +66,9 @@ class Conditional(nn.Module):
             labels = torch.tensor(known, device=latents.device)[turns]
         labels = torch.as_tensor(labels, device=latents.device)
         is_refused = (labels < 0) | (labels >= self.classes)
+        if not torch.compiler.is_compiling() and is_refused.any():
+            wrong = labels[is_refused].tolist()[0]
+            raise IndexError(f"expected a class from 0 to {self.classes - 1}, got {wrong}")
         for label in self.missing:
             is_refused = is_refused | (labels == label)
             if not torch.compiler.is_compiling() and (labels == label).any():

@@ -98,7 +98,7 @@ def test_the_place_of_a_folder_is_no_part_of_a_name(tmp_path: Path) -> None:
 
 
 def test_a_run_goes_on_with_its_test_images(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="change `site`"):
+    with pytest.raises(ConfigError, match=r"change `site\.\w+`"):
         resumed_config(started(tmp_path), {"site": {"together": "folder"}})
 
 

@@ -183,7 +183,7 @@ def test_it_is_asked_for_classes_by_number(name: str) -> None:
     torch.testing.assert_close(images, wanted, rtol=1e-4, atol=1e-5)
     assert (generator.latent, generator.classes) == (pair.latent - 4, 4)
     for wrong in (4, -1):
-        with pytest.raises(IndexError):
+        with pytest.raises(IndexError, match=f"from 0 to 3, got {wrong}"):
             generator.module(z_BZ[:, :-4], torch.tensor([0, 1, wrong]))
 
 

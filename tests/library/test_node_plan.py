@@ -75,7 +75,7 @@ def test_a_newcomer_goes_on_with_what_it_had_for_itself() -> None:
     first = planned("privacy.epsilon=8", "score.shared=false", "site.test_share=0.2", data="scans")
     again = planned(resume=True)
     assert (again.node, again.config) == (first.node, first.config)
-    with pytest.raises(ConfigError, match="`site`"):
+    with pytest.raises(ConfigError, match=r"`site\.\w+`"):
         planned("site.test_share=0.1", resume=True)
 
 

@@ -159,7 +159,7 @@ def _size_text(found: Findings, shape: tuple[int, int, int]) -> str:
     text = f"{width} x {height}"
     if (height, width) != shape[1:]:
         text += f", which the networks see squeezed to {shape[2]} x {shape[1]}"
-    text += f"; the median image has {found.shape[2]} x {found.shape[1]}"
+    text += f"; the median sides are {found.shape[2]} x {found.shape[1]}"
     if not 1 / RATIO_MAX < ratio_of(found.aspect) < RATIO_MAX:
         return f"{text}, and no aspect can go beyond {found.aspect}"
     return text if found.aspect == SQUARE else f"{text}, and the median aspect is {found.aspect}"

@@ -355,7 +355,7 @@ class Run:
         """Returns the units of the real images, or raises `ConfigError` for the option `at`."""
         if units := units_of(self.config.site.units):
             return units
-        why = "they have 8 bits, or were not all read through one window"
+        why = "some or all have 8 bits, or they were not all read through one window"
         if self.config.revision < 7 or self.config.defaults == "plain":
             why = "only runs with the tuned defaults of revision 7 record them"
         raise ConfigError(
