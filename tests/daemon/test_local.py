@@ -47,7 +47,7 @@ def test_each_node_resumes_as_it_began(start, seed):
     began["0"] = start("0", ["daemon.http=9000"], resume=True)
     assert began["0"][1].http == "9000"
     start("1", ["daemon.http=9000"], "tcp://127.0.0.1:7777", resume=True, succeeds=False)
-    with pytest.raises(ConfigError, match="cannot change `site.test_share`"):
+    with pytest.raises(ConfigError, match=r"cannot change `site\.test_share`"):
         start("1", ["site.test_share=0.3"], resume=True)
     assert {node: start(node, resume=True) for node in "01"} == began
 
