@@ -104,3 +104,13 @@ def test_skipped_round_numbers_do_not_hide_an_absence(step):
             found.add(PeerLost(peer="b", reason="left"))
     assert found.spoil_result
     assert "absent in 20 of 40 rounds" in found.warnings()[0]
+
+
+@pytest.mark.always
+def test_a_neighbor_that_has_failed_and_come_back_does_not_spoil_the_result():
+    found = Absences(["b"])
+    for body in (PeerJoined(peer="b"), PeerLost(peer="b", reason="timeout")):
+        found.add(body)
+    assert found.spoil_result
+    found.add(PeerJoined(peer="b"))
+    assert not found.spoil_result

@@ -97,3 +97,11 @@ def test_poisson_samples_cannot_be_had_again() -> None:
     first = drawn.next()
     drawn.go_to(where)
     assert not np.array_equal(first, drawn.next())
+
+
+def test_a_batch_of_patients_has_its_mean_size_however_many_images_they_have() -> None:
+    patients = np.repeat(np.arange(40), np.arange(1, 41))
+    drawing = PoissonSampler(np.arange(len(patients)), 8, np.random.default_rng(0), patients)
+    batches = [patients[drawing.next()] for _ in range(500)]
+    assert all(len({*batch}) == len(batch) for batch in batches)
+    assert np.mean([*map(len, batches)]) == pytest.approx(8, rel=0.05)

@@ -36,3 +36,14 @@ def test_another_peer_and_a_worse_trouble_are_news():
         repeats.record("0", "peer_suspected", {"peer": peer}, peer)
     repeats.record("0", "peer_lost", {"peer": "1", "reason": "silent"}, "died")
     assert said == ["1", "2", "died"]
+
+
+def test_a_trouble_that_is_reported_again_and_again_has_lasted_since_its_first_report():
+    lines, now_s = [], [0.0]
+    repeats = Repeats(lines.append, lambda: now_s[0])
+    repeats.begin("link", "slow", "first")
+    repeats.end("link")
+    for now_s[0] in (0.0, 0.6 * LASTING_S, 1.2 * LASTING_S):
+        repeats.begin("link", "slow", "again")
+        repeats.tell_lasting()
+    assert lines == ["first", "again"]
