@@ -94,9 +94,9 @@ class Background:
             self._order(ev.Abort(reason=ABORTED))
             raise
 
-    def _order(self, wish: ev.Event) -> None:
+    def _order(self, request: ev.Event) -> None:
         with suppress(OSError):  # the daemon has already ended
-            self._pipe.send(wish)
+            self._pipe.send(request)
 
     def _listen(self) -> None:
         try:
@@ -130,7 +130,7 @@ class _Daemon:
         self._plan, self._experiment, self._pipe = plan, experiment, pipe
         self._sending, self._steering = threading.Lock(), threading.Lock()
         self._loop: NodeLoop | None = None
-        self._wishes: list[ev.Event] = []
+        self._requests: list[ev.Event] = []
         self._parent: int | None = None
 
     def run_forked(self, parent: int) -> None:
@@ -155,18 +155,18 @@ class _Daemon:
         node.start()
         while node.is_alive():
             if self._pipe.poll(LOOK_S):
-                self._wishes.append(self._pipe.recv())
+                self._requests.append(self._pipe.recv())
             if self._parent not in (None, os.getppid()):
                 self._parent = None
                 self._terminate()
             with self._steering:
-                while self._wishes and self._loop is not None:
-                    self._loop.wish(self._wishes.pop(0))
+                while self._requests and self._loop is not None:
+                    self._loop.wish(self._requests.pop(0))
         self._send(None)
         self._pipe.close()
 
     def _terminate(self) -> None:
-        self._wishes.append(ev.StopRequested(reason="terminated"))
+        self._requests.append(ev.StopRequested(reason="terminated"))
 
     def _run_node(self) -> None:
         try:

@@ -75,7 +75,7 @@ class NodeLoop:
         self._pid = 0
         self._meter = WaitMeter(self._begun_s)
         self._reach, self._links_s = Reach(), self._begun_s
-        self._wishes: deque[ev.Event] = deque()
+        self._requests: deque[ev.Event] = deque()
         self._settle: Callable[[], None] = lambda: None
         self._records_lost: Callable[[], int] = lambda: 0
         self._log_server: optional.remote_logs.LogServer | None = None
@@ -131,7 +131,7 @@ class NodeLoop:
 
         It is safe to call from signal handlers and from other threads.
         """
-        self._wishes.append(event)
+        self._requests.append(event)
         self._transport.wake()
 
     def run(self, pid: int) -> Ended:
@@ -147,8 +147,8 @@ class NodeLoop:
             for done in self._trainer.outcomes():
                 self._host.take(done)
             self._host.feed(self._due())
-            while self._wishes:
-                self._host.feed([self._wishes.popleft()])
+            while self._requests:
+                self._host.feed([self._requests.popleft()])
             self._check_trainer()
             self._check_links()
             self._check_waits()
@@ -167,7 +167,7 @@ class NodeLoop:
         say(f"done; relaying for up to {most_s:g} s more, since neighbors are still training")
         self._timers.clear()
         until_s = self._clock() + most_s
-        while self._transport.relayed[0] and not self._wishes and self._clock() < until_s:
+        while self._transport.relayed[0] and not self._requests and self._clock() < until_s:
             self._poll()
             self._publish_health()
 
@@ -301,9 +301,9 @@ class NodeLoop:
             refused=dict([*self._observed.refused.items()][-control.GAPS_TOLD :]),
         )
 
-    def _take(self, wish: ev.Event) -> str:
+    def _take(self, event: ev.Event) -> str:
         """Queues a control request, or returns the reason why the state machine declines it."""
-        reason = "" if isinstance(wish, ev.StopRequested) else self._machine.objection(wish)
+        reason = "" if isinstance(event, ev.StopRequested) else self._machine.objection(event)
         if not reason:
-            self._wishes.append(wish)
+            self._requests.append(event)
         return reason

@@ -193,7 +193,7 @@ class NodeProcesses:
     def __post_init__(self) -> None:
         self._begun_s = time.monotonic()
         self._kill_at_s: float | None = None
-        self._wish: signal.Signals | None = None
+        self._sent_signal: signal.Signals | None = None
         """The latest stop signal, which a node that is just starting must get too."""
         self._scores: dict[int, dict[str, Scores]] = {}
         """Unreported scores by moment and node."""
@@ -267,8 +267,8 @@ class NodeProcesses:
         )
         process.start()
         child.process, child.is_up, child.again_at_s = process, False, None
-        if self._wish is not None:
-            _signal(child, self._wish)
+        if self._sent_signal is not None:
+            _signal(child, self._sent_signal)
 
     def _plan(self, node: str, *, resume: bool) -> NodePlan:
         overlay_file = self.directory.overlay_json
@@ -455,10 +455,10 @@ class NodeProcesses:
         self.is_interrupted = self.is_aborted = True
         self._ask(signal.SIGINT, ABORT_S)
 
-    def _ask(self, wish: signal.Signals, patience_s: float) -> None:
-        self._kill_at_s, self._wish = time.monotonic() + patience_s, wish
+    def _ask(self, number: signal.Signals, patience_s: float) -> None:
+        self._kill_at_s, self._sent_signal = time.monotonic() + patience_s, number
         for child in self.children:
-            _signal(child, wish)
+            _signal(child, number)
 
     def _kill_overdue(self) -> None:
         """Kills nodes that take too long to stop."""

@@ -182,7 +182,7 @@ class Parcel(nn.Module):
         super().__init__()
         classes, slots, clusters = generator.sizes.shape
         self.weights = nn.Parameter(torch.zeros(2 * len(generator.weights) // slots))
-        """The part's weights and their running mean. As a parameter, they are compressed."""
+        """The part's weights and their moving average. As a parameter, they are compressed."""
         self.age = nn.Buffer(torch.zeros(1))
         self.marks = nn.Buffer(torch.zeros(3 * slots))
         """Three masks of slots: the sender's, the part's, and those of the sender's pool."""
