@@ -15,6 +15,7 @@ from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._joint.step import JointTask
 from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.node.work.gossip import CohortWork
 from p2pgan.run.results.saved import Run
 from tests.gpu import DeviceError, stand_in
 from tests.sites import write_shaded
@@ -181,6 +182,23 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
     assert starts[4] - starts[2] <= 2 * 4 + 2  # a round of both nodes, with its exchange
     saved = Run.open(run.path)
     assert SiteTable.of(saved.checkpoint("0").generator, saved.model.sites).iterations() == 16
+
+
+@pytest.mark.usefixtures("pretrained", "rough_site_models")
+def test_a_daemon_waits_once_in_a_merge_of_the_default_model(gpu, monkeypatch):
+    """It reads which row of the site table is newer. Received networks go up without a wait."""
+    waits, mix = [], CohortWork.mix
+
+    def counted(*arguments):
+        before = gpu.waits
+        weights = mix(*arguments)
+        waits.append(gpu.waits - before)
+        return weights
+
+    monkeypatch.setattr(CohortWork, "mix", counted)
+    given = FEATURES["site model"] | {"model": "joint-16-gray", "batch_size": 2}
+    p2pgan.simulate(**SMALL | given | {"iterations": 3}, clock="virtual")
+    assert set(waits[2:]) == {1}  # the first merge of each node also uploads constants
 
 
 @pytest.mark.always

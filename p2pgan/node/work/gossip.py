@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 
 from p2pgan import optional
+from p2pgan._devices import to_device
 from p2pgan.compression.formats import words
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
@@ -541,7 +542,10 @@ class CohortWork(ScoredWork):
     def _like_own(self, arrival: Arrival, net: Net) -> torch.Tensor:
         """Decodes the network `net` from a received message, in the dtype and device of our own."""
         vector_E = self._vector(arrival, net)
-        return vector_E if self._arrays else vector_E.to(self._own(net))
+        if self._arrays:
+            return vector_E
+        own_E = self._own(net)
+        return to_device(vector_E, own_E.device).to(own_E.dtype)
 
 
 def own_cohort(experiment: Experiment, node: str) -> Row:
