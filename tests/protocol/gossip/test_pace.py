@@ -10,6 +10,7 @@ from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Speed
 from p2pgan.protocol.settings import PeerSettings
+from tests.protocol.cores import Node
 
 PERIOD = 20
 
@@ -84,3 +85,55 @@ def test_a_peer_of_an_earlier_release_is_not_told_the_time(party_of, monkeypatch
     party.start()
     party.settle()
     assert told == {"A", "B"}
+
+
+@pytest.mark.parametrize(
+    ("rounds", "iterations", "length"), [(2, 20, 10), (5, 20, 16), (9, 20, 40), (9, 95, 5)]
+)
+def test_a_paired_node_spreads_missed_iterations_over_the_rounds_left(rounds, iterations, length):
+    settings = Node(iterations=100, pairing=lambda overlay: None).settings
+    assert Pace(settings).length(rounds, iterations) == length
+
+
+def test_a_timed_run_begins_with_one_iteration_and_ends_with_those_that_fit():
+    pace = pace_of(0)
+    assert pace.length(0, 0) == 1
+    pace.trained(1, 2.0)
+    assert pace.length(1, 1) == PERIOD
+    pace.restore(1e6 - 7)
+    assert (pace.length(1, 1), pace.is_out_of_time) == (4, False)
+    pace.restore(1e6)
+    assert pace.is_out_of_time
+
+
+def test_a_round_trains_three_times_as_long_as_a_transfer_takes():
+    pace = pace_of(0)
+    pace.trained(1, 1.0)
+    pace.transfer_s = 10.0
+    assert pace.length(1, 1) == 30
+
+
+def test_a_round_in_which_the_node_hung_counts_as_three_times_slower_at_most():
+    pace = pace_of(0)
+    pace.trained(PERIOD, PERIOD * 1.0)
+    pace.trained(PERIOD, PERIOD * 1000.0)
+    assert 1.0 < pace.iteration_s <= 3.0
+
+
+@pytest.mark.parametrize(("iteration_s", "overtime_s"), [(0.0, 10), (0.125, 5), (1.0, 10)])
+def test_a_round_is_cut_two_rounds_or_ten_seconds_after_the_limit(iteration_s, overtime_s):
+    pace = pace_of(0)
+    pace.begin(0.0)
+    pace.trained(1, iteration_s)
+    assert pace.until_cut_s(1e6 - 3) == 3 + overtime_s
+    assert pace.until_cut_s(1e6 + 3) == overtime_s
+
+
+@pytest.mark.parametrize(("round_s", "scored"), [(1.0, [10, 20]), (4.0, [5, 10, 15, 20])])
+def test_timed_scores_come_at_equal_intervals_but_leave_rounds_to_train(round_s, scored):
+    pace, found = Pace(Node(limit_s=100.0, timed_scores=10).settings), []
+    pace.begin(0.0)
+    for round_ in range(1, 21):
+        pace.finish_round(round_, round_ * round_s)
+        found += [round_] * pace.is_scored
+    assert found == scored

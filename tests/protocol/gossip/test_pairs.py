@@ -11,8 +11,9 @@ from hypothesis import strategies as st
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip.pairs import PATIENCE
+from p2pgan.protocol.gossip.pairs import PATIENCE, Pairs
 from p2pgan.protocol.messages import Refuse
+from tests.protocol.cores import Node, arrival_from
 from tests.protocol.party import Member, Party
 from tests.selection import examples
 
@@ -308,3 +309,34 @@ def test_patience_ends(party_of: Callable[..., Any]) -> None:
 
 def requests(party: Any) -> list[Any]:
     return [f for node, f in party.logged("vector_sent") if node == "A" and f["purpose"] == "pair"]
+
+
+def trained_once():
+    node = Node(exchange="pair")
+    pairs = Pairs(*node.parts)
+    pairs.take(1)
+    return node, pairs
+
+
+def test_a_request_whose_answer_is_refused_is_not_mixed():
+    """Half a pair would move the sum."""
+    node, pairs = trained_once()
+    pairs.keep(arrival_from("B", "pair"))
+    (answer,) = node.sent()
+    pairs.returned(node.answer(answer, "late"))
+    assert pairs.take(2) is None
+    assert node.told(do.Forget) == [do.Forget(exchange=answer.exchange)]
+    assert [fields["reason"] for fields in node.logged("vector_dropped")] == ["late", "unanswered"]
+
+
+def test_an_answer_that_comes_after_a_mix_has_no_base_and_counts_once():
+    node, pairs = trained_once()
+    pairs.go_on(["B"], 1)
+    (request,) = node.sent()
+    pairs.keep(arrival_from("C", "pair"))
+    assert [*pairs.take(2).bases] == ["C.boot.1"]
+    late = arrival_from("B", "answer", answers=request.exchange)
+    assert pairs.unwanted(late) == ""
+    pairs.keep(late)
+    assert pairs.take(3) == do.Mix(arrivals=(late,))
+    assert pairs.unwanted(late) == "late"

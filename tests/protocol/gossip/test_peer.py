@@ -13,6 +13,7 @@ from p2pgan.protocol.links.handshake import MAX_FAULTS
 from p2pgan.protocol.messages import (
     PROTOCOL_VERSION,
     Chunk,
+    Elapsed,
     Hello,
     Leave,
     LeaveAck,
@@ -567,3 +568,63 @@ def test_the_story_names_the_last_events(party_of: Callable[..., Any]) -> None:
     party.settle(until=lambda: isinstance(party.members["A"].work, do.Train))
     with pytest.raises(LocalProtocolError, match=r"MixingDone.*training.*Answered\(Welcome\)"):
         party.tell("A", ev.MixingDone(weights=()))
+
+
+def training(party_of, **choices):
+    """Returns a pair in which `A` has just begun its first round, and `A`."""
+    party = party_of(PAIR, **choices)
+    party.start()
+    party.settle(until=lambda: party.members["A"].phase == "training")
+    return party, party.members["A"]
+
+
+@pytest.mark.parametrize(("trusts_time", "left_s"), [(True, 15.0), (False, 60.0)])
+def test_a_neighbor_that_began_earlier_shortens_the_time_if_trusted(party_of, trusts_time, left_s):
+    party, a = training(party_of, limit_s=60.0, trusts_time=trusts_time)
+    route = party.connections["B", "A"].route
+    party.tell("A", ev.Received(route=route, message=Elapsed(clock=1, used_s=45.0)))
+    assert a.machine.statistics().left_s == left_s
+    assert a.timers["overtime"] == left_s + 10
+
+
+def test_a_round_that_outlasts_the_time_limit_is_cut_and_the_node_warns(party_of):
+    party, a = training(party_of, limit_s=60.0)
+    party.now = a.timers["overtime"]
+    party.take(("timer", "A", "overtime"))
+    party.take(("work", "A"))
+    assert isinstance(a.work, do.FinalScore)
+    party.settle()
+    (stopped,) = a.kinds("node_stopped")
+    assert (stopped["reason"], stopped["iterations"]) == ("finished", 1)
+    assert "exchanged no networks" in stopped["warnings"][0]
+    assert a.kinds("vector_sent") == []
+
+
+def test_a_resumed_node_has_only_the_rest_of_the_time(party_of):
+    party, a = training(party_of, limit_s=60.0)
+    party.now = 25.0
+    party.take(("work", "A"))
+    party.tell("A", ev.StopRequested())
+    party.settle(until=lambda: bool(a.states))
+    resumed = party_of(PAIR, limit_s=60.0, state=a.states[-1]).members["A"]
+    assert resumed.machine.statistics().left_s == 35.0
+
+
+@pytest.mark.parametrize(("is_site", "reason"), [(True, "alone"), (False, "finished")])
+def test_a_site_does_not_resume_without_its_neighbors(party_of, is_site, reason):
+    party, a = training(party_of, iterations=40)
+    party.work_s[do.Train] = 1.0
+    party.settle(until=lambda: bool(a.kinds("vector_mixed")))
+    party.tell("A", ev.StopRequested())
+    party.settle(until=lambda: bool(a.states))
+    again = party_of(PAIR, iterations=40, is_site=is_site, state=a.states[-1])
+    again.start("A")
+    again.settle()
+    close = again.members["A"].close
+    assert (close.reason, "no neighbor is reachable" in close.failure) == (reason, is_site)
+
+
+def test_training_ends_early_when_the_scores_stop_improving(party_of):
+    party, a = training(party_of, groups=(), iterations=40, patience=2, is_scored=lambda done: True)
+    party.settle(until=lambda: a.close is not None)
+    assert a.kinds("node_stopped") == [{"reason": "finished", "iterations": 6, "rounds": 3}]

@@ -9,8 +9,10 @@ import p2pgan
 from p2pgan.errors import LocalProtocolError
 from p2pgan.mixing.weights import Averaging, SumWeights
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip.strategies import updated
+from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, OwnPush, Push, updated
+from p2pgan.protocol.settings import OverlayView, OwnSettings
 from p2pgan.types import MOST_WEIGHT
+from tests.protocol.cores import Node, arrival_from
 from tests.protocol.party import IMAGES
 
 PAIR = [("A", "B")]
@@ -174,3 +176,68 @@ def test_draw_and_mixer_follow_the_mended_overlay_through_faults(seed):
         progress=False,
     )
     assert len(seen) > 2 * 6
+
+
+def pushed(node, push, round_, answering=""):
+    """Plays a round's push, of which only some peers confirm theirs. Returns the receivers."""
+    push.send(node.neighborhood.ready(), round_)
+    sent = node.sent()
+    for order in sent:
+        if order.peer in answering:
+            node.answer(order)
+    return "".join(order.peer for order in sent)
+
+
+def test_a_paced_node_pushes_again_when_its_transfer_is_answered_or_counts_as_lost():
+    node = Node("B", is_paced=True)
+    push = Push(*node.parts)
+    assert [pushed(node, push, 1, "B"), pushed(node, push, 2), pushed(node, push, 3)] == [*"BB", ""]
+    node.core.now = 15.0
+    assert pushed(node, push, 4) == "B"
+
+
+def test_a_slow_link_holds_up_no_fast_one_and_two_untried_links_are_tried_at_once():
+    node = Node("BCD", is_paced=True, paces_links=True)
+    push = Push(*node.parts)
+    assert [pushed(node, push, round_, "BD") for round_ in (1, 2, 3)] == ["BC", "BD", "BD"]
+
+
+def test_slow_links_take_turns():
+    node = Node("BC", is_paced=True, paces_links=True)
+    push = Push(*node.parts)
+    assert [pushed(node, push, round_) for round_ in (1, 2)] == ["BC", ""]
+    node.core.now = 15.0
+    assert [len(pushed(node, push, round_)) for round_ in (3, 4)] == [1, 0]
+
+
+@pytest.mark.parametrize("paces_links", [False, True])
+def test_changes_are_sent_for_some_rounds_after_a_slow_transfer(paces_links):
+    pacing = {"is_paced": True, "paces_links": paces_links, "slow_transfer_s": 2.0}
+    node = Node("B", encode=lambda peer, nets: b"less", **pacing)
+    push = Push(*node.parts)
+    push.send(["B"], 1)
+    (first,) = node.sent()
+    node.core.now = 2.0
+    push.send(["B"], 2)
+    node.answer(first)
+    for round_, data in [(1 + SLOW_ROUNDS, b"less"), (2 + SLOW_ROUNDS, b"")]:
+        push.send(["B"], round_)
+        (order,) = node.sent()
+        assert (first.data, order.data) == (b"", data)
+        node.answer(order)
+
+
+def test_an_own_algorithm_draws_on_the_current_overlay_and_its_mixer_is_told_of_changes():
+    def draw(round_, nets, ready, overlay):
+        return overlay["A"]
+
+    own = OwnSettings(overlay={"A": ("B",), "B": ("A",)}, draw=draw, mixes=True)
+    node = Node(own=own)
+    push = OwnPush(*node.parts)
+    assert pushed(node, push, 1) == "B"
+    node.core.view = OverlayView(neighbors={"A": {"C"}, "B": {"C"}, "C": {"A", "B"}}, edges=2)
+    assert pushed(node, push, 2) == "C"
+    for overlay in ({"A": ("C",), "B": ("C",), "C": ("A", "B")}, None):
+        push.keep(arrival_from("C"))
+        mix = push.take(2)
+        assert (mix.round, mix.ready, mix.overlay) == (2, ("B", "C"), overlay)

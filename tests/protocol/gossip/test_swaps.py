@@ -12,8 +12,10 @@ from p2pgan.mixing.peer_selection import stops
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip.swaps import ASK_AGAIN_S, BOND_TIMER
+from p2pgan.protocol.gossip.swaps import ASK_AGAIN_S, BOND_TIMER, Swaps
+from p2pgan.protocol.messages import Readiness
 from p2pgan.protocol.settings import SwapSettings
+from tests.protocol.cores import Node, arrival_from
 from tests.protocol.party import Member, Party
 
 PAIR = [("A", "B")]
@@ -258,3 +260,84 @@ def test_a_return_that_cannot_be_taken_goes_back() -> None:
 def refuse_returns(arrival: Arrival, round_: int) -> str:
     del round_
     return "norm" if arrival.answers else ""
+
+
+def waiting():
+    """Returns a node that has offered a swap to `B`, and its strategy."""
+    swap = SwapSettings(
+        nets=("D",), every=1, average_every=2, wait_s=WAIT_S, order=lambda trail, peers: peers
+    )
+    node = Node(groups=(("G",),), exchange="swap", swap=swap)
+    swaps = Swaps(*node.parts)
+    swaps.send(["B", "C"], 1)
+    assert swaps.waits_for() == ["B"]
+    return node, swaps
+
+
+def bound():
+    """Returns the same once the node has sent its discriminator to `B`, and that transfer."""
+    node, swaps = waiting()
+    for state in ("busy", "free"):
+        offer = Readiness(clock=0, state=state, round=1)
+        swaps.hear(node.neighborhood.links["B"], offer, is_away=False)
+    (order,) = node.sent()
+    assert swaps.held.partner == "B"
+    return node, swaps, order
+
+
+def test_a_bound_node_takes_only_the_return_of_its_own_swap():
+    _, swaps, order = bound()
+    assert swaps.unwanted(arrival_from("C", "swap")) == "busy"
+    assert swaps.unwanted(arrival_from("C", "swap", answers=order.exchange)) == "late"
+    assert swaps.unwanted(arrival_from("B", "swap", answers="A.boot.77")) == "late"
+    assert swaps.unwanted(arrival_from("B", "swap", answers=order.exchange)) == ""
+
+
+@pytest.mark.parametrize(
+    ("fate", "reason"), [("dies", "peer_lost"), ("restarts", "restarted"), ("spoils", "late")]
+)
+def test_a_node_whose_partner_fails_keeps_its_network_and_is_free_again(fate, reason):
+    node, swaps, order = bound()
+    if fate == "spoils":
+        swaps.spoiled("B")
+    else:
+        node.disconnect("B")
+        swaps.lost("B")
+        assert swaps.held.partner == "B"
+    if fate == "dies":
+        swaps.fired(BOND_TIMER)
+    elif fate == "restarts":
+        swaps.welcomed(node.connect("B", boot="another"))
+    assert swaps.held == (order.origin, "", True)
+    assert [fields["reason"] for fields in node.logged("vector_dropped")] == [reason]
+    assert swaps.waits_for() == ["C" if fate == "dies" else "B"]
+
+
+def test_a_swap_outlasts_a_broken_connection_and_a_slow_partner():
+    node, swaps, order = bound()
+    node.disconnect("B")
+    node.core.now = 7.0
+    swaps.lost("B")
+    assert node.timer(BOND_TIMER) == 7.0 + WAIT_S
+    swaps.welcomed(node.connect("B"))
+    assert [one.exchange for one in node.told(do.Resend)] == [order.exchange]
+    node.core.now += WAIT_S
+    swaps.fired(BOND_TIMER)
+    assert (swaps.held.partner, node.timer(BOND_TIMER)) == ("B", 7.0 + 2 * WAIT_S)
+
+
+def test_the_next_neighbor_is_asked_when_the_asked_one_is_lost():
+    node, swaps = waiting()
+    node.disconnect("B")
+    swaps.lost("B")
+    assert swaps.waits_for() == ["C"]
+    assert [message.state for message in node.said("C")] == ["free"]
+
+
+def test_a_hurried_node_withdraws_its_offer_but_awaits_a_network_that_it_is_owed():
+    node, swaps = waiting()
+    swaps.hurry()
+    assert (swaps.is_waiting, node.said("B")[-1].state) == (False, "taken")
+    node, swaps, _ = bound()
+    swaps.hurry()
+    assert (swaps.is_waiting, node.timer("patience")) == (True, node.settings.drain_s)

@@ -9,12 +9,16 @@ from p2pgan.mixing.weights import SumWeights
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import VectorAck, Welcome
+from p2pgan.protocol.vectors.exchanges import Parcel
 from p2pgan.protocol.vectors.retransmission import (
+    ANSWERS,
     RESEND_FIRST_S,
     RESEND_MAX_S,
+    RESEND_MIN_S,
     RESEND_TIMER,
     Retransmitter,
 )
+from tests.protocol.cores import Node
 from tests.protocol.party import Party
 
 
@@ -68,3 +72,24 @@ def test_another_life_of_its_receiver_knows_nothing_of_it(party: Party) -> None:
     dropped = [one for one in told if isinstance(one, do.Record) and one.kind == "vector_dropped"]
     assert [one.fields["reason"] for one in dropped] == ["restarted"]
     assert not doubts_of(party).by_peer
+
+
+@pytest.mark.parametrize(
+    ("took_s", "wait_s"),
+    [(0.01, RESEND_MIN_S), (2.0, ANSWERS * 2.0), (RESEND_FIRST_S + 1, RESEND_FIRST_S)],
+    ids=["fast", "slow", "after a repetition"],
+)
+def test_the_wait_follows_the_answers_to_vectors_that_were_sent_once(took_s, wait_s):
+    node = Node()
+    doubts = Retransmitter(node.core, node.neighborhood, node.exchanges)
+
+    def send():
+        doubts.begin(node.exchanges.send("B", ("G",), round=1, parcel=Parcel(purpose="mass")))
+        doubts.set_timer()
+
+    send()
+    node.core.now = took_s
+    doubts.fired(RESEND_TIMER)
+    doubts.accepted(node.answer(*node.sent()))
+    send()
+    assert node.timer(RESEND_TIMER) == took_s + wait_s

@@ -1,0 +1,253 @@
+"""A node that meets partners: when it waits, what it sends, and how much an arrival counts."""
+
+import pytest
+
+from p2pgan.mixing.weights import BySamples
+from p2pgan.protocol import instructions as do
+from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
+from p2pgan.protocol.gossip._pace import Pace
+from p2pgan.protocol.gossip._progress import ROUND
+from p2pgan.protocol.messages import Offer
+from tests.protocol.cores import Node, arrival_from
+
+
+class Paired(Node):
+    """A node whose `partner` is set by the test. A round has ten iterations."""
+
+    def __init__(self, **choices):
+        self.partner = "B"
+        super().__init__("BCD", pairing=lambda overlay: lambda *_: self.partner, **choices)
+        self.pace = Pace(self.settings)
+        self.pairs = FreshPairs(*self.parts, self.pace)
+
+    def offer(self, round_, state="ready", *, is_away=False, **fields):
+        offer = Offer(clock=0, state=state, round=round_, **fields)
+        return self.pairs.offered(self.partner, offer, is_away=is_away)
+
+    def seek(self, round_):
+        self.pairs.send(self.neighborhood.ready(), round_)
+
+    def meet(self, round_, **fields):
+        """Ends a round at which the partner is ready, and returns the vectors that were sent."""
+        self.seek(round_)
+        self.offer(round_, **fields)
+        return self.sent()
+
+    def receive(self, round_, **fields):
+        came = arrival_from(self.partner, round=round_, **{"weight": 1.0} | fields)
+        assert self.pairs.unwanted(came) == ""
+        self.pairs.keep(came)
+        return came
+
+    def wait(self, seconds):
+        self.core.now += seconds
+        self.pairs.fired("meeting")
+
+    def offers(self):
+        return [(one.state, one.round) for one in self.said(self.partner)]
+
+    def forgotten(self):
+        return [one.exchange for one in self.told(do.Forget)]
+
+
+def test_networks_are_sent_when_both_are_ready_and_the_round_waits_for_the_return():
+    node = Paired()
+    node.pairs.trained(10)
+    node.seek(1)
+    assert (node.offers(), node.sent(), node.pairs.waits_for()) == ([("ready", 1)], [], ["B"])
+    node.offer(1)
+    (order,) = node.sent()
+    assert (order.peer, order.number, order.weight, order.keep) == ("B", ROUND, 1.0, True)
+    assert node.pairs.is_waiting
+    came = node.receive(1, number=ROUND)
+    assert not node.pairs.is_waiting
+    assert node.pairs.take(1) == do.Mix(arrivals=(came,), weights=(1.0,))
+    assert (node.forgotten(), node.pairs.held_bytes()) == ([order.exchange], 0)
+
+
+@pytest.mark.parametrize(
+    ("own", "theirs", "images", "weight", "after"),
+    [
+        (4, 3, 8, 1 / 4, 3.8),
+        (3, 4, 8, 4, 3.8),
+        (4, 4, 16, 2, 4),
+        (4, 4, 8000, 10, 4),
+        (4, 900, 8, 4, 4.8),
+    ],
+    ids=["behind", "ahead", "more images", "too many images", "more progress than rounds"],
+)
+def test_an_arrival_counts_by_its_progress_and_its_images(own, theirs, images, weight, after):
+    node = Paired(weighting=BySamples(samples=8))
+    node.pairs.progress = [own * ROUND]
+    node.meet(5)
+    node.receive(5, number=theirs * ROUND, weight=images)
+    assert node.pairs.take(5).weights == (weight,)
+    assert node.pairs.progress == [pytest.approx(after * ROUND)]
+
+
+@pytest.mark.parametrize(
+    ("choices", "iterations", "gain"),
+    [({}, 5, 0.5), ({}, 40, 1), ({"limit_s": 60.0}, 5, 1), ({"limit_s": 60.0}, 1, 0.2)],
+)
+def test_a_round_adds_its_share_of_a_whole_one_to_the_progress(choices, iterations, gain):
+    node = Paired(**choices)
+    node.pairs.trained(iterations)
+    assert node.pairs.progress == [node.pairs.lag.trained] == [gain * ROUND]
+
+
+def test_training_counts_half_after_three_missed_meetings_until_the_next_merge():
+    node = Paired()
+    node.disconnect("B")
+    for round_ in range(1, 5):
+        node.pairs.trained(10)
+        node.seek(round_)
+        assert not node.pairs.is_waiting
+    assert node.pairs.progress == [3.5 * ROUND]
+    node.connect("B")
+    node.meet(5)
+    node.receive(5, number=node.pairs.progress[0])
+    node.pairs.take(5)
+    node.pairs.trained(10)
+    assert node.pairs.progress == [4.5 * ROUND]
+
+
+def test_a_late_arrival_is_merged_as_its_difference_from_what_was_sent():
+    node = Paired()
+    (order,) = node.meet(1)
+    node.wait(0.5)
+    assert not node.pairs.is_waiting
+    assert node.pairs.take(1) is None
+    came = node.receive(1)
+    assert node.pairs.take_late().bases == {came.exchange: order.exchange}
+    assert node.forgotten() == [], "the merge still needs the base"
+
+
+def test_at_most_two_transfers_on_untried_links_are_open():
+    node, counts = Paired(), []
+    for round_, node.partner in enumerate("BCD", 1):
+        counts.append(len(node.meet(round_)))
+        node.wait(0.5)
+        node.pairs.take(round_)
+    assert counts == [1, 1, 0]
+    assert node.offers() == [("busy", 3)]
+
+
+def test_only_one_arrival_from_the_partner_for_the_meeting_s_round_is_taken():
+    node = Paired()
+    node.meet(2)
+    assert node.pairs.unwanted(arrival_from("B", round=1)) == "late"
+    assert node.pairs.unwanted(arrival_from("C", round=2)) == "late"
+    assert node.pairs.unwanted(node.receive(2)) == "late"
+
+
+def test_networks_whose_offer_was_lost_are_answered():
+    node = Paired()
+    node.seek(1)
+    came = node.receive(1)
+    assert [order.peer for order in node.sent()] == ["B"]
+    assert node.pairs.take(1).arrivals == (came,)
+
+
+@pytest.mark.parametrize("state", ["busy", "away"])
+def test_a_partner_that_cannot_exchange_gets_nothing_and_is_not_waited_for(state):
+    node = Paired()
+    assert node.meet(1, state=state) == []
+    assert not node.pairs.is_waiting
+
+
+@pytest.mark.parametrize(
+    ("lead", "follows"), [(4, False), (5, True), (98, True), (99, False)], ids=str
+)
+def test_a_node_in_step_follows_only_a_partner_that_is_far_ahead_within_the_run(lead, follows):
+    node = Paired()
+    node.meet(1, state="busy")
+    node.seek(2)
+    node.offer(2 + lead, "training")
+    assert (node.pairs.round, node.pairs.is_waiting) == (2 + lead * follows, follows)
+
+
+def test_a_silent_partner_is_asked_again_for_five_seconds_and_then_awaited_less_often():
+    node, awaited = Paired(), []
+    node.seek(1)
+    node.wait(4.9)
+    assert node.offers() == [("ready", 1)] * 2
+    node.wait(0.2)
+    assert (node.offers(), node.pairs.is_waiting) == ([("training", 2)], False)
+    for round_ in range(2, 9):
+        node.seek(round_)
+        awaited.append(node.pairs.is_waiting)
+        node.wait(6.0)
+    assert awaited == [True, False, True, False, False, False, True]
+
+
+def test_a_partner_that_is_still_training_is_awaited_for_a_minute():
+    node = Paired()
+    node.seek(1)
+    for node.core.now in (59.0, 60.0):
+        assert node.pairs.is_waiting
+        node.offer(1, "training")
+        node.wait(0.0)
+    assert not node.pairs.is_waiting
+
+
+@pytest.mark.parametrize(("is_away", "state"), [(False, "training"), (True, "away")])
+def test_an_offer_outside_a_meeting_is_answered_at_once(is_away, state):
+    node = Paired()
+    assert node.offer(1, is_away=is_away)
+    assert [told for told, _ in node.offers()] == [state]
+    assert not node.offer(1, group=1), "the run has one group"
+
+
+def test_an_offer_tells_for_how_long_the_run_has_trained():
+    node = Paired(limit_s=60.0)
+    node.pace.begin(0.0)
+    node.offer(1, used_s=45.0)
+    assert node.said("B")[-1].used_s == node.pace.limit.used_s(0.0) == 45.0
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        lambda node, order: node.pairs.lost("B"),
+        lambda node, order: node.pairs.spoiled("B"),
+        lambda node, order: node.pairs.refused(node.answer(order, "late"), "late"),
+        lambda node, order: node.pairs.finish(),
+    ],
+    ids=["lost", "spoiled", "refused", "finished"],
+)
+def test_a_meeting_that_cannot_succeed_ends_the_wait_and_frees_the_sent_copy(end):
+    node = Paired()
+    (order,) = node.meet(1)
+    end(node, order)
+    assert (node.pairs.is_waiting, node.forgotten()) == (False, [order.exchange])
+
+
+def test_networks_that_have_arrived_are_merged_although_their_sender_is_lost():
+    node = Paired()
+    node.meet(1)
+    came = node.receive(1)
+    node.pairs.lost("B")
+    assert node.pairs.take(1).arrivals == (came,)
+
+
+def test_a_transfer_of_which_nothing_arrives_is_given_up_after_twelve_rounds():
+    node = Paired()
+    (order,) = node.meet(1)
+    node.wait(100.0)
+    node.pairs.take(1)
+    node.seek(13)
+    assert (node.pairs.is_waiting, node.forgotten()) == (False, [])
+    node.seek(14)
+    assert (node.pairs.is_waiting, node.forgotten()) == (True, [order.exchange])
+
+
+def test_a_slow_link_is_not_awaited_and_carries_changes_on_request():
+    node = Paired(encode=lambda peer, nets: b"less")
+    assert node.meet(1)[0].data == b""
+    node.wait(3.0)
+    node.receive(1)
+    node.pairs.take(1)
+    assert node.meet(2, is_slow=True)[0].data == b"less"
+    assert not node.pairs.is_waiting
+    assert node.said("B")[-1].is_slow
+    assert node.pairs.slowest_transfer_s == node.pace.transfer_s == 3.0
