@@ -13,7 +13,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.coordinator import MAX_OPEN, CoordinatorState, WorkerRequests
 from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator
-from p2pgan.protocol.coordinator.settings import CoordinatorSettings, FlGan, Selection
+from p2pgan.protocol.coordinator.settings import CoordinatorSettings, FlGan, Pacing, Selection
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Hello, Refuse, Welcome
 
@@ -146,3 +146,63 @@ def test_silence_lasts_over_new_questions() -> None:
     debtor.forgive()
     debtor.ask((3, 0), 11.0)
     assert debtor.since_s == 11.0
+
+
+def paced(star_of, workers, **choices):
+    """Returns a started FL-GAN run whose timed rounds train for a second."""
+    overrides = {"coordinator": {"pacing": Pacing()}}
+    star = star_of(workers, "fl", overrides=overrides, work_s={do.TrainRound: 1.0}, **choices)
+    star.start()
+    return star
+
+
+def test_a_timed_run_drops_the_open_round_and_finishes_on_time(star_of):
+    star = paced(star_of, 1, limit_s=2.5, iterations=100)
+    star.settle()
+    assert [fields["used_s"] for fields in star.coordinator.kinds("round_finished")] == [1, 2]
+    assert [fields["round"] for fields in star.coordinator.kinds("scores")] == [2]
+    assert {member.close.reason for member in star.members.values()} == {"finished"}
+    assert star.now == pytest.approx(2.5)
+    assert star.members["w0"].machine.statistics().left_s == 0
+
+
+@pytest.mark.parametrize(("slowness", "reason"), [(5.0, "finished"), (50.0, "failed")])
+def test_a_timed_run_that_has_learned_nothing_waits_a_while_and_fails(star_of, slowness, reason):
+    star = paced(star_of, 1, limit_s=2.0, lost_after_s=10.0, slower={"w0": slowness})
+    star.settle(until=lambda: star.coordinator.phase == "saving")
+    assert star.now == pytest.approx(min(slowness, 12.0))
+    star.settle()
+    close = star.coordinator.close
+    assert (close.reason, "time was over" in close.failure) == (reason, reason == "failed")
+
+
+def test_a_resumed_coordinator_has_only_the_rest_of_the_time(star_of):
+    star = paced(star_of, 1, limit_s=60.0)
+    star.settle(until=lambda: bool(star.coordinator.states))
+    star.restart("coordinator", star.coordinator.states[-1])
+    assert star.coordinator.machine.statistics().left_s == 59.0
+
+
+def test_a_timed_round_ends_without_a_slow_worker_whose_update_joins_a_later_one(star_of):
+    star = paced(star_of, 2, limit_s=60.0, slower={"w1": 2.0})
+    star.settle(until=lambda: len(star.coordinator.kinds("round_finished")) == 2)
+    assert star.coordinator.kinds("round_finished")[0]["used_s"] == 1.5
+    mixed = [(f["peer"], f["staleness_rounds"]) for f in star.coordinator.kinds("vector_mixed")]
+    assert mixed == [("w0", 0), ("w0", 0), ("w1", 1)]
+
+
+@pytest.mark.parametrize(("slowness", "named"), [(1.0, 0), (50.0, 1)])
+def test_a_worker_whose_work_was_never_used_is_named_at_the_end(star_of, slowness, named):
+    star = paced(star_of, 2, limit_s=60.0, iterations=4, slower={"w1": slowness})
+    star.settle()
+    warnings = star.coordinator.kinds("node_stopped")[0].get("warnings", [])
+    assert ["work of `w1` was not used" in warning for warning in warnings] == [True] * named
+
+
+def test_a_worker_that_loses_its_coordinator_after_the_time_limit_has_finished(star_of):
+    star = paced(star_of, 1, limit_s=2.5, iterations=100)
+    star.settle(until=lambda: star.coordinator.phase == "scoring")
+    star.kill("coordinator")
+    star.settle()
+    close = star.members["w0"].close
+    assert (close.reason, close.failure) == ("finished", "")

@@ -289,3 +289,15 @@ def test_a_new_coordinator_finds_no_answers_to_the_old_one(masked_star_of: StarO
     star.settle()
     star.check_closed()
     assert star.sums == [(1, 6), (2, 6), (3, 6)]
+
+
+def test_a_sum_that_fails_drops_its_updates_and_the_round_begins_with_the_model(masked_star_of):
+    star = masked_star_of(3, iterations=2)
+    star.start()
+    star.settle(until=lambda: isinstance(star.coordinator.work, do.Unmask))
+    star.coordinator.work = None
+    star.tell("coordinator", ev.SumFailed(reason="too few shares"))
+    assert star.coordinator.kinds("sum_failed") == [{"round": 1, "reason": "too few shares"}]
+    assert [f["reason"] for f in star.coordinator.kinds("vector_dropped")] == ["no_sum"] * 3
+    sent = [(f["purpose"], f["round"]) for f in star.coordinator.kinds("vector_sent")]
+    assert sent == [("model", 1)] * 6

@@ -9,6 +9,7 @@ import pytest
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.coordinator.settings import Pacing
 from p2pgan.protocol.frames import split
 from p2pgan.protocol.messages import Holding
 from p2pgan.protocol.timers import DeadlineSettings
@@ -404,3 +405,35 @@ def test_batches_must_be_as_many_as_were_asked_for(star_of: StarOf) -> None:
     star.settle(until=lambda: isinstance(star.coordinator.work, do.Generate))
     with pytest.raises(LocalProtocolError):
         star.coordinator.machine.handle(ev.Generated(payloads=(b"1234",)), star.now)
+
+
+def test_feedback_that_the_generator_skipped_is_a_fault_of_its_worker_alone(star_of):
+    star = star_of(2, "sync")
+    star.start()
+    star.settle(until=lambda: isinstance(star.coordinator.work, do.Learn))
+    star.coordinator.work = None
+    star.tell("coordinator", ev.LearningDone(refused=(1,)))
+    dropped = star.coordinator.kinds("vector_dropped")
+    assert [(fields["peer"], fields["reason"]) for fields in dropped] == [("w1", "positions")]
+    assert [peer.faults for peer in star.coordinator.machine.statistics().peers] == [0, 1]
+
+
+@pytest.mark.parametrize(("uses_late", "refused"), [(True, []), (False, ["late"])])
+def test_a_timed_iteration_goes_on_without_a_slow_worker(star_of, uses_late, refused):
+    """Its feedback joins a later step, or is refused."""
+    star = star_of(
+        2,
+        "sync",
+        rule=STAY,
+        limit_s=60.0,
+        overrides={"coordinator": {"pacing": Pacing(uses_late=uses_late)}},
+        work_s={do.Criticise: 1.0},
+        slower={"w1": 2.0},
+    )
+    star.start()
+    star.settle(until=lambda: isinstance(star.coordinator.work, do.Learn))
+    assert (star.now, [one.slot for one in star.coordinator.work.feedback]) == (1.5, [0])
+    star.take(("work", "coordinator"))
+    star.settle(until=lambda: isinstance(star.coordinator.work, do.Learn))
+    assert len(star.coordinator.work.feedback) == 1 + uses_late
+    assert [fields["reason"] for fields in star.coordinator.kinds("vector_dropped")] == refused

@@ -217,3 +217,22 @@ def test_what_is_sent_has_the_size_that_was_agreed_on(star: Any) -> None:
         star.members["w0"].machine.handle(
             ev.CriticismDone(data=b"1234", loss_g=1.0, loss_d=1.0, train_s=0.1), 0.0
         )
+
+
+@pytest.mark.parametrize(("is_released", "copies"), [(False, 1), (True, 0)])
+def test_a_copy_waits_for_the_link_to_its_target_while_the_original_is_held(
+    star_of, is_released, copies
+):
+    star = star_of(2, "sync")
+    star.start()
+    worker = star.members["w0"]
+    star.settle(until=lambda: worker.slot == 0 and worker.machine.is_ready("w1"))
+    star.frozen.add("coordinator")
+    star.settle(until=lambda: not star.steps())
+    star.take(("down", "w0", "w1"))
+    order(star, Move(clock=1, order=8, slot=1, to="w1", keep=True, round=0))
+    assert worker.work is None
+    if is_released:
+        order(star, Release(clock=1, order=9))
+    star.settle(until=lambda: not star.steps())
+    assert [fields["peer"] for fields in worker.kinds("vector_sent")] == ["w1"] * copies

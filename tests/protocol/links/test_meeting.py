@@ -8,7 +8,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.instructions import Send
 from p2pgan.protocol.links._meeting import READING, Meeting
-from p2pgan.protocol.messages import PROTOCOL_VERSION, Inquire, Refuse, SiteImages
+from p2pgan.protocol.messages import PROTOCOL_VERSION, Inquire, Invitation, Refuse, SiteImages
 
 
 def images(number):
@@ -95,3 +95,18 @@ def test_nodes_wait_for_one_that_is_reading_its_images_wherever_it_is(seed):
         nodes[name].tell(images(count), [name])
     talk()
     assert all(one.is_over and one.findings.classes == (*"abc",) for one in nodes.values())
+
+
+def test_a_neighbor_that_already_runs_ends_the_meeting():
+    meeting = Meeting("a", "abc", images(0), [])
+    charter = Invitation(clock=0, protocol=PROTOCOL_VERSION, digest=b"", part=0, parts=1, data=b"")
+    for _ in range(2):
+        meeting.handle(ev.Answered(peer="b", message=charter))
+    assert (meeting.is_over, meeting.running) == (True, ["b"])
+
+
+def test_news_goes_only_to_neighbors_that_are_still_connected():
+    meeting = Meeting("a", "abc", images(0), [])
+    for event in (ev.LinkUp(peer="b"), ev.LinkUp(peer="c"), ev.LinkDown(peer="b")):
+        meeting.handle(event)
+    assert [order.peer for order in meeting.conclude()] == ["c"]

@@ -9,7 +9,7 @@ import pytest
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import MAX_HEADER_BYTES, encode
-from p2pgan.protocol.membership.hyparview import MAX_ERRANDS, MAX_EVICTIONS
+from p2pgan.protocol.membership.hyparview import MAX_ERRANDS, MAX_EVICTIONS, PASSIVE_AT
 from p2pgan.protocol.messages import (
     MAX_ADDRESS_CHARS,
     MAX_CONTACTS,
@@ -163,3 +163,12 @@ def test_the_longest_shuffle_fits_into_a_header() -> None:
     one = Contact(node="\U0001f600" * MAX_NAME_CHARS, address="a" * MAX_ADDRESS_CHARS)
     shuffle = Shuffle(clock=MAX_COUNT, origin=one, contacts=(one,) * (MAX_CONTACTS - 1), steps=6)
     assert len(encode(shuffle)[0]) <= MAX_HEADER_BYTES
+
+
+@pytest.mark.parametrize(("steps", "passive"), [(PASSIVE_AT, ["x"]), (PASSIVE_AT + 1, [])])
+def test_a_join_s_walk_goes_on_a_step_shorter_and_is_noted_halfway(steps, passive):
+    party = Viewers(["ab", "ac"])
+    walk = ForwardJoin(clock=0, newcomer=contact("x"), steps=steps)
+    told = party.members["a"].machine.handle(ev.Answered(peer="b", message=walk), party.now)
+    assert [(order.peer, order.message.steps) for order in told] == [("c", steps - 1)]
+    assert [*party.views("a").passive] == passive

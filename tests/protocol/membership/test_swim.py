@@ -531,3 +531,23 @@ def test_news_is_told_a_few_times_for_each_member() -> None:
     party.run(3.0)
     assert party.believed("n000") == {"left"}
     assert party.rows_sent.total() - rows <= 30 * 8
+
+
+def test_a_node_that_leaves_says_so_at_once_and_refutes_nothing():
+    party = Party(complete(2)).start().run(0.5)
+    party.tell("n000", lambda membership: membership.leave())
+    party.run(0.05)
+    assert party.believed("n000") == {"left"}
+    own = party.nodes["n000"].membership.own
+    rumor = Rumors(clock=0, rows=(replace(own, state="dead", incarnation=own.incarnation + 1),))
+    party.tell("n000", lambda membership: membership.hear("n001", rumor))
+    assert party.nodes["n000"].membership.own == own
+
+
+def test_a_neighbor_that_is_missed_counts_as_a_suspect_and_then_as_dead():
+    party = Party(complete(2)).start("n000")
+    watcher = party.nodes["n000"].membership
+    party.tell("n000", lambda membership: membership.miss("n001"))
+    assert (watcher.suspects, watcher.dead) == (1, 0)
+    party.run(30.0)
+    assert (watcher.suspects, watcher.dead) == (0, 1)

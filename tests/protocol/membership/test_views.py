@@ -39,3 +39,12 @@ def test_lost_members_are_bounded_and_take_turns() -> None:
         made.miss(contact(node), displaces=False)
     made.miss(contact("d"), displaces=True)
     assert [made.next_lost() for _ in range(3)] == [*map(contact, "bdb")]
+
+
+def test_a_neighbor_is_never_among_the_lost_members():
+    made = views()
+    made.miss(contact("a"), displaces=True)
+    made.promote(contact("a"))
+    assert made.next_lost() is None
+    made.miss(contact("a"), displaces=True)
+    assert made.next_lost() is None
