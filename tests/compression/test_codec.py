@@ -104,3 +104,11 @@ def test_codecs_are_told_apart_by_what_they_write() -> None:
     texts = {repr(Codec.of(name, TRAINED, SIZE, m)) for name in NAMES for m in (None, False)}
     assert len(texts) == 6
     assert repr(Codec.of("int8", TRAINED, SIZE)) in texts
+
+
+@pytest.mark.parametrize("name", ["bfloat16", "int8"])
+def test_the_movement_for_gradient_tracking_comes_last_and_is_exact(name):
+    codec = Codec.of(name, TRAINED, SIZE, has_movement=True)
+    assert codec.values == 2 * SIZE
+    values_E = networks(codec)[0]
+    assert torch.equal(codec.from_bytes(codec.to_bytes(values_E))[SIZE:], values_E[SIZE:])

@@ -87,3 +87,26 @@ def test_a_restarted_receiver_and_a_diverged_sender_begin_anew():
         deliver(a, node(), own)
     assert deliver(a, b, own * torch.nan).vectors[0].isnan().all()
     assert deliver(a, b, own).base == FIRST
+
+
+def test_a_forgotten_neighbor_frees_its_place_in_both_directions():
+    hub, old, new, own = node(most=1), node(), node(), torch.ones(SIZE)
+    deliver(old, hub, own, "oh")
+    deliver(hub, old, own, "ho")
+    hub.forget("o")
+    assert hub.keep("n", hub.decode("n", new.encode("h", [own])))
+    assert deliver(hub, old, own, "ho").base == FIRST
+
+
+def test_a_late_answer_does_not_take_the_base_back():
+    a, b = node(), node()
+    first, second = (deliver(a, b, torch.full((SIZE,), value)) for value in (1.0, 2.0))
+    for is_kept in (True, False):
+        a.answered("b", first.id, is_kept=is_kept)
+    assert deliver(a, b, torch.zeros(SIZE)).base == second.id
+
+
+def test_networks_of_which_the_sender_keeps_no_copy_take_no_place_at_the_receiver():
+    receiver = node()
+    message = receiver.decode("a", node(most=0).encode("b", [torch.ones(SIZE)]))
+    assert (message.base, receiver.keep("a", message)) == (ONLY, False)

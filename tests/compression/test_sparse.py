@@ -128,3 +128,9 @@ def test_a_misleading_sample_and_ties_do_not_change_the_largest_values(seed):
     kept = np.argsort(-abs(values), kind="stable")[:180]
     wanted[kept] = values[kept]
     assert codec.decode(codec.encode(torch.tensor(values).float())).values_P.tolist() == [*wanted]
+
+
+def test_every_value_of_a_factored_matrix_has_the_error_of_the_whole_matrix():
+    codec, change = SparseCodec(((12, 30),), 0, 8, rank=1), noise(360)
+    sent, errors = codec.decode(codec.encode(change))
+    np.testing.assert_allclose(errors, (change - sent).square().mean().sqrt(), rtol=1e-5)

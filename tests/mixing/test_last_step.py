@@ -246,3 +246,10 @@ def test_the_stages_follow_each_other() -> None:
     schedule = Schedule(2)
     stages = [schedule.stage(round_) for round_ in range(1, schedule.rounds + 1)]
     assert stages == [Stage.JUDGING] * JUDGING_ROUNDS + [Stage.COUNTING] * 2 + [Stage.SPREADING] * 2
+
+
+def test_of_two_scores_from_one_judge_the_worse_counts_also_when_it_comes_later():
+    voter = Voter("a")
+    for score, counted in [(2.0, 2.0), (1.0, 2.0), (3.0, 3.0)]:
+        voter.hear([("b", "c", score)])
+        assert voter.merit("b") == (counted, "b", 1)

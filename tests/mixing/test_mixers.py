@@ -195,3 +195,11 @@ def test_a_liar_cannot_walk_the_radius() -> None:
 
     assert apart(rule_of_past=False) < 4
     assert apart(rule_of_past=True) > 8
+
+
+def test_replaced_weights_do_not_count_as_training_for_the_radius():
+    mixes, own_P = ClippedGossip(torch.zeros(1), reach=2.0), torch.tensor([100.0])
+    mixes.begin(own_P)
+    own_P += 1
+    mixes(own_P, [Incoming(torch.zeros(1))])
+    assert (mixes.radius, own_P.item()) == (2.0, pytest.approx(101 - 2 / 2))

@@ -99,3 +99,33 @@ def test_no_sender_makes_the_bound_narrower(sent: list[tuple[str, float, int]]) 
         own.admit(sender, vector(norm), round_)
         assert own.usual[0] >= 2.0
     assert own.admit("D", vector(19.0), round_ + 1)
+
+
+@pytest.mark.parametrize(
+    ("part", "age", "bound"),
+    [
+        (Segment(2, 1.0, drift=2.0), 0, 10),
+        (Segment(2, 1.0, drift=2.0), 9, 60),
+        (Segment(2, 1.0, trained=5.0), 3, 10),
+        (Segment(2, 1.0, trained=5.0), 4, 50),
+    ],
+)
+def test_the_bound_allows_for_what_training_can_reach_at_a_vector_s_age(part, age, bound):
+    own = UsualNorms([part], 10.0)
+    assert not own.admit("A", vector(1.01 * bound), 1, age)
+    assert own.admit("A", vector(0.99 * bound), 1, age)
+
+
+def test_the_age_of_an_accepted_vector_holds_for_all_senders():
+    own = UsualNorms([Segment(2, 1.0, drift=1.0)], 10.0)
+    assert not own.admit("A", vector(1e6), 1, age=100)
+    assert not own.admit("B", vector(99.0), 1)
+    assert own.admit("A", vector(1.0), 1, age=100)
+    assert own.admit("B", vector(99.0), 1)
+
+
+def test_the_usual_moves_once_a_round_by_steps_that_shrink():
+    own = usual(1.0)
+    for round_ in (1, 1, 1, 2, 2, 3):
+        assert own.admit("A", vector(9.0), round_)
+    assert own.usual == pytest.approx((math.exp(1 / 20 + 1 / 22),))

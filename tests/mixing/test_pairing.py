@@ -4,7 +4,7 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from p2pgan.mixing._pairing import Pairing
+from p2pgan.mixing._pairing import Pairing, Pairings
 
 
 def neighbors_of(graph):
@@ -51,3 +51,10 @@ def test_any_two_rounds_give_four_nodes_their_exact_mean():
             rows = [*map(int, pair)]
             shares[rows] = shares[rows].mean(0)
         assert (shares == 0.25).all()
+
+
+def test_the_pairs_follow_the_current_overlay_with_the_run_s_seed():
+    ring, grown = neighbors_of(nx.cycle_graph(4)), neighbors_of(nx.complete_graph(8))
+    pairings = Pairings(ring, 7)
+    for asked, neighbors in [(grown, grown), (None, ring), (ring, ring)]:
+        assert pairs_of(pairings.of(asked), 0) == pairs_of(Pairing(neighbors, 7), 0)

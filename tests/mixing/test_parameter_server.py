@@ -49,3 +49,12 @@ def test_a_worker_that_has_reconnected_is_no_later_than_its_delay():
         server.pull("a")
     server.push("b", torch.ones(1), 3)
     assert server.model_P.item() == 5.5
+
+
+@pytest.mark.parametrize(("rule", "factor"), [("none", 0.5), ("delay", 0.5 / 3)])
+def test_a_stale_push_reports_its_factor_and_moves_the_buffers_less(rule, factor):
+    server = ParameterServer(torch.zeros(2), 1, rule, step_size=0.5)
+    for version in range(3):
+        server.push("a", torch.zeros(2), version)
+    assert server.push("b", torch.tensor([1.0, 8.0]), 0) == factor
+    assert server.model_P.tolist() == pytest.approx([factor, 8 / (1 + 3)])

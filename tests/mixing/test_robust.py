@@ -223,3 +223,9 @@ def test_every_name_has_a_rule() -> None:
             text = f"{name}:{','.join('1' for _ in form.split(','))}" if form else name
             is_of_others = name in ("mean", "clipped-gossip")  # `p2pgan.mixing.mixers`
             assert is_of_others or aggregator(text, "robust.generator") is not None
+
+
+def test_a_vector_that_is_not_finite_is_dropped_with_its_weight():
+    vectors_KP = torch.tensor([[torch.nan], [0.0], [4.0]])
+    made_P = aggregate(rule("centred-clipping:9"), vectors_KP, torch.tensor([50.0, 1.0, 3.0]))
+    assert made_P.tolist() == [3.0]

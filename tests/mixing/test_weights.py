@@ -168,3 +168,10 @@ def test_who_has_too_little_sends_nothing() -> None:
     assert [list(sources) for sources in heard] == [[1], []]
     assert rows.w_MN.toarray()[1].tolist() == [0.0, 1.0]
     assert [weights.own for weights in weights_N] == [0.5, 0.5]
+
+
+@pytest.mark.parametrize(("merging", "may_give"), [("push-sum", False), ("sum-weights", True)])
+def test_only_push_sum_stops_sending_at_the_least_weight(merging, may_give):
+    weights = weighting(merging, ExchangeConfig())
+    weights.recall(LEAST_WEIGHT)
+    assert weights.may_give(1) == may_give
