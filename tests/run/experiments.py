@@ -1,13 +1,17 @@
 """Small prepared runs on the digits."""
 
+from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import P2PGanError
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 
@@ -24,3 +28,12 @@ def complaint(kind: type[P2PGanError], **settings: Any) -> str:
         experiment(**settings)
     assert "\n" not in str(caught.value)
     return str(caught.value)
+
+
+_usual = cache(experiment)
+
+
+def unchecked(**settings: Any) -> Experiment:
+    """Returns the usual experiment with other settings, without preparing or checking it again."""
+    config = msgspec.structs.replace(_usual().config, **settings)
+    return replace(_usual(), config=config, algorithm=algorithm(config.algorithm))

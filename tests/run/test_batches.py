@@ -15,7 +15,7 @@ from p2pgan.config.training import PrivacyConfig, TrainConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
 from p2pgan.gan.privacy import Spending, epsilon
-from p2pgan.run.batches import PrivacyCost, PrivateBatches
+from p2pgan.run.batches import PrivacyCost, PrivateBatches, over_budget, with_noise
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.run.validation import check_privacy
@@ -136,3 +136,33 @@ def test_what_lets_images_out_past_the_noise_is_refused(settings: dict[str, Any]
     with pytest.raises(ConfigError) as caught:
         check_privacy(asked, model(asked.model or "mlp-digits"))
     assert at in caught.value.at
+
+
+@pytest.mark.parametrize(
+    ("settings", "rate", "steps", "factor"),
+    [
+        ({}, 0.2, 16, 1),
+        ({"algorithm": "md-gan"}, 0.2, 4, 2),
+        ({"model": "mixture-8-gray-x1"}, 1, 1, 1),
+    ],
+)
+@pytest.mark.parametrize("budget", [None, 9.0])
+def test_a_target_epsilon_becomes_the_noise_for_all_releases_and_the_budget(
+    monkeypatch, settings, rate, steps, factor, budget
+) -> None:
+    noises = {(5.0, 1e-5, rate, steps): 3.0}
+    monkeypatch.setattr("p2pgan.gan.privacy.noise_for", lambda *asked: noises[asked])
+    privacy, train = PrivacyConfig(epsilon=5.0, budget=budget), TrainConfig(discriminator_steps=4)
+    result = with_noise(config(privacy=privacy, train=train, **settings), 20)
+    assert result.privacy == PrivacyConfig(noise=3.0 * factor, budget=budget or 5.0)
+    assert PrivacyCost.of(result).spending(20, 4) == Spending(noise=3.0, rate=rate, steps=steps)
+
+
+def test_the_smallest_shard_sets_the_epsilon_of_a_run(experiment: Experiment, monkeypatch) -> None:
+    monkeypatch.setattr(PrivacyCost, "epsilon", lambda _, shard, iterations: iterations / shard)
+    uneven = replace(experiment, shards={**experiment.shards, "1": experiment.shards["1"][:5]})
+    assert (uneven.epsilon(40), uneven.epsilon(40, "0")) == (40 / 5, 40 / 20)
+
+
+def test_the_suggested_budget_is_rounded_up() -> None:
+    assert "privacy.budget=1.24`" in over_budget(1.231, config()).hint

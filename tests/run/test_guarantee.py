@@ -17,6 +17,8 @@ from p2pgan.run._guarantee import Guarantee
 from p2pgan.run.defaults import best_settings, with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.run.privacy_notice import notice
+from p2pgan.run.results._stored_privacy import guarantee_here
+from p2pgan.run.results.saved import Run
 from p2pgan.run.start import first_record
 from tests.sites import digits
 
@@ -208,3 +210,78 @@ def test_a_finished_run_refuses_another_epsilon(tmp_path):
         p2pgan.simulate(resume=out, privacy={"epsilon": 1}, progress=False)
     with pytest.warns(UserWarning, match="has finished"):
         p2pgan.simulate(resume=out, privacy={"epsilon": 5}, progress=False)
+
+
+@pytest.mark.parametrize(
+    ("together", "bound", "chosen"),
+    [("auto", "patient", "patient"), ("auto", "image", "auto"), ("folder", "file", "folder")],
+)
+def test_a_site_takes_the_unit_of_its_study_unless_it_names_one(together, bound, chosen):
+    config = with_settings(RunConfig(), {"site.together": together})
+    terms = Guarantee(epsilon=5, delta=1e-5, unit=bound)
+    assert _guarantee.with_unit(config, terms).site.together == chosen
+
+
+@pytest.mark.parametrize(
+    ("settings", "figures"),
+    [
+        ({"privacy.epsilon": 3, "privacy.budget": 9}, (3, "image")),
+        ({"privacy.budget": 9, "site.together": "file"}, (9, "file")),
+        ({"privacy.epsilon": 3, "site.together": "name:_"}, (3, "patient")),
+        ({"privacy.noise": 1}, None),
+    ],
+)
+def test_settings_ask_for_their_epsilon_and_unit(settings, figures):
+    asked = _guarantee.of_settings(with_settings(RunConfig(), settings))
+    assert (asked and (asked.epsilon, asked.unit)) == figures
+
+
+def test_a_site_without_privacy_cannot_enter_a_private_study():
+    _guarantee.check_within(None, None)
+    with pytest.raises(ConfigError, match="no differential privacy"):
+        _guarantee.check_within(None, Guarantee(epsilon=5, delta=1e-5, unit="image"))
+
+
+@pytest.mark.parametrize(
+    ("settings", "words", "is_listed"),
+    [
+        ({}, "knows the seed", True),
+        ({"data": "scans"}, "knows the seed", False),
+        ({"dataset": "own", "revision": 2}, "knows the seed", True),
+        ({"dataset": "own", "revision": 4}, "TIFF pages", True),
+        ({"dataset": "own", "revision": 5}, "TIFF pages", False),
+        ({"dataset": "own"}, "layout of the folders", True),
+        ({"privacy.from_images": ["color"]}, "have color", True),
+        ({"model": "mlp-digits"}, "DP-SGD depends", True),
+        ({"model": "mixture-8-gray-x1"}, "DP-SGD depends", False),
+    ],
+)
+def test_a_guarantee_lists_the_limits_of_its_settings(settings, words, is_listed):
+    limits = _guarantee.described(with_settings(RunConfig(), settings), 5, "image").not_covered
+    assert any(words in line for line in limits) == is_listed
+
+
+def test_a_directory_has_its_weakest_guarantee_and_none_if_a_node_trained_without(tmp_path):
+    run = Run(RunDirectory(tmp_path), RunConfig())
+    for node, epsilon in {"0": 2, "1": 5}.items():
+        (folder := tmp_path / "nodes" / node).mkdir(parents=True)
+        record = Guarantee(epsilon=epsilon, delta=1e-5, unit="image")
+        (folder / "guarantee.json").write_bytes(msgspec.json.encode(record))
+        (folder / "events.jsonl").touch()
+        run.file(node).touch()
+    assert guarantee_here(run).epsilon == 5
+    (folder / "guarantee.json").unlink()
+    assert guarantee_here(run) is None
+
+
+@pytest.mark.parametrize(
+    ("name", "read"),
+    [
+        ("guarantee.json", lambda path: _guarantee.stored(path.parent)),
+        ("privacy.json", _guarantee.read_ledger),
+    ],
+)
+def test_a_damaged_record_is_not_taken_for_a_missing_one(tmp_path, name, read):
+    (tmp_path / name).write_text("{")
+    with pytest.raises(CheckpointError, match="cannot read"):
+        read(tmp_path / name)

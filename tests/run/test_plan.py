@@ -1,5 +1,7 @@
 """What a run is, its data and its networks apart: rounds, who scores, and on what overlay."""
 
+import math
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -14,11 +16,13 @@ from p2pgan.errors import OverlayError
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.plan import overlay_of
+from p2pgan.run.plan import classes_of, overlay_of
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.standin import StandIn, stand_in
 from p2pgan.types import NETS
+from tests.run.experiments import unchecked
 
 
 def made_up(**settings: Any) -> StandIn:
@@ -130,3 +134,92 @@ def test_without_a_coordinator_it_is_a_node_as_any_other(star: str) -> None:
 def test_an_overlay_that_is_not_there_is_named() -> None:
     with pytest.raises(OverlayError):
         overlay("gossip", nodes=3, overlay="none.json")
+
+
+def changed(settings: dict[str, Any]) -> Experiment:
+    plan = unchecked()
+    config = with_settings(plan.config, settings)
+    return replace(plan, config=config, algorithm=algorithm(config.algorithm))
+
+
+def test_a_time_limit_bounds_the_rounds_that_a_peer_can_claim() -> None:
+    timed, counted = (
+        unchecked(minutes=2, exchange_every=10),
+        unchecked(iterations=41, exchange_every=10),
+    )
+    assert (timed.limit_s, timed.rounds_max) == (120, 120 * 1000 / 10)
+    assert (counted.limit_s, counted.rounds_max) == (math.inf, 5)
+
+
+@pytest.mark.parametrize(
+    ("minutes", "every", "times"), [(2, None, 7), (2, 3, 0), (2, 0, 0), (None, None, 0)]
+)
+def test_a_timed_run_scores_by_the_clock_unless_rounds_are_given(minutes, every, times) -> None:
+    assert unchecked(minutes=minutes, score=ScoreConfig(every=every, times=7)).timed_scores == times
+
+
+@pytest.mark.parametrize(
+    ("settings", "counts"),
+    [
+        ({}, False),
+        ({"exchange.weighting": "samples"}, True),
+        ({"dataset": "own"}, True),
+        ({"dataset": "sites:scans"}, True),
+        ({"dataset": "folder:scans"}, False),
+        ({"dataset": "own", "exchange.weighting": "uniform"}, False),
+        ({"dataset": "own", "robust.discriminator": "median"}, False),
+        ({"dataset": "own", "robust.score_gate": 3}, False),
+        ({"dataset": "own", "algorithm": "standalone"}, False),
+    ],
+)
+def test_sites_count_by_their_images_unless_peers_are_distrusted(settings, counts) -> None:
+    assert changed(settings).counts_samples is counts
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "hostile", "idle"),
+    [
+        ("gossip", "noise", "1", ""),
+        ("gossip", "free-rider", "1", "1"),
+        ("standalone", "noise", "", ""),
+    ],
+)
+def test_attackers_need_exchanges_and_only_free_riders_are_idle(name, kind, hostile, idle) -> None:
+    plan = changed({"algorithm": name, "attack.kind": kind, "attack.members": ["1"]})
+    assert (plan.attackers, plan.idle) == ({*hostile}, {*idle})
+    assert {*plan.nodes} - {*plan.honest} == {n for n in plan.nodes if plan.liar(n)} == {*hostile}
+
+
+def test_peers_compare_the_order_of_classes_only_if_they_train_on_labels() -> None:
+    def told(classes: str, conditional: bool) -> str:
+        return changed({"classes": classes, "train.conditional": conditional}).classes_told
+
+    assert told("a,b", True) == told("a,b", True) != told("b,a", True)
+    assert told("a,b", False) == told("", True) == ""
+
+
+@pytest.mark.parametrize("classes", [["a", "a"], ["a", ""], ["a", 1], "ab"])
+def test_an_overlay_file_must_list_distinct_class_names(tmp_path: Path, classes: Any) -> None:
+    def declared(names: Any) -> tuple[str, ...]:
+        graph = nx.Graph([("0", "1")], classes=names)
+        files.write(Overlay("pair", graph), tmp_path / "pair.json")
+        return classes_of(str(tmp_path / "pair.json"))
+
+    assert declared(["b", "a"]) == ("b", "a")
+    with pytest.raises(OverlayError, match="distinct class names"):
+        declared(classes)
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        ({}, {"exchange.draw": "pairs"}),
+        ({"exchange.draw": "pairs"}, {"exchange.draw": "pairs", "seed": 1}),
+        ({}, {"exchange.weighting": "samples"}),
+        ({}, {"codec.sparse": "top:0.1"}),
+        ({}, {"train.projection": True}),
+        ({"algorithm": "gossip-samples"}, {"algorithm": "gossip-samples", "replay.images": 7}),
+    ],
+)
+def test_peers_that_would_mix_differently_do_not_connect(first, second) -> None:
+    assert changed(first).architecture != changed(second).architecture

@@ -13,7 +13,7 @@ from p2pgan.data.datasets import MissingDataError
 from p2pgan.errors import ConfigError
 from p2pgan.node.roles import check_algorithm
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.run.prepare import device_of, prepare, with_worker
 from tests.sites import write_sites
 
 SYSTEMS = ("fl-gan", "md-gan")
@@ -85,3 +85,31 @@ def test_nobody_knows_what_privacy_has_cost_unknown_images() -> None:
     train = TrainConfig(loss="nonsaturating")
     found = coordinator(dataset="own", train=train, privacy=PrivacyConfig(epsilon=5.0))
     assert found.epsilon(100) is None
+
+
+def test_a_late_worker_takes_the_last_shard_of_a_larger_split() -> None:
+    begun, larger = coordinator(), coordinator(nodes=5)
+    joined = with_worker(begun, "late", 2)
+    assert joined.shards["late"].tolist() == larger.shards["4"].tolist()
+    assert joined.shards["0"].tolist() == begun.shards["0"].tolist()
+    assert with_worker(joined, "late", 3) is joined
+
+
+@pytest.mark.parametrize(
+    ("asked", "gpus", "device"),
+    [
+        ("auto", 0, "cpu"),
+        ("auto", 2, "cuda"),
+        ("cpu", 2, "cpu"),
+        ("cuda:1", 2, "cuda:1"),
+        ("cuda:2", 2, ""),
+    ],
+)
+def test_the_device_must_be_among_the_gpus(monkeypatch, asked, gpus, device) -> None:
+    monkeypatch.setattr("torch.cuda.is_available", lambda: gpus > 0)
+    monkeypatch.setattr("torch.cuda.device_count", lambda: gpus)
+    if device:
+        assert device_of(config(device=asked)) == device
+    else:
+        with pytest.raises(ConfigError, match="numbered from 0"):
+            device_of(config(device=asked))

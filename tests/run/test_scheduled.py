@@ -1,16 +1,20 @@
 """Runs follow their overlay's schedule."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
+import networkx as nx
 import pytest
 import torch
 
 from p2pgan.errors import ConfigError
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.own import Arrival, Exchange
+from p2pgan.overlay.graph import Overlay
 from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorSent
 from p2pgan.run.prepare import prepare
+from p2pgan.run.scheduled import ScheduledGossip
 from p2pgan.sim.lockstep import run as lockstep
 from p2pgan.sim.virtual import run as virtual
 
@@ -80,3 +84,17 @@ def test_what_cannot_follow_a_schedule_is_refused(settings, expected):
 @pytest.mark.parametrize("settings", ["algorithm=fl-gan", "algorithm=push-sum exchange.draw=push"])
 def test_others_use_the_edges_alone(settings):
     assert prepare(config_of(f"overlay=base {settings}"), Path()).algorithm.own is None
+
+
+@pytest.mark.parametrize(
+    ("arrivals", "mixed"),
+    [([("1", 1)], 6), ([("1", 2)], 3), ([("1", 1), ("1", 1)], 8), ([("new", 1)], 2)],
+)
+def test_an_arrival_has_the_share_of_its_round_and_shares_never_exceed_one(arrivals, mixed):
+    schedule = SimpleNamespace(at=lambda round_: {1: {0: 0.75 / round_}})
+    gossip = ScheduledGossip(schedule, Overlay("pair", nx.path_graph(2)))
+    came = [
+        Arrival(sender=s, vector=torch.tensor([8.0]), round=r, weight=0.25) for s, r in arrivals
+    ]
+    at, own = Exchange(node="0", neighbors=("1",), overlay={}, round=5), torch.zeros(1)
+    assert (float(gossip.mix(at, own, came)), float(own)) == (mixed, 0)

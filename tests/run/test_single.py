@@ -1,13 +1,18 @@
 """Runs of a single network: scores, names and refusals."""
 
 import json
+import math
 
+import numpy as np
 import pytest
 import torch
 from torch import nn
 
 import p2pgan
+from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.run import single
+from tests.run.experiments import experiment
 
 SHORT = {"model": "classifier-digits", "nodes": 3, "iterations": 40, "progress": False}
 
@@ -71,3 +76,23 @@ def test_targets_that_would_be_misread_are_refused(outputs, loss, targets, told)
     learner, x = p2pgan.Learner(nn.Linear(2, outputs), loss), torch.arange(120.0).view(60, 2)
     with pytest.raises(DataError, match=told):
         p2pgan.simulate(model=learner, data=(x, targets), nodes=1)
+
+
+def test_a_network_that_favors_one_class_has_the_loss_and_accuracy_of_that_guess(monkeypatch):
+    monkeypatch.setattr(single, "AT_ONCE", 150)
+    plan = experiment(model="classifier-digits", score=ScoreConfig(samples=500))
+    vector = torch.zeros_like(plan.first_vectors["G"])
+    vector[-1] = math.log(9)  # the last bias: half of the probability goes to the class 9
+    share = np.mean(plan.dataset.test_labels == 9)
+    scores = plan.score(vector, "0")
+    assert scores.fid == pytest.approx(math.log(18) - share * math.log(9))
+    assert (scores.ms, scores.samples) == (pytest.approx(share), 197)
+    assert plan.score(0 * vector, "0").fid == pytest.approx(math.log(10))
+
+
+@pytest.mark.parametrize(("weight", "loss"), [(0.0, math.log(10)), (math.nan, math.inf)])
+def test_a_lower_loss_wins_votes_and_has_more_merit(weight, loss):
+    plan = experiment(model="classifier-digits")
+    vector = torch.full_like(plan.first_vectors["G"], weight)
+    assert plan.judge(vector, "0") == pytest.approx(loss)
+    assert plan.merit("G", vector, {}, "0") == pytest.approx(1 / loss)

@@ -6,10 +6,13 @@ import msgspec
 import pytest
 from PIL import Image
 
+from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from
+from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.record.schema import Shard
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
-from p2pgan.run.start import first_record
+from p2pgan.run.start import attacks, begin, first_record, run_started
 
 
 @pytest.fixture(scope="module")
@@ -53,3 +56,39 @@ def test_shared_classes_have_the_names_of_their_folders(tmp_path):
     tables = {"data": str(tmp_path / "scans"), "model": "mlp-digits", "nodes": 2, "device": "cpu"}
     config = config_from(tables | {"site": {"share_classes": True}}, at="test")
     assert first_record(prepare(config, tmp_path), node="0").class_names == ["cat", "dog"]
+
+
+def test_a_new_run_keeps_a_copy_of_its_starting_weights(experiment, tmp_path):
+    vectors = {net: vector + 1 for net, vector in experiment.first_vectors.items()}
+    save(
+        tmp_path / "given",
+        Checkpoint(vectors=vectors, run="", node="", iterations=9),
+        experiment.model,
+    )
+    config = with_settings(
+        experiment.config, {"start_from": str(tmp_path / "given"), "engine.threads": 3}
+    )
+    directory = begin(
+        replace(experiment, config=config), tmp_path / "run", experiment.overlay, clock="virtual"
+    )
+    assert load(directory.start, experiment.model).generator.equal(vectors["G"])
+    about = directory.read_run_toml()["run"]
+    assert (about["name"], about["threads"], about["clock"]) == ("run", 3, "virtual")
+
+
+def test_the_first_record_marks_a_fresh_restart_and_hides_the_path_of_the_images():
+    record = run_started(RunConfig(dataset="own", data="/home/ann/scans"), "virtual", is_anew=True)
+    assert (record.time, record.is_anew) == ("virtual", True)
+    assert "/home/ann" not in str(record.config)
+
+
+@pytest.mark.parametrize(
+    ("attack", "detail"),
+    [
+        ({"kind": "noise"}, "noise of G and D"),
+        ({"kind": "noise", "nets": "D"}, "noise of D"),
+        ({"kind": "one-class"}, "one-class"),
+    ],
+)
+def test_an_attackers_record_names_the_networks_that_it_poisons(attack, detail):
+    assert attacks(config_from({"attack": attack}, at="test")).detail == detail

@@ -13,6 +13,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.overlay.files import write
 from p2pgan.overlay.graph import Overlay
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.systems import system_of
 from tests.run.experiments import experiment
 
@@ -108,3 +109,33 @@ def test_roles(name, owners, generators, quorum):
     assert system.generators(nodes) == generators
     assert getattr(system.quorum(4), "size", None) == quorum
     assert system.without_hubs(whole).nodes == nodes
+
+
+@pytest.mark.parametrize(("step", "momentum", "gain"), [(0.5, 0, 1), (2, 0, 2), (1, 0.75, 4)])
+def test_step_size_and_momentum_amplify_a_coordinators_update(step, momentum, gain):
+    fl = FederatedConfig(step_size=step, momentum=momentum)
+    system = system_of(RunConfig(algorithm="fl-gan", fl=fl))
+    assert system.step_gain == gain
+    assert (f"`fl.step_size={1 - momentum:g}`" in system.collapse_hint) == (gain > 1)
+
+
+@pytest.mark.parametrize(
+    ("name", "settings", "is_closed"),
+    [
+        ("gossip", {}, False),
+        ("fl-gan", {}, False),
+        ("fl-gan", {"fl.secure": True}, True),
+        ("md-gan", {"judges.rule": "odds"}, False),
+        ("md-gan", {"md.moves": False}, False),
+        ("md-gan", {"judges.rule": "odds", "md.moves": False}, True),
+    ],
+)
+def test_agreed_masks_or_shard_weights_keep_newcomers_out(name, settings, is_closed):
+    system = system_of(with_settings(RunConfig(algorithm=name), settings))
+    assert bool(system.closed_because) is is_closed
+
+
+def test_a_quorum_counts_only_those_who_train_in_a_round():
+    settings = {"fl.fraction": 0.5, "md.discriminators": 6, "md.batches": 3}
+    configs = (with_settings(RunConfig(algorithm=name), settings) for name in ("fl-gan", "md-gan"))
+    assert [system_of(config).quorum(10).size for config in configs] == [5, 2]

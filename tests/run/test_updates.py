@@ -5,14 +5,25 @@ from pathlib import Path
 import pytest
 import torch
 
+from p2pgan.config.coordinator import FederatedConfig
+from p2pgan.config.exchange import CodecConfig
 from p2pgan.errors import ConfigError
 from p2pgan.library.sources import Sources
 from p2pgan.node.vectors import of_updates
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.prepare import prepare
-from p2pgan.run.updates import UpdateWriter, most_update_bytes, read_update
+from p2pgan.run.updates import (
+    Update,
+    UpdateWriter,
+    applied,
+    most_update_bytes,
+    parameter_servers,
+    push,
+    read_update,
+)
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
+from tests.run.experiments import unchecked
 
 
 def plan_of(settings):
@@ -74,3 +85,33 @@ def test_what_changes_cannot_do_is_refused(settings, key):
     with pytest.raises(ConfigError) as caught:
         plan_of(f"nodes=4 {settings}")
     assert key in caught.value.at.split(", ")
+
+
+def test_an_update_carries_the_changes_and_the_loss():
+    plan = unchecked(algorithm="fl-gan", fl=FederatedConfig(fairness=1))
+    own, base = moved(plan, 0.1), plan.first_vectors
+    data = UpdateWriter(plan)(own, base, 2.5)
+    update = read_update(plan, data)
+    assert (update.loss, len(data)) == (2.5, most_update_bytes(plan))
+    for net in NETS:
+        torch.testing.assert_close(applied(plan, [update], net, base[net]), [own[net]])
+
+
+@pytest.mark.parametrize("feedback", [True, False])
+def test_only_feedback_sends_the_rounding_error_with_the_next_update(feedback):
+    plan = unchecked(algorithm="asgd", codec=CodecConfig(format="bfloat16", feedback=feedback))
+    write, own, base = UpdateWriter(plan), moved(plan, 1.0), plan.first_vectors
+    first, second = (read_update(plan, write(one, base)).changes["G"] for one in (own, base))
+    error = own["G"] - base["G"] - first
+    torch.testing.assert_close(second, error * feedback, rtol=0.01, atol=1e-6)
+
+
+@pytest.mark.parametrize(("staleness", "is_discounted"), [("auto", True), ("none", False)])
+def test_asynchronous_updates_move_both_networks_by_the_step_size(staleness, is_discounted):
+    plan = unchecked(algorithm="asgd", fl=FederatedConfig(step_size=0.5, staleness=staleness))
+    models = {net: torch.zeros_like(vector) for net, vector in plan.first_vectors.items()}
+    servers = parameter_servers(plan, models)
+    update = Update({net: torch.ones_like(vector) for net, vector in models.items()}, 0.0)
+    factors = [push(servers, worker, update, 0) for worker in "010"]
+    assert (factors[0], factors[2] < 0.5) == (0.5, is_discounted)
+    assert [float(one.mean()) for one in models.values()] == pytest.approx([sum(factors)] * 2)

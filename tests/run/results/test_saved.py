@@ -19,6 +19,7 @@ from p2pgan.run.results import saved
 from p2pgan.run.results.saved import Run, kept_samples
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.types import NETS
+from tests.cli.saved_runs import save_run
 from tests.run.experiments import NOWHERE
 
 
@@ -214,3 +215,34 @@ def test_they_are_what_the_node_would_have_saved_by_then(tmp_path):
     code.write_text("raise SystemExit('code that a run names was loaded')")
     other.write_text(f"model = '{code}:Pair'")
     assert kept_samples(other, paths, 9) is None
+
+
+def without_networks(path, nodes, **settings):
+    """Returns a run of three nodes, in which `nodes` have an empty checkpoint file."""
+    run = Run.open(save_run(path / "run", RunConfig(model="mlp-digits", nodes=3, **settings), {}))
+    for node in nodes:
+        run.file(node).parent.mkdir(parents=True)
+        run.file(node).touch()
+    return run
+
+
+@pytest.mark.parametrize(
+    ("nodes", "listed", "unsaved"),
+    [(["coordinator", "1"], ["coordinator"], []), (["2", "1"], ["1", "2"], ["0"])],
+)
+def test_a_coordinators_generator_stands_for_the_run(tmp_path, nodes, listed, unsaved):
+    run = without_networks(tmp_path, nodes, algorithm="fl-gan")
+    assert (run.saved_nodes, run.unsaved_nodes) == (listed, unsaved)
+
+
+def test_a_node_that_joined_later_is_listed_last(tmp_path):
+    run = without_networks(tmp_path, ["0late", "1"])
+    shutil.copy(run.directory.overlay_json, run.file("0late").parent)
+    assert run.saved_nodes == ["1", "0late"]
+
+
+def test_a_run_from_a_gpu_opens_anywhere_and_takes_another_device_or_scorer(tmp_path):
+    run = without_networks(tmp_path, [], device="cuda:1")
+    assert run.config.device == "auto"
+    changed = run.on_device("cpu").scored_by("random").config
+    assert (changed.device, changed.scorer) == ("cpu", "random")

@@ -7,9 +7,11 @@ from pathlib import Path
 import msgspec
 import numpy as np
 import pytest
+import torch
 from PIL import Image
 
 import p2pgan
+from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.checkpoint import Checkpoint, save
@@ -18,11 +20,18 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Tally
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run
-from p2pgan.run.results.summary import Outcome, Standing, collapse_warnings
+from p2pgan.run.results.summary import (
+    Ensemble,
+    Outcome,
+    Standing,
+    collapse_warnings,
+    consensus_record,
+)
 from p2pgan.run.results.summary import summary as summarised
+from p2pgan.run.scoring import Scoring
 from p2pgan.run.start import begin, commit, versions
 from p2pgan.sim.lockstep.run import simulate
-from tests.run.experiments import NOWHERE
+from tests.run.experiments import NOWHERE, unchecked
 
 
 def test_a_summary_says_where_the_time_went(finished: Path) -> None:
@@ -125,3 +134,52 @@ def test_a_coordinator_that_steps_too_far_is_warned_of(tmp_path):
     with pytest.warns(UserWarning, match="try `fl.step_size=1`"):
         run = p2pgan.simulate(**settings, defaults="plain", out=tmp_path / "run", progress=False)
     assert {*run.summary["warnings"]} <= {*summarise(RunDirectory(run.path)).warnings}
+
+
+def saved_by(path, factors, **settings):
+    """Returns a plan and its directory, in which nodes have multiples of the first generator."""
+    plan, directory = unchecked(**settings), RunDirectory(path)
+    for node, factor in factors.items():
+        vectors = {"G": factor * plan.first_vectors["G"]}
+        saved = Checkpoint(vectors=vectors, run="r", node=node, iterations=0)
+        save(directory.checkpoint(node), saved, plan.model)
+    return plan, directory
+
+
+HOSTILE = {"attack": AttackConfig(kind="noise", members=("1",))}
+
+
+@pytest.mark.parametrize(
+    ("settings", "sound"), [(HOSTILE, "0"), ({"algorithm": "fl-gan"}, "coordinator")]
+)
+def test_a_diverged_attacker_or_worker_is_no_failure_of_the_run(tmp_path, settings, sound):
+    assert collapse_warnings(*saved_by(tmp_path, {sound: 1, "1": math.nan}, **settings), 1) == []
+
+
+@pytest.mark.parametrize(
+    ("settings", "saved", "members"),
+    [(HOSTILE, "012", "02"), ({}, "0", ""), ({"algorithm": "fl-gan"}, "01", "")],
+)
+def test_an_ensemble_consists_of_several_honest_peers(tmp_path, settings, saved, members):
+    ensemble = Ensemble.of(*saved_by(tmp_path, dict.fromkeys(saved, 1), **settings))
+    assert "".join(ensemble.saved if ensemble else "") == members
+
+
+def test_an_ensemble_shares_its_samples_evenly(tmp_path, monkeypatch):
+    counts = {}
+
+    def part(_, vector, node, count):
+        counts[node] = count
+        return torch.zeros(count, 1, 8, 8)
+
+    monkeypatch.setattr(Scoring, "part_of_all", part)
+    run = saved_by(tmp_path, dict.fromkeys("012", 1), score=ScoreConfig(samples=8))
+    assert Ensemble.of(*run).scores()["samples"] == 8
+    assert counts == {"0": 3, "1": 3, "2": 2}
+
+
+def test_a_consensus_record_has_the_finite_distances_of_generators():
+    distances = {"G": np.array([2.0, math.nan]), "D": np.array([5.0, 5.0])}
+    record = consensus_record("ab", distances, 3, 60)
+    assert (record.round, record.iterations, record.distances) == (3, 60, {"a": 2.0})
+    assert consensus_record("ab", {"D": distances["D"]}, 3).g is None
