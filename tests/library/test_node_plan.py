@@ -124,3 +124,32 @@ def test_a_missing_id_is_reported_before_any_image_is_read():
     with pytest.raises(ConfigError) as caught:
         plan_node(Sources({}), OPTIONS._replace(data="no-such-folder"), None, say)
     assert caught.value.at == "--id"
+
+
+@pytest.mark.parametrize("name", ["", "..", "a/b", "a\\b"])
+def test_a_run_name_is_no_path(name):
+    with pytest.raises(ConfigError, match="a run name"):
+        planned(run=name)
+
+
+@pytest.mark.parametrize("wish", [{"run": "mine"}, {"role": Role.worker}])
+def test_a_newcomer_chooses_neither_the_run_nor_its_role(wish):
+    with pytest.raises(ConfigError, match="cannot be used with `--join`"):
+        planned(**wish)
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "wishes", "told"),
+    [
+        ("gossip", {"id": "7"}, "a node of the overlay"),
+        ("gossip", {"role": Role.coordinator}, "an algorithm with a coordinator"),
+        ("fl-gan", {"id": "0", "role": Role.coordinator}, "the id of a coordinator"),
+        ("fl-gan", {"id": "coordinator", "role": Role.worker}, "the id of a worker"),
+    ],
+)
+def test_id_and_role_must_fit_the_run(algorithm, wishes, told):
+    with pytest.raises(ConfigError, match=told):
+        planned(
+            "overlay=two.json", "defaults=plain", f"algorithm={algorithm}", joins=False, **wishes
+        )
+    assert not Path("run").exists()

@@ -4,15 +4,19 @@ import itertools
 
 import numpy as np
 import pytest
+import tomli_w
 import torch
 
 import p2pgan
+from p2pgan.config.toml import merge, nested
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.gan.scoring.scores import Scores
+from p2pgan.library.resuming import resumed
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.start import versions
 from p2pgan.sim.interrupt import Interrupt
 from p2pgan.sim.virtual.replay import check_same
 
@@ -125,3 +129,76 @@ def test_no_shorter_play_replaces_a_run(tmp_path):
     play(tmp_path / "a", clock="virtual")
     with pytest.raises(ConfigError, match="shorter"):
         p2pgan.simulate(resume=tmp_path / "a", virtual={"duration_s": 0.001})
+
+
+def reopened(path, given, stored=(), clock="lockstep", wanted="lockstep", interrupted=None):
+    """Resumes a run of which only the settings, and perhaps a summary, are there."""
+    usual = {"nodes": 2, "iterations": 40, "exchange_every": 10, "engine.threads": 1}
+    values = usual | dict(stored) | {"run": {"clock": clock, "versions": versions()}}
+    tables, directory = merge(*itertools.starmap(nested, values.items())), RunDirectory(path)
+    directory.run_toml.write_text(tomli_w.dumps(tables))
+    if interrupted is not None:
+        directory.write_summary({"interrupted": interrupted})
+    return resumed(path, given, out=None, recipe=None, wanted_clock=wanted)
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("interrupted", "given", "is_over"),
+    [
+        (None, {}, False),
+        (True, {}, False),
+        (False, {"iterations": 40, "device": "cpu"}, True),
+        (False, {"iterations": 41}, False),
+        (False, {"score": {"patience": 3}}, False),
+    ],
+)
+def test_a_finished_run_goes_on_only_with_another_length(tmp_path, interrupted, given, is_over):
+    assert reopened(tmp_path, given, interrupted=interrupted).is_over is is_over
+
+
+@pytest.mark.always
+def test_minutes_reopen_a_run_in_lockstep_for_at_least_a_round(tmp_path):
+    run = reopened(tmp_path, {"minutes": 5}, interrupted=False)
+    assert (run.is_over, run.minutes) == (False, 5)
+    assert (run.config.iterations, run.config.minutes) == (50, None)
+
+
+@pytest.mark.always
+def test_a_change_that_affects_rounding_is_pointed_out(tmp_path):
+    assert reopened(tmp_path, {"engine": {"checkpoint_s": 5}}).notes == []
+    (note,) = reopened(tmp_path, {"engine": {"threads": 2}}).notes
+    assert "start: engine.threads; results may differ" in note
+
+
+@pytest.mark.always
+def test_a_run_resumes_with_its_own_clock(tmp_path):
+    assert reopened(tmp_path, {}, clock="virtual").clock == "virtual"
+    with pytest.raises(ConfigError, match="began with `--clock lockstep`"):
+        reopened(tmp_path, {}, wanted="virtual")
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(("table", "key"), [("virtual", "duration_s"), ("score", "patience")])
+def test_a_limit_in_virtual_time_may_only_be_loosened(tmp_path, table, key):
+    def with_limit(value):
+        return reopened(tmp_path, {table: {key: value}}, {f"{table}.{key}": 5}, "virtual")
+
+    for value in (0, 5, 6):
+        assert getattr(getattr(with_limit(value).config, table), key) == value
+    with pytest.raises(ConfigError, match="cannot tighten"):
+        with_limit(4)
+
+
+@pytest.mark.always
+def test_a_run_resumes_on_its_own_copy_of_an_overlay_file(tmp_path):
+    run = reopened(tmp_path, {}, {"overlay": "moved.json"})
+    assert run.config.overlay == str(run.directory.overlay_json)
+
+
+@pytest.mark.always
+def test_daemons_do_not_resume_as_a_simulation(tmp_path):
+    (tmp_path / "nodes/0").mkdir(parents=True)
+    (tmp_path / "nodes/0/events.jsonl").write_text("{}\n")
+    with pytest.raises(ConfigError, match="networked run"):
+        reopened(tmp_path, {})

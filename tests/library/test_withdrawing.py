@@ -6,17 +6,21 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
+from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.cli.app import app
+from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import node_lock
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
-from p2pgan.gan.checkpoint import load
+from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.models import model
 from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.results import _erasure
 from p2pgan.run.results.saved import Run
 from p2pgan.study.folder import StudyFolder
+from tests.cli.saved_runs import save_run
 from tests.docs import terminal
 from tests.docs.terminal import done
 from tests.sites import write_shaded
@@ -176,3 +180,46 @@ def test_no_site_of_a_later_study_inherits_a_withdrawn_slot(path, stored, tmp_pa
     done(f"study new {tmp_path / 'study'} {options}")
     members = StudyFolder(tmp_path / "study").members()
     assert members.terms.withdrawn_slots == (gone,)
+
+
+@pytest.fixture
+def untrained(tmp_path):
+    """A run whose two nodes have a generator of both sites, with a picture and a state."""
+    config = RunConfig(model="mixture-4-gray-x3", dataset="own", nodes=2)
+    run = Run.open(save_run(tmp_path / "run", config, {}))
+    generator, table = (
+        torch.full((run.model.generator.size,), 0.5),
+        size_table_of(config, run.model, run.overlay),
+    )
+    for slot in {*range(run.model.sites[1])} - {*table.slots.values()}:
+        run.model.family.erase_site(generator, slot)
+    for node in "01":
+        networks = Checkpoint(
+            vectors={"G": generator}, ema=generator.clone(), run="", node=node, iterations=7
+        )
+        save(run.file(node), networks, run.model)
+    run.directory.state.touch()
+    (run.directory.path / "preview.png").touch()
+    return run.directory.path
+
+
+def test_a_confirmed_withdrawal_erases_the_sites_slot_checkpoint_pictures_and_state(untrained):
+    before, north = slots_in(untrained)
+    assert CliRunner().invoke(app, ["withdraw", str(untrained), "0"], input="y\n").exit_code == 0
+    assert slots_in(untrained)[0] == before - north != before
+    run = Run.open(untrained)
+    assert (run.saved_nodes, run.unsaved_nodes) == (["1"], [])
+    assert {*run.checkpoint("1").withdrawn_slots} == north
+    assert not run.directory.state.exists()
+    assert not (untrained / "preview.png").exists()
+    with pytest.raises(ConfigError, match="none would be left"):
+        p2pgan.open(untrained).withdraw("1", force=True)
+
+
+def test_an_unconfirmed_withdrawal_changes_nothing(untrained):
+    before = contents(untrained)
+    result = CliRunner().invoke(app, ["withdraw", str(untrained), "0"], input="n\n")
+    assert "nothing was changed" in str(result.exception)
+    with pytest.raises(ConfigError, match="cannot be undone"):
+        p2pgan.open(untrained).withdraw("0")
+    assert contents(untrained) == before
