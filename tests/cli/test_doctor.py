@@ -5,6 +5,7 @@ import os
 import shutil
 import socket
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -85,3 +86,14 @@ def test_a_key_that_was_copied_under_a_second_name(tmp_path: Path) -> None:
     )
     assert findings(result)["keys"]["verdict"] == "warning"
     assert "warning: `B` and `C`" in result.stderr
+
+
+@pytest.mark.parametrize(("agreement", "status"), [(0.95, 0), (0.94, 1), (float("nan"), 1)])
+def test_a_device_that_disagrees_with_the_cpu_fails(tmp_path, monkeypatch, agreement, status):
+    trial = SimpleNamespace(name="steps", agreement=agreement, per_s=2.0, cpu_per_s=1.0)
+    monkeypatch.setattr("p2pgan.daemon.doctor.machine", lambda *_: [])
+    monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", lambda *_: None)
+    monkeypatch.setattr("p2pgan.run.device_check.trials", lambda *_, **__: [trial])
+    result = run_doctor(tmp_path, "--device", "cuda", "--json")
+    assert result.exit_code == status
+    assert findings(result)["steps"]["verdict"] == ("failed" if status else "ok")

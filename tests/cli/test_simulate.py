@@ -261,3 +261,15 @@ def test_torchrun_with_more_processes_than_nodes_is_one_line(tmp_path: Path) -> 
     assert len(told) == 1
     assert "processes (2) than nodes (1)" in told[0]
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("words", "told"),
+    [(["--minutes", "1"], "agree on the number"), (["--clock", "virtual"], "cannot be split")],
+)
+def test_torchrun_takes_no_minutes_and_no_virtual_time(app, monkeypatch, words, told):
+    place = Place(rank=0, count=2, local_rank=0, local_count=2)
+    monkeypatch.setattr("p2pgan.cli.simulate.place_from", lambda _: place)
+    monkeypatch.setattr("p2pgan.library.starting.new_config", lambda *_: pytest.fail("it began"))
+    with pytest.raises(ConfigError, match=told):
+        CliRunner().invoke(app, words, catch_exceptions=False)

@@ -44,3 +44,9 @@ def test_what_is_no_rule_is_refused_with_its_key(text: str, expected: str) -> No
         RobustConfig(discriminator=text)
     with pytest.raises(ConfigError, match=r"robust\.generator"):
         RobustConfig(generator=text)
+
+
+def test_discriminators_follow_the_generators_rule_unless_they_have_their_own() -> None:
+    assert RobustConfig(generator="median").rule("D") == ("robust.generator", "median")
+    both = RobustConfig(generator="median", discriminator="mean")
+    assert [both.rule(net)[1] for net in "GD"] == ["median", "mean"]

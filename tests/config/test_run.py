@@ -320,3 +320,10 @@ def test_a_permutation_leaves_nobody_out() -> None:
 )
 def test_the_exponent_of_staleness(staleness: str, exponent: float) -> None:
     assert ExchangeConfig(staleness=staleness).staleness_exponent == exponent
+
+
+@pytest.mark.parametrize(
+    ("key", "value"), [("data", ""), ("classes", ["a", "a"]), ("classes", ["a", ""])]
+)
+def test_an_empty_path_and_unusable_class_names_are_refused(key: str, value: Any) -> None:
+    assert complaint({key: value}).at == f"my.toml: {key}"
