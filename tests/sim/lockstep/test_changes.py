@@ -12,11 +12,14 @@ from p2pgan.mixing.fl_gan import fair
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
 from p2pgan.protocol.frames import Arrival
+from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.sim.lockstep.changes import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.types import NETS
 from tests.node.seats import SEALED, seat_of
+from tests.sim.lockstep.untrained import all_nodes, levels, shift, small_plan, zeros
 
 SMALL = "nodes=3 iterations=6 exchange_every=2 engine.block_nodes=1 score.every=0 score.samples=20"
 
@@ -116,3 +119,49 @@ def test_fair_weights_point_along_the_gradient_of_q_ffl(q):
     (slopes,) = torch.autograd.grad((p * losses ** (q + 1) / (q + 1)).sum(), losses)
     np.testing.assert_allclose(fair(p.tolist(), losses.tolist(), q), slopes / slopes.sum())
     assert np.isfinite(fair(p.tolist(), [-1, np.nan, np.inf], 100)).all()
+
+
+def test_a_fair_coordinator_weights_changes_by_the_loss_of_its_own_model(monkeypatch):
+    def judge(_, vector_P, node):
+        assert not vector_P.any()
+        return {"0": 1.0, "2": 3.0}[node]
+
+    monkeypatch.setattr(Experiment, "judge", judge)
+    plan, chosen = small_plan("algorithm=fl-gan fl.fairness=1"), {0: 0.5, 2: 0.5}
+    held = zeros(plan)
+    federation = ChangeFederation(plan, all_nodes(plan), held)
+    federation.begin(chosen)
+    shift(held, 2.0, 100.0, 6.0)
+    assert federation.aggregate(chosen) == pytest.approx({0: 0.25, 2: 0.75})
+    assert levels(held) == pytest.approx([5] * 3)
+    assert federation.sizes.keys() == {("0", "coordinator"), ("2", "coordinator")}
+
+
+def pushed_once(settings):
+    """Returns a parameter server to which each of three workers has pushed a change of 1."""
+    plan, everyone = small_plan(f"algorithm=asgd {settings}"), dict.fromkeys(range(3), 1 / 3)
+    held = zeros(plan)
+    federation = AsyncFederation(plan, all_nodes(plan), held)
+    federation.begin(everyone)
+    shift(held, 1.0, 1.0, 1.0)
+    return federation, held, federation.aggregate(everyone)
+
+
+def test_a_worker_goes_on_from_the_model_right_after_its_own_push():
+    federation, held, used = pushed_once("fl.staleness=none")
+    assert levels(held) == [3, 3, 3]
+    federation.begin(used)
+    assert [levels(held)[worker] for worker in used] == [1, 2, 3]
+
+
+def test_staleness_counts_from_a_workers_latest_pull():
+    federation, held, first = pushed_once("")
+    assert levels(held) == pytest.approx([sum(first.values())] * 3)
+    factors = [*first.values()]
+    assert factors[0] == 1 > factors[-1]
+    federation.begin(first)
+    second = federation.aggregate(first)
+    missed = {worker: 2 - [*first].index(worker) + place for place, worker in enumerate(second)}
+    known = {worker: factors[count] for worker, count in missed.items() if count < 3}
+    assert known
+    assert {worker: second[worker] for worker in known} == known

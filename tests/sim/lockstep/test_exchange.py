@@ -23,6 +23,7 @@ from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.exchange import Attackers, NodewiseExchange
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS, Net
+from tests.sim.lockstep.untrained import small_plan
 
 Simulate = Callable[..., Finished]
 
@@ -115,3 +116,14 @@ def test_several_processes_are_refused(simulated: Simulate, room: Any) -> None:
 
     with pytest.raises(ConfigError, match="all nodes in one process"):
         raise room(2).run(run)[0]
+
+
+def test_only_attackers_forge_their_updates_for_a_coordinator() -> None:
+    plan = small_plan("algorithm=fl-gan attack.kind=scaled attack.strength=3 attack.nets=D")
+    liars, ones = Attackers(plan), {net: torch.ones(3, 5) for net in NETS}
+    for net in NETS:
+        liars.poison(net, ones[net])
+    assert plan.attackers
+    assert ones["D"][:, 0].tolist() == [3 if node in plan.attackers else 1 for node in plan.nodes]
+    assert (ones["G"] == 1).all()
+    assert (liars.without(ones["D"]) == 1).all()

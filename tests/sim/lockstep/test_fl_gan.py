@@ -25,10 +25,12 @@ from p2pgan.run.batches import ShardBatches
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.sim.lockstep.fl_gan import Federation
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
 from p2pgan.types import NETS, Net
+from tests.sim.lockstep.untrained import all_nodes, levels, shift, small_plan, zeros
 
 pytestmark = pytest.mark.slow
 
@@ -350,3 +352,43 @@ def test_an_interrupted_run_says_what_was_made(simulated: Simulate) -> None:
     made = {int(node): body.iterations for node, body in bodies(finished, NodeStopped)}
     wanted = Counter(node for nodes in chosen_rounds(case[0])[:2] for node in nodes)
     assert made == {node: EVERY * wanted[node] for node in range(NODES)}
+
+
+def federation_of(settings):
+    plan = small_plan(f"algorithm=fl-gan {settings}")
+    held = zeros(plan)
+    return Federation(plan, all_nodes(plan), held), held
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("settings", "first", "second"),
+    [
+        ("fl.step_size=0.5", 2.5, 5),
+        ("fl.momentum=0.5", 5, 12.5),
+        ("fl.secure=true fl.secure_limit=4", 0.25 * 2 + 0.75 * 4, 4),
+    ],
+)
+def test_every_node_gets_the_coordinators_step_toward_the_selected(settings, first, second):
+    federation, held = federation_of(settings)
+    for wanted in (first, second):
+        shift(held, 2.0, 100.0, 6.0)
+        federation.aggregate({0: 0.25, 2: 0.75})
+        assert levels(held) == pytest.approx([wanted] * 3, abs=1e-3)
+
+
+@pytest.mark.always
+def test_a_robust_rule_keeps_an_outlier_from_the_coordinator():
+    federation, held = federation_of("robust.generator=median robust.discriminator=median")
+    shift(held, 2.0, 100.0, 6.0)
+    federation.aggregate(dict.fromkeys(range(3), 1 / 3))
+    assert levels(held) == pytest.approx([6] * 3)
+
+
+@pytest.mark.always
+def test_only_a_selected_worker_that_has_trained_keeps_its_elastic_share():
+    federation, held = federation_of("fl.elastic=0.25")
+    shift(held, 2.0, 100.0, 6.0)
+    federation.aggregate({0: 0.5, 2: 0.5})
+    federation.begin({0: 0.5, 1: 0.5})
+    assert levels(held) == pytest.approx([0.75 * 4 + 0.25 * 2, 4, 4])

@@ -19,6 +19,7 @@ from p2pgan.gan.models import model
 from p2pgan.record.reader import read
 from p2pgan.record.schema import (
     Consensus,
+    NodeStopped,
     Quality,
     RoundFinished,
     SamplesSaved,
@@ -30,6 +31,7 @@ from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
+from tests.sim.lockstep.untrained import Drifting, drifted, engine, levels
 
 pytestmark = pytest.mark.slow
 
@@ -358,3 +360,65 @@ def test_ranks_know_who_has_news(room: Callable[[int], Any], simulated: Simulate
     alone = simulated("alone", exchange=exchange)
     first, *_ = room(2).run(lambda ranks: simulated("two", ranks=ranks, exchange=exchange))
     assert bodies(first, VectorSent) == bodies(alone, VectorSent)
+
+
+@pytest.mark.always
+def test_the_last_round_trains_only_the_iterations_that_are_left(tmp_path):
+    run = drifted(tmp_path, "algorithm=standalone iterations=5")
+    assert [count for count, _ in run.trainings] == [2, 2, 1]
+    assert (run.round, run.iterations, run.messages) == (3, 5, 0)
+    own = [body for node, body in run.records.of(RoundFinished) if node == "1"]
+    assert [(one.round, one.iterations) for one in own] == [(1, 2), (2, 4), (3, 5)]
+    assert (own[0].loss_d, own[0].loss_g) == (2, -2)
+
+
+@pytest.mark.always
+@pytest.mark.parametrize("algorithm", ["gossip-ind", "push-sum"])
+def test_the_logged_shares_are_those_by_which_nodes_have_mixed(tmp_path, algorithm):
+    run = drifted(tmp_path, f"algorithm={algorithm} nodes=4")
+    assert run.records.of(VectorMixed)
+    for net in NETS:
+        wanted = [1.0, 2.0, 3.0, 4.0]
+        for node, body in run.records.of(VectorMixed):
+            if net in body.nets:
+                wanted[int(node)] += body.weight * (int(body.peer) - int(node))
+        assert run.cohort.vectors[net][:, 0].tolist() == pytest.approx(wanted)
+    sent = [body for _, body in run.records.of(VectorSent)]
+    assert all(one.bytes == sum(SIZE_BYTES[net] for net in one.nets) for one in sent)
+    assert (run.messages, run.bytes_total) == (len(sent), sum(one.bytes for one in sent))
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(("threshold", "sends"), [("1e9", False), ("1e-9", True)])
+def test_a_node_sends_only_if_it_has_moved_by_the_threshold(tmp_path, threshold, sends):
+    run = drifted(tmp_path, f"iterations=4 exchange.threshold={threshold}")
+    assert any(body.round == 2 for _, body in run.records.of(VectorSent)) == sends
+
+
+@pytest.mark.always
+def test_only_the_selected_workers_train_and_count_iterations(tmp_path):
+    run = drifted(tmp_path, "algorithm=fl-gan nodes=4 fl.fraction=0.5 fl.weighting=uniform")
+    [(_, chosen)] = run.trainings
+    assert len(chosen) == 2
+    assert levels(run.cohort.vectors) == pytest.approx([np.mean(chosen) + 1] * 4)
+    assert [int(node) for node, _ in run.records.of(RoundFinished)] == chosen
+    run.save("interrupted")
+    stops = [(body.reason, body.iterations) for _, body in run.records.of(NodeStopped)]
+    assert stops == [("interrupted", 2 * (node in chosen)) for node in range(4)]
+    assert run.saved_iterations == 2
+
+
+@pytest.mark.always
+def test_a_restored_engine_goes_on_with_the_same_draws_and_counts(tmp_path):
+    settings = "algorithm=gossip-ind nodes=4 iterations=4"
+    whole, resumed = (engine(Drifting, tmp_path, settings) for _ in range(2))
+    states = []
+    whole.on_state = lambda run: states.append([*run.state()])
+    whole.run()
+    resumed.restore(iter(states[-1]))
+    resumed.run()
+    assert len(resumed.trainings) == 1
+    assert resumed.records == whole.records[-len(resumed.records) :]
+    assert all(torch.equal(resumed.cohort.vectors[net], whole.cohort.vectors[net]) for net in NETS)
+    for name in ("messages", "bytes_total", "kinds"):
+        assert getattr(resumed, name) == getattr(whole, name)

@@ -3,8 +3,10 @@
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
+import numpy as np
 import pytest
 import torch
 
@@ -14,7 +16,7 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.terminal.overview import summary_text
-from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, Vote, merits
+from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, Schedule, Vote, merits
 from p2pgan.record.reader import read
 from p2pgan.record.schema import (
     Agreed,
@@ -26,9 +28,13 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.run.experiment import Experiment
+from p2pgan.sim.lockstep._last_mean import MeanTree
+from p2pgan.sim.lockstep.exchange_log import ExchangeLog
 from p2pgan.sim.lockstep.gossip import Lockstep
+from p2pgan.sim.lockstep.last_step import Election
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
+from tests.sim.lockstep.untrained import all_nodes, drifted, levels
 
 pytestmark = pytest.mark.slow
 
@@ -289,3 +295,76 @@ def test_a_diverged_node_takes_over_from_the_others(simulated: Simulate) -> None
     assert vectors(final, 1)["G"].isfinite().all()
     worst = [body.score for _, body in bodies(final, VectorJudged) if body.peer == "1"]
     assert set(worst) == {WORST}
+
+
+def elected(fids, judging, later):
+    """Holds a vote in which all judges give node `i` the score `fids[i]`; returns its records."""
+    nodes = tuple(map(str, range(len(fids))))
+    plan = SimpleNamespace(nodes=nodes, judge=lambda vector_P, node: float(vector_P[0]))
+    schedule = Schedule(spread=2)
+    election = Election(plan, all_nodes(plan), torch.tensor(fids)[:, None], schedule)
+    rounds = [
+        [*election.play(round_, arrivals, ExchangeLog(nodes, round_, NETS, 1))]
+        for round_, arrivals in enumerate([judging] * JUDGING_ROUNDS + [later] * 4, 1)
+    ]
+    return election, rounds
+
+
+@pytest.mark.always
+def test_the_best_pair_travels_one_hop_in_a_round_of_spreading():
+    election, rounds = elected([5.0, 9.0, 7.0], [[1, 2], [0, 2], [0, 1]], [[1], [0, 2], [1]])
+    assert election.origins() == [0, 0, 0]
+    taken = [
+        [(body.peer, node) for node, body in entries if isinstance(body, VectorMixed)]
+        for entries in rounds[-2:]
+    ]
+    assert taken == [[("0", "1")], [("1", "2")]]
+
+
+@pytest.mark.always
+def test_a_judge_scores_each_neighbor_once_and_a_diverged_one_worst():
+    arrivals = [[1, 2], [0, 2], [0]]
+    election, rounds = elected([float("nan"), 9.0, 7.0], arrivals, arrivals)
+    judged = [
+        (node, body.peer, body.score)
+        for entries in rounds
+        for node, body in entries
+        if isinstance(body, VectorJudged)
+    ]
+    assert judged == [
+        *[("0", "1", 9), ("0", "2", 7)],
+        *[("1", "0", WORST), ("1", "2", 7), ("2", "0", WORST)],
+    ]
+    assert election.origins() == [2, 2, 2]
+
+
+@pytest.mark.always
+def test_all_nodes_take_both_networks_of_the_winner(tmp_path, monkeypatch):
+    monkeypatch.setattr(Experiment, "judge", lambda _, vector_P, node: abs(float(vector_P[0]) - 2))
+    run = drifted(tmp_path, "algorithm=standalone overlay=complete final=agree")
+    assert levels(run.cohort.vectors) == [2, 2, 2]
+    assert (run.last_step.agreed, run.last_step.origin) == (3, "1")
+    assert [body.origin for _, body in run.records.of(Agreed)] == ["1"] * 3
+    trained = load(run.directory.checkpoint("2"), PAIR).vectors["G"]
+    assert trained[0] == 3, "the training is saved before the step"
+
+
+@pytest.mark.always
+def test_nodes_that_are_equal_already_take_no_last_step(tmp_path):
+    run = drifted(tmp_path, "algorithm=fl-gan final=agree")
+    assert (run.last_step.rounds, run.last_step.agreed, run.last_step.origin) == (0, 3, None)
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("left_out", "wanted"), [((), [8] * 5), ((2,), [3, 3, 4, 15, 15]), ((0,), [1, *[9.75] * 4])]
+)
+def test_the_steps_along_a_tree_end_at_the_mean_of_each_part(left_out, wanted):
+    tree = MeanTree([[1], [0, 2], [1, 3], [2, 4], [3]], left_out)
+    values_N = np.array([1.0, 5.0, 4.0, 10.0, 20.0])
+    mean = tree.mean()
+    assert (mean.w_MN @ values_N)[mean.row_of_N] == pytest.approx(wanted)
+    for arrivals, rows in tree.steps():
+        assert all(abs(node - one) == 1 for node, heard in enumerate(arrivals) for one in heard)
+        values_N = (rows.w_MN @ values_N)[rows.row_of_N]
+    assert values_N == pytest.approx(wanted)

@@ -33,6 +33,7 @@ from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR
+from tests.sim.lockstep.untrained import engine
 
 pytestmark = pytest.mark.slow
 
@@ -565,3 +566,43 @@ def test_a_generator_may_be_reminded_of_who_is_gone(split: Simulate) -> None:
         at_loss, later, _ = looking.seen
         moved[weight] = float((later - at_loss).norm())
     assert moved[1e6] < moved[0.0] / 2
+
+
+# -- moves and crashes, without training ---------------------------------------------------------
+
+
+class Counting(MdGanLockstep):
+    """Counts its iterations' messages, but neither trains nor scores."""
+
+    stretches: tuple[int, ...] = ()
+
+    def _iterate(self, count):
+        self.stretches += (count,)
+        self._count_iterations(count)
+
+    def score(self): ...
+
+
+@pytest.mark.always
+def test_discriminators_move_between_rounds_and_each_round_has_its_own_traffic(tmp_path):
+    run = engine(Counting, tmp_path, "algorithm=md-gan iterations=5")
+    run.run()
+    moves = [body.round for _, body in run.records.of(schema.VectorSent)]
+    assert moves == [1] * 3 + [2] * 3
+    own = [body for node, body in run.records.of(schema.Traffic) if node == COORDINATOR]
+    assert [body.sent["batches"].messages for body in own] == [6, 6, 3]
+    assert [body.received["feedback"].messages for body in own] == [6, 6, 3]
+    with_moments_bytes = 3 * 4 * THETA
+    assert run.kinds["move"] == schema.Tally(messages=6, payload_bytes=6 * with_moments_bytes)
+
+
+@pytest.mark.always
+def test_workers_are_lost_on_time_but_not_at_the_end_and_leave_no_checkpoint(tmp_path):
+    run = engine(Counting, tmp_path, "algorithm=md-gan iterations=6 coordinator.lose_every=3")
+    run.save("interrupted")
+    run.run()
+    assert run.stretches == (2, 1, 1, 2)
+    [(lost, _)] = run.records.of(schema.FaultInjected)
+    assert sorted(run.places.values()) == run.workers == sorted({*"012"} - {lost})
+    run.save("finished")
+    assert [node for node in "012" if run.directory.checkpoint(node).exists()] == run.workers

@@ -1,6 +1,7 @@
 """What simulated runs have in common: costs, the log, and when to save."""
 
 import itertools
+import math
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
@@ -8,8 +9,10 @@ from typing import Any
 
 import numpy as np
 import pytest
+import torch
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import read_settings
 from p2pgan.config.training import EngineConfig, ScoreConfig
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.record import schema
@@ -161,3 +164,91 @@ def test_a_run_is_rounds_with_what_is_due_after_each(idle: Make) -> None:
     more.run()
     rounds = ("round 1", "round 2", "round 3", "save", "round 4", "score")
     assert more.did == (*rounds, "measure", "last step")
+
+
+class Scripted(Idle):
+    """Has the next of some FIDs at each scoring, and diverges in the round `diverges`."""
+
+    fids: tuple[tuple[float, ...], ...] = ()
+    diverges = math.inf
+
+    @property
+    def generator(self):
+        return torch.tensor([math.nan if self.round >= self.diverges else 0.0])
+
+    def score(self) -> None:
+        super().score()
+        self.scores = [Scores(fid=fid, ms=1.0, samples=5) for fid in self.fids[self.round - 1]]
+        self.scored_round = self.round
+
+
+def scripted(run: Idle, fids, diverges=math.inf) -> Scripted:
+    made = Scripted(run.experiment, run.shares, run.directory, None, run.time_s, run.on_round)
+    made.fids, made.diverges, made.on_state = fids, diverges, note_state
+    return made
+
+
+def note_state(run: Idle) -> None:
+    run.did += ("state",)
+
+
+def test_patience_follows_the_mean_fid_and_leaves_a_state_to_resume(idle: Make) -> None:
+    run = scripted(idle(score=ScoreConfig(every=1, patience=1)), [(5, 5, 5), (1, 1, 14)])
+    run.run()
+    assert run.did == ("round 1", "score", "round 2", "score", "state")
+
+
+def test_a_diverged_run_is_scored_once_and_overwrites_nothing(idle: Make) -> None:
+    settings = {"engine": EngineConfig(checkpoint_every=1), "final": "average"}
+    run = scripted(idle(score=ScoreConfig(every=0), **settings), [(), (math.nan,) * 3], diverges=2)
+    run.run()
+    run.checkpoint()
+    run.offer_state()
+    assert run.is_diverged
+    assert run.did == ("round 1", "save", "state", "round 2", "score")
+
+
+def test_the_state_is_saved_before_the_last_round_and_never_after_it(idle: Make) -> None:
+    run = idle(score=ScoreConfig(every=0))
+    run.on_state = note_state
+    run.run()
+    run.checkpoint()
+    run.offer_state()
+    assert run.did == ("round 1", "round 2", "round 3", "state", "round 4", "score")
+
+
+def test_a_timed_checkpoint_saves_the_state_before_the_networks(idle: Make) -> None:
+    run = idle()
+    run.on_state = note_state
+    run.checkpoint()
+    assert run.did == ("state", "save")
+
+
+def test_a_restored_run_keeps_its_counts_scores_and_patience(idle: Make) -> None:
+    run, again = idle(), idle()
+    run.round, run.iterations, run.messages, run.bytes_total, run.scored_round = 3, 30, 9, 900, 2
+    run.kinds = {"mix": schema.Tally(messages=9, payload_bytes=900)}
+    run.costs, run.scores = Costs(train_s=2.0), [Scores(fid=3.0, ms=2.0, samples=20)]
+    for fid in (3.0, 4.0):
+        run.patience.note(fid)
+    again.restore(run.state())
+    names = ("round", "iterations", "messages", "bytes_total", "scored_round", "kinds", "costs")
+    for name in (*names, "scores"):
+        assert getattr(again, name) == getattr(run, name), name
+    assert (again.patience.lowest, again.patience.waited) == (3, 1)
+
+
+def test_a_runs_epsilon_is_the_largest_of_any_node(idle: Make) -> None:
+    run = idle()
+    assert run.epsilon is None
+    run._epsilon = {"0": 1.0, "1": 3.0, "2": None}.get
+    assert run.epsilon == 3
+
+
+@pytest.mark.parametrize(("iterations", "total"), [(None, 60), (55, 55)])
+def test_a_new_length_is_followed_and_stored(idle: Make, iterations, total) -> None:
+    run = idle()
+    run.directory.run_toml.write_text("iterations = 40\n")
+    run.replan(6, iterations)
+    assert (run.experiment.rounds, run.experiment.config.iterations) == (6, total)
+    assert read_settings(run.directory.run_toml)["iterations"] == total

@@ -9,8 +9,11 @@ from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.library.resuming import resumed
 from p2pgan.library.sources import Sources
 from p2pgan.record.parts import Lines
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.parallel import workers
+from tests.sim.lockstep.untrained import small_plan
 
 pytestmark = pytest.mark.slow
 
@@ -131,3 +134,34 @@ def test_a_damaged_or_missing_state_is_refused_and_the_log_stays(tmp_path):
 def test_a_running_simulation_is_refused(tmp_path, simulated):
     with pytest.raises(RecordError, match="already running"):
         simulated(on_round=lambda _: resume(tmp_path))
+
+
+@pytest.fixture
+def stored(tmp_path):
+    """A directory with the state of two processes."""
+    directory, data = RunDirectory(tmp_path), snapshot.data_digest(small_plan("overlay=complete"))
+    head = snapshot.Head(ranks=2, data=data, records=7, wall_s=1.5, samples=[])
+    snapshot.write(directory, head, [("0/0", b"first"), ("1/0", b"second"), ("1/1", b"third")])
+    return directory
+
+
+@pytest.mark.always
+def test_each_process_reads_its_own_pieces_in_order(stored):
+    with snapshot.opened(stored, small_plan("overlay=complete"), 1, 2) as (head, pieces):
+        assert (head.records, next(pieces), next(pieces)) == (7, b"second", b"third")
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("settings", "ranks", "said"),
+    [
+        ("overlay=complete", 1, "the run used 2"),
+        ("overlay=star", 2, "overlay changed"),
+        ("overlay=complete partition=by-class", 2, "split among nodes"),
+        ("overlay=complete", 2, "unreadable"),  # it lacks a second piece
+    ],
+)
+def test_a_state_that_does_not_fit_the_run_is_refused(stored, settings, ranks, said):
+    opened = snapshot.opened(stored, small_plan(settings), 0, ranks)
+    with pytest.raises(CheckpointError, match=said), opened as (_, pieces):
+        list(pieces)

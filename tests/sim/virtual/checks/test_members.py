@@ -1,5 +1,6 @@
 """A link whose state contradicts the world is found."""
 
+import math
 from pathlib import Path
 
 import pytest
@@ -7,7 +8,9 @@ import pytest
 from p2pgan.config.daemon import MembershipConfig
 from p2pgan.errors import CheckFailed
 from p2pgan.protocol.links.handshake import Outward
+from p2pgan.sim.virtual.checks.invariant import OutageHistory
 from p2pgan.sim.virtual.checks.members import HEALED_S, active_views, pieces
+from p2pgan.sim.virtual.faults import Outage
 from tests.sim.virtual.trials import Recorded
 
 pytestmark = pytest.mark.slow
@@ -60,3 +63,32 @@ def test_partial_views_that_stay_wrong_are_found(tmp_path: Path, forget: str, fl
     recorded.checkers._look()
     with pytest.raises(CheckFailed, match=flaw):
         recorded.checkers._look()
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("views", "count"),
+    [
+        ({"a": "b", "b": "ac", "c": "b"}, 1),
+        ({"a": "b", "b": "ac", "c": ""}, 2),
+        ({"a": "b", "b": "c", "c": "az"}, 3),
+    ],
+)
+def test_only_nodes_that_list_each_other_are_connected(views, count) -> None:
+    assert pieces(views) == count
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("kind", "during"), [("freeze", (math.inf, 0)), ("crash", (5, 0)), ("partition", (5, math.inf))]
+)
+def test_time_limits_start_anew_when_a_fault_ends(kind, during) -> None:
+    history, outage = (
+        OutageHistory("ab", 0),
+        Outage(kind=kind, nodes=frozenset("a"), from_s=5, to_s=9),
+    )
+    history.injected(5, outage, "begins")
+    assert (history.since_s("a"), history.whole_since_s()) == during
+    history.injected(9, outage, "ends")
+    assert (history.since_s("a"), history.since_s("b")) == (9, 0)
+    assert history.whole_since_s() == (9 if kind == "partition" else 0)
