@@ -79,3 +79,18 @@ def test_without_a_gan_with_all_the_data_there_is_nothing_to_hold_others_against
     assert goal_of(several.groups, curves) is None
     assert costs_text(several, curves) == ""
     assert costs_document(several, curves) == []
+
+
+def test_the_goal_is_the_median_of_the_last_finite_centralized_scores(several):
+    curves = curves_of(several, [curve(1)])
+    curves[several.groups[0].key] = [curve(5, 100, None), curve(5, 110), curve(5, 900)]
+    assert goal_of(several.groups, curves) == 110
+
+
+def test_a_method_is_held_against_the_centralized_run_of_its_own_setting(comparison, add):
+    for size in (8, 16):
+        add("centralised", 1, size=size)
+        add("gossip", 2, size=size)
+    found = read(comparison)
+    curves = {group.key: [curve(10 * group.vary["size"])] for group in found.groups}
+    assert [row["centralised_fid"] for row in costs_document(found, curves)] == [80, 160]

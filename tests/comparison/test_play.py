@@ -1,6 +1,7 @@
 """A grid is run once, gone on with, extended, and never mixed with another."""
 
 import fcntl
+import json
 import re
 import shutil
 import signal
@@ -12,18 +13,22 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import tomli_w
 
 from p2pgan.comparison import play as compare_module
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.grid import Grid, PlannedRun, irrelevant, varied
 from p2pgan.comparison.play import LOCK, compare
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import to_tables
 from p2pgan.config.training import EngineConfig, ScoreConfig
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.sim.output import Finished
 
 pytestmark = pytest.mark.slow
 
@@ -360,3 +365,75 @@ def test_what_a_grid_leaves_at_its_base_value_changes_no_run(tmp_path: Path, nam
     ]
     assert ends[0]["scores"] == ends[1]["scores"]
     assert ends[0]["consensus"] == ends[1]["consensus"]
+
+
+@pytest.fixture
+def stops(monkeypatch):
+    """Replaces training by writing a run's files. Returns the runs to interrupt, by name."""
+    names = set()
+
+    def pretend(config, data_dir, path, *callbacks):
+        directory = RunDirectory(path)
+        summary = {"run": path.name, "interrupted": path.name in names}
+        path.mkdir(parents=True)
+        directory.run_toml.write_text(tomli_w.dumps(to_tables(config)))
+        directory.summary.write_text(json.dumps(summary))
+        directory.state.touch()
+        return Finished(directory, summary, False)
+
+    monkeypatch.setattr(compare_module, "simulate", pretend)
+    monkeypatch.setattr(
+        compare_module, "prepared", lambda config, _: types.SimpleNamespace(config=config)
+    )
+    monkeypatch.setattr(compare_module, "commit", lambda: "abc")
+    return names
+
+
+ONE = Grid(algorithms=("gossip",), nodes=(2,))
+
+
+@pytest.mark.always
+def test_only_the_interrupted_and_the_missing_runs_are_trained_again(out: Path, stops) -> None:
+    log = Log()
+    stops.add(ALL[1])
+    assert compare(BASE, GRID, ComparisonDirectory(out), Path(), log)
+    assert log.was_started == ALL[:2]
+    stops.clear()
+    log = run(out)
+    assert (log.finished, log.was_started, log.was_replaced) == (1, ALL[1:], [ALL[1]])
+    assert sorted(path.name for path in (out / "runs").iterdir()) == sorted(ALL)
+    assert not RunDirectory(out / "runs" / ALL[0]).state.exists()
+
+
+@pytest.mark.always
+def test_a_new_seed_on_another_machine_keeps_the_earlier_runs(out: Path, stops) -> None:
+    run(out, ONE)
+    other = varied(BASE, {"engine.threads": 2})
+    log = run(out, Grid(algorithms=("gossip",), nodes=(2,), seeds=(1,)), other)
+    assert log.was_started == ["gossip-n2-s1"]
+    assert [cell.seed for cell in ComparisonDirectory(out).read().cells] == [0, 1]
+
+
+@pytest.mark.always
+def test_runs_with_other_settings_are_never_mixed_in(out: Path, stops) -> None:
+    run(out, ONE)
+    later = Grid(algorithms=("gossip",), nodes=(2,), seeds=(1,))
+    assert "`iterations` from `4` to `6`" in complaint(out, later, varied(BASE, {"iterations": 6}))
+    wider = Grid(algorithms=("gossip",), nodes=(2,), vary={"iterations": (4, 6)})
+    assert "does not vary `iterations`" in complaint(out, wider)
+    stored = out / "runs/gossip-n2-s0/run.toml"
+    stored.write_text(stored.read_text().replace("iterations = 4", "iterations = 8"))
+    assert "`iterations` from `8` to `4`" in complaint(out, ONE)
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(("seed", "name"), [(0, "notes.txt"), (1, "run.toml")])
+def test_a_users_files_in_the_place_of_a_run_are_kept(out: Path, stops, seed, name) -> None:
+    run(out, ONE)
+    place = out / f"runs/gossip-n2-s{seed}"
+    shutil.rmtree(place, ignore_errors=True)
+    place.mkdir()
+    (place / name).write_text("mine")
+    assert "did not create" in complaint(
+        out, Grid(algorithms=("gossip",), nodes=(2,), seeds=(seed,))
+    )

@@ -122,3 +122,11 @@ def test_a_key_that_does_not_matter_fits_any_value() -> None:
 def test_no_comparison(comparison: ComparisonDirectory) -> None:
     with pytest.raises(RecordError, match="no such folder"):
         read(comparison)
+
+
+@pytest.mark.parametrize(
+    "broken", [{"scores": {"ms": {"mean": None}}}, {"quality": {"fid": {"mean": None}}}]
+)
+def test_any_final_score_that_is_not_finite_marks_a_run_as_diverged(comparison, add, broken):
+    add("gossip", 3, summary=summary(10.0, **broken))
+    assert read(comparison).rows[0].state == "diverged"

@@ -17,6 +17,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import RecordError
 from p2pgan.record.rundir import Log, records_of
 from p2pgan.record.schema import Record
+from tests.comparison.summaries import summary
 
 pytestmark = pytest.mark.slow
 
@@ -167,3 +168,16 @@ def test_single_networks_are_compared_by_loss_and_accuracy(tmp_path):
     for path in [*map(directory.table, TABLES), directory.figures / "scores.txt"]:
         assert "accuracy" in path.read_text().lower()
         assert not re.search(r"(?i)(\b|_)(fid|ms|gan|real)\b", path.read_text()), path
+
+
+@pytest.mark.always
+def test_a_log_that_ends_before_its_summary_is_named_but_stays_in_the_table(
+    comparison, add, monkeypatch
+):
+    monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
+    add("gossip", 2, summary=summary(7.0) | {"iterations": 41})
+    results = write_results(comparison)
+    [told] = results.damaged
+    assert "the log ends after 40 of 41 iterations" in told
+    assert "| gossip | 7 |" in results.overview
+    assert results.paths == [*map(comparison.table, TABLES)]

@@ -1,6 +1,7 @@
 """A job trains what its order says, or says why not."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -8,7 +9,9 @@ import torch
 
 from p2pgan.comparison.cluster import job
 from p2pgan.comparison.grid import Grid, plan
+from p2pgan.comparison.locks import try_lock
 from p2pgan.config.run import RunConfig
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.own_code.loading import admit
 from tests.comparison.cluster.given import PAIR
 
@@ -44,3 +47,37 @@ def test_a_local_job_stops_when_its_order_is_withdrawn(order, monkeypatch):
     monkeypatch.setattr(job, "admit", lambda *_: order.unlink())
     assert job.main(str(order)) == job.EXIT_STOPPED
     assert b'"interrupted": true' in Path("run/summary.json").read_bytes()
+
+
+@pytest.fixture
+def plain_order(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(torch, "set_num_threads", lambda _: None)
+    (planned,) = plan(RunConfig(), Grid(algorithms=("gossip",), nodes=(2,)))
+    made = job.order_of(planned, Path("run"), Path("data"), is_local=True)
+    (tmp_path / "0.order").write_bytes(msgspec.msgpack.encode(made))
+    return tmp_path / "0.order"
+
+
+@pytest.mark.parametrize(
+    ("is_interrupted", "status", "said"),
+    [(False, 0, "finished"), (True, 130, "stopped before its end")],
+)
+def test_the_exit_status_says_whether_the_run_is_whole(
+    plain_order, tmp_path, monkeypatch, capsys, is_interrupted, status, said
+):
+    done = SimpleNamespace(
+        directory=RunDirectory(tmp_path), summary={"interrupted": is_interrupted}
+    )
+    done.directory.state.touch()
+    monkeypatch.setattr(job, "simulate", lambda *_: done)
+    assert job.main(str(plain_order)) == status
+    assert capsys.readouterr().err.splitlines()[-1] == said
+    assert not done.directory.state.exists()
+
+
+def test_an_order_that_another_job_holds_is_not_trained_twice(plain_order, monkeypatch):
+    monkeypatch.setattr(job, "simulate", lambda *_: pytest.fail("it has trained"))
+    with job.lock_of(plain_order).open("wb") as file:
+        assert try_lock(file)
+        assert job.main(str(plain_order)) == job.EXIT_STOPPED
