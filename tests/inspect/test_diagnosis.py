@@ -11,6 +11,8 @@ import numpy as np
 import pytest
 
 from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.inspect._diagnosis.findings import Diagnosis, Finding
+from p2pgan.inspect._diagnosis.links import Link
 from p2pgan.inspect.exports.graph import graph_of
 from p2pgan.inspect.report.page import report
 from p2pgan.inspect.summary import summarise
@@ -339,3 +341,159 @@ def test_a_site_of_a_study_names_the_one_whose_pace_it_keeps(tmp_path: Path) -> 
     run = as_daemons([{"node": "a", "time_s": 0} | row for row in rows], tmp_path, {"a": 0})
     (finding,) = summarise(run).diagnosis.findings
     assert (finding.nodes, finding.costs_only_time) == (["c"], True)
+
+
+# -- single rules, on short synthetic logs ----------------------------------------
+
+
+def life(node, train_s=2, rounds=10, from_s=0, reason="finished") -> list[Row]:
+    """Returns the records of a node that makes one iteration in a round, and never waits."""
+    rows: list[Row] = [{"kind": "node_started", "time_s": from_s}]
+    for number in range(1, rounds + 1):
+        made = {"round": number, "iterations": number, "train_s": train_s}
+        rows.append({"kind": "round_finished", "time_s": from_s + number * train_s, **made})
+    end = {"kind": "node_stopped", "reason": reason, "iterations": rounds, "rounds": rounds}
+    rows += [end | {"time_s": rows[-1]["time_s"]}] if reason else []
+    return [row | {"node": node} for row in rows]
+
+
+def vectors(sender, receiver, count, fate="vector_received", **more) -> list[Row]:
+    """Returns the records of a vector in each second. A lost one is dropped by its sender."""
+    rows = []
+    for number in range(1, count + 1):
+        name = f"{sender}.{receiver}.{fate}.{number}"
+        vector = {"time_s": number, "round": number, "nets": ["G"], "exchange": name, "bytes": 9}
+        sent = vector | {"kind": "vector_sent", "node": sender, "peer": receiver}
+        ends = {} if more.get("reason") == "unacknowledged" else {"node": receiver, "peer": sender}
+        rows += [sent, sent | ends | {"kind": fate} | more]
+    return rows
+
+
+def lost(sender, receiver, count) -> list[Row]:
+    return vectors(sender, receiver, count, "vector_dropped", reason="unacknowledged")
+
+
+def diagnosed(folder: Path, *parts: list[Row], **config: Any) -> Diagnosis:
+    rows = sorted((row for part in parts for row in part), key=lambda row: row["time_s"])
+    config["algorithm"] = "gossip"
+    start = {"kind": "run_started", "config": config, "versions": {}, "time_s": 0}
+    nodes = dict.fromkeys(sorted({row["node"] for row in rows}), 0.0)
+    return summarise(as_daemons([start, *rows], folder, nodes)).diagnosis
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("times_s", "slow"),
+    [((2, 2, 3), ""), ((2, 2, 4), "c"), ((2, 4, 12), "cb"), ((2, 8, 8), "bc")],
+)
+def test_a_machine_is_slow_against_those_that_keep_up(tmp_path, times_s, slow):
+    findings = diagnosed(tmp_path, *map(life, "abc", times_s)).findings
+    assert [(one.kind, one.nodes) for one in findings] == [("slow_node", [*slow])] * bool(slow)
+
+
+@pytest.mark.always
+def test_a_slow_machine_costs_training_only_under_a_time_limit(tmp_path):
+    fixed = diagnosed(tmp_path / "fixed", life("a"), life("b", 8))
+    timed = diagnosed(tmp_path / "timed", life("a", 2, 16), life("b", 8, 4), minutes=1)
+    assert [one.costs_only_time for one in fixed.findings + timed.findings] == [True, False]
+    assert "4.0 times slower" in fixed.findings[0].what
+    assert timed.findings[0].severity == pytest.approx(3 / 4 / 2)
+    assert [site.share for site in timed.sites] == pytest.approx([0.8, 0.2])
+    assert [site.training_s for site in fixed.sites] == [20, 80]
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("rows", "how", "away_s"),
+    [
+        (life("b", rounds=5, from_s=10), "started late", 10),
+        (life("b", rounds=3, reason="interrupted"), "stopped early", 14),
+        (life("b", rounds=2, reason="") + life("b", rounds=3, from_s=14), "was down until", 10),
+        (life("b", rounds=8, from_s=4), "", None),  # for fewer than three rounds
+        (life("b", rounds=3), "", None),  # it has finished
+        (life("b", rounds=3, reason=""), "", None),  # it may be in a long scoring
+    ],
+)
+def test_an_absence_is_named_by_its_kind_and_measured(tmp_path, rows, how, away_s):
+    diagnosis = diagnosed(tmp_path, life("a"), rows)
+    absent = [one for one in diagnosis.findings if one.kind == "absent_node"]
+    assert [(one.nodes, how in one.what) for one in absent] == [(["b"], True)] * bool(how)
+    assert all(one.severity == pytest.approx(away_s / 20) for one in absent)
+    assert [site.absent_s for site in diagnosis.sites] == [None, away_s]
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("saved", "costs"), [(0, ["6 iterations"]), (4, ["2 iterations"]), (6, [])]
+)
+def test_a_restart_discards_the_iterations_since_the_checkpoint(tmp_path, saved, costs):
+    restored = {"kind": "checkpoint_restored", "path": "p", "iterations": saved}
+    again = [restored | {"node": "a", "time_s": 13}, *life("a", rounds=0, from_s=13, reason="")]
+    findings = diagnosed(tmp_path, life("a", rounds=6, reason=""), again).findings
+    assert [one.cost for one in findings] == costs
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("rows", "wanted"),
+    [
+        (lost("a", "b", 2), [("dead_link", [("a", "b")])]),
+        (lost("b", "a", 3) + vectors("a", "b", 1), [("one_way_link", [("b", "a")])]),
+        (lost("a", "b", 3) + vectors("a", "b", 9), [("lossy_link", [("a", "b")])]),
+        (lost("a", "b", 3) + vectors("a", "b", 18), []),
+        (vectors("a", "b", 5, "vector_dropped", reason="norm"), [("discarded", ["a"])]),
+        (vectors("a", "b", 4, "vector_dropped", reason="norm"), []),
+        (vectors("a", "b", 5, "vector_dropped", reason="not better"), []),
+    ],
+)
+def test_the_fate_of_its_vectors_decides_a_links_finding(tmp_path, rows, wanted):
+    findings = diagnosed(tmp_path, life("a"), life("b"), rows).findings
+    assert [(one.kind, one.nodes or one.links) for one in findings] == wanted
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(("score_s", "kinds"), [(50, []), (70, ["scoring"])])
+def test_scoring_is_no_waiting_and_is_named_beyond_a_minute(tmp_path, score_s, kinds):
+    scores = {"kind": "scores", "node": "a", "round": 10, "iterations": 10, "samples": 9, "fid": 9}
+    diagnosis = diagnosed(tmp_path, life("a", reason=""), [scores | {"time_s": 20 + score_s}])
+    assert [one.kind for one in diagnosis.findings] == kinds
+    assert [(site.scoring_s, site.waiting_s) for site in diagnosis.sites] == [(score_s, 0)]
+
+
+def link_with(arrived, lost, down_s=0.0) -> Link:
+    times = {"together_s": 100, "down_s": down_s, "transfer_s": 2.5, "latency_s": 0.5}
+    return Link(ends=("a", "b"), arrived=arrived, lost=lost, size_bytes=10**6, **times)
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("link", "loss"),
+    [
+        (link_with((0, 0), (1, 0)), 0),
+        (link_with((0, 0), (0, 0), down_s=51), 1),
+        (link_with((0, 0), (0, 0), down_s=49), 0),
+        (link_with((1, 0), (1, 1), down_s=90), 0),
+        (link_with((5, 4), (1, 2)), 0.25),
+    ],
+)
+def test_a_links_loss_leaves_out_accidents_and_its_bandwidth_the_latency(link, loss):
+    assert (link.loss, link.mbps) == (loss, pytest.approx(4))
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("severity", "costs_only_time", "remedy", "is_kept"),
+    [
+        (0.5, False, "more `--minutes`", False),
+        (0.5, False, "more `--iterations`", False),
+        (0.5, False, "another `--model`", True),
+        (0.5, True, "more `--iterations`", True),
+        (0.0, False, "more `--iterations`", True),
+    ],
+)
+def test_more_training_is_not_advised_while_training_is_lost(
+    severity, costs_only_time, remedy, is_kept
+):
+    words = dict.fromkeys(("what", "cost", "remedy"), "")
+    finding = Finding(kind="slow_node", severity=severity, costs_only_time=costs_only_time, **words)
+    assert (Diagnosis(findings=[finding]).advice(remedy) == remedy) == is_kept

@@ -8,9 +8,11 @@ from typer.testing import CliRunner
 from p2pgan.cli.app import app
 from p2pgan.record.history import RunHistory
 from p2pgan.record.schema import (
+    Averaged,
     FaultInjected,
     NodeStarted,
     NodeStopped,
+    PeerLost,
     RoundFinished,
     RunStarted,
     Scores,
@@ -115,3 +117,115 @@ def test_the_terminal_the_summary_and_the_report_agree(tmp_path, clock):
     printed(f"logs report {run} --out {tmp_path}/report.html")
     for shown in (at_end, printed(f"logs summary {run}"), (tmp_path / "report.html").read_text()):
         assert stored["verdict"]["title"] in shown
+
+
+@pytest.fixture
+def history_of(tmp_path, write):
+    """The history of a log in which `a` and `b` have started."""
+
+    def of(*lines, config=None, **started):
+        start = RunStarted(config=config or {}, versions={}, **started)
+        write(tmp_path / "log", [("", start), *((one, NodeStarted()) for one in "ab"), *lines])
+        return RunHistory.of(tmp_path / "log")
+
+    return of
+
+
+def stop(node, reason="finished"):
+    return node, NodeStopped(reason=reason, iterations=10, rounds=1)
+
+
+def score(node, fid, iterations=10, samples=50, **more):
+    return node, Scores(round=1, iterations=iterations, fid=fid, samples=samples, **more)
+
+
+def losses(node, loss):
+    return node, RoundFinished(round=1, iterations=10, loss_d=loss, loss_g=loss)
+
+
+CRASH = ("b", FaultInjected(fault="crash"))
+SILENT = ("a", PeerLost(peer="b", reason="silent"))
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_live", "standing", "gone"),
+    [
+        ([], False, "silent", ""),
+        ([stop("a")], True, "running", ""),
+        ([SILENT, stop("a")], True, "finished", "b"),
+        ([SILENT, losses("b", 1.0), stop("a")], True, "running", ""),
+        ([("a", PeerLost(peer="b", reason="left")), stop("a")], True, "running", ""),
+        ([CRASH, stop("a")], True, "finished", "b"),
+        ([CRASH, ("b", NodeStarted()), stop("a")], True, "running", ""),
+        ([stop("b", "crash"), stop("a")], True, "finished", ""),
+        ([stop("b", "interrupted"), SILENT, stop("a")], True, "stopped", ""),
+    ],
+)
+def test_a_run_is_over_when_every_node_has_stopped_or_died(
+    history_of, lines, is_live, standing, gone
+):
+    history = history_of(*lines)
+    assert (history.standing(is_live=is_live), history.gone) == (standing, {*gone})
+
+
+@pytest.mark.parametrize(
+    ("lines", "diverged"),
+    [
+        ([losses("a", None)], ""),  # it may not train at all
+        ([losses("a", 1.0), losses("a", None)], "a"),
+        ([losses("coordinator", 1.0), losses("coordinator", None)], ""),
+        ([score("a", None)], "a"),
+        ([score("a", None, samples=0)], ""),
+        ([score("a", None), score("a", 9.0)], ""),
+        ([score("a", None), ("a", NodeStarted())], ""),
+    ],
+)
+def test_a_node_is_diverged_from_its_first_lost_figure_until_it_recovers(
+    history_of, lines, diverged
+):
+    assert history_of(*lines).diverged == {*diverged}
+
+
+def test_an_interrupted_run_is_not_said_to_have_failed(history_of):
+    ends = stop("a", "interrupted"), stop("b")
+    said = history_of(score("a", 900), score("a", 328, 20), *ends, real_fid=10.0).verdict()
+    assert (said.standing, said.trend, said.tone) == ("stopped", "far", "warn")
+    assert (said.first_fid, said.lowest_fid) == (900, 328)
+
+
+def test_a_last_step_replaces_the_last_score_but_is_no_point_of_the_curve(history_of):
+    history = history_of(score("a", 90), score("a", 20, 20), score("a", 30, 20, after="average"))
+    assert [point.fid.mean for point in history.points()] == [90, 20]
+    assert (history.verdict().fid.mean, history.verdict().lowest_fid) == (30, 30)
+
+
+def averaged(origins):
+    lines = [(node, Averaged(origin=one, nodes=2)) for node, one in zip("ab", origins, strict=True)]
+    return [*lines, score("a", 20, after="average"), score("b", 30, after="average")]
+
+
+@pytest.mark.parametrize(
+    ("config", "lines", "why"),
+    [
+        ({"dataset": "own"}, [], "own test images"),
+        ({"dataset": "sites:x"}, [], "own test images"),
+        ({"dataset": "sites:x", "score": {"all_sites": True}}, [], ""),
+        ({}, [score("b", 30, samples=60)], "numbers of samples"),
+        ({}, averaged("aa"), "same generator"),
+        ({}, averaged("ab"), ""),
+    ],
+)
+def test_nodes_are_ranked_only_if_a_lower_score_means_a_better_generator(
+    history_of, config, lines, why
+):
+    said = history_of(score("a", 20), score("b", 30), *lines, config=config).verdict()
+    assert why in said.unranked
+    assert (said.best and said.best.id) == (None if why else "a")
+
+
+def test_class_counts_of_sites_are_put_in_one_order(history_of):
+    shards = {"b": Shard(classes=[3, 4])}
+    other = RunStarted(config={}, versions={}, shards=shards, class_names=["z", "x"])
+    history = history_of(("b", other), shards={"a": Shard(classes=[1, 2])}, class_names=["x", "y"])
+    names, held = history.shards()
+    assert (names, held["a"].classes, held["b"].classes) == ([*"xyz"], [1, 2, 0], [4, 0, 3])

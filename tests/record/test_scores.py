@@ -5,7 +5,7 @@ import pytest
 from p2pgan.record import schema, scores
 from p2pgan.record.reader import read
 from p2pgan.record.schema import Scores
-from p2pgan.record.scores import LatestScores, ScoreCurve
+from p2pgan.record.scores import LatestScores, OfAll, ScoreCurve, moment_of, score_statistics
 
 
 def filled() -> ScoreCurve:
@@ -100,3 +100,33 @@ def test_a_killed_daemon_leaves_the_scores_of_its_checkpoint(after):
 
 def test_a_killed_daemon_without_a_checkpoint_leaves_none(after):
     assert after(UP, scored(20)).without({"a"}) == {}
+
+
+def test_a_killed_daemon_that_had_diverged_does_not_flatter_the_mean(after):
+    diverged = Scores(round=1, iterations=80, fid=None, samples=9)
+    assert after(*LIFE, diverged).without({"a"}) == {"a": diverged}
+
+
+def test_a_point_has_the_most_iterations_and_the_fewest_samples_of_its_nodes():
+    curve = ScoreCurve()
+    curve.add(5, "a", Scores(round=1, iterations=10, fid=1.0, samples=90))
+    curve.add(5, "b", Scores(round=1, iterations=30, fid=5.0, samples=50))
+    point = curve.points()[5]
+    assert (point.iterations, point.samples, point.fid.mean, point.fid.std) == (30, 50, 3, 2)
+
+
+def test_a_late_record_of_an_earlier_moment_is_not_a_nodes_last_score():
+    curve = filled()
+    curve.add(100, "0", scored(100))
+    assert curve.last()["0"].iterations == 200
+
+
+def test_pooled_scores_claim_only_the_smallest_pool():
+    pooled = [OfAll(4.0, nodes=3, images=90), OfAll(6.0, nodes=2, images=100)]
+    found = score_statistics([(1.0, 2.0), (3.0, 2.0)], 50, pooled)["fid_all"]
+    assert (found["mean"], found["nodes"], found["images"]) == (5, 2, 100)
+
+
+@pytest.mark.parametrize(("share", "every", "moment"), [(0.6, 2, 7), (0.6, None, 2), (-1, None, 0)])
+def test_scores_are_grouped_by_round_or_else_by_the_share_of_time(share, every, moment):
+    assert moment_of(7, share, every, times=4) == moment

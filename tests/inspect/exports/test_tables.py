@@ -92,3 +92,19 @@ def test_without_duckdb_it_says_what_to_install(
     with pytest.raises(ConfigError, match=r"pip install 'p2pgan\[export\]'"):
         write_parquet(run, tmp_path / "tables")
     assert not (tmp_path / "tables").exists()
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "wanted"),
+    [
+        ("scores", "fid", "DOUBLE"),
+        ("scores", "iterations", "BIGINT"),
+        ("scores", "wall", "TIMESTAMPTZ"),
+        ("node_degraded", "is_degraded", "BOOLEAN"),
+        ("recognition", "classes", "DOUBLE[]"),
+        ("consensus", "distances", "MAP(VARCHAR, DOUBLE)"),
+        ("run_started", "config", "VARCHAR"),
+    ],
+)
+def test_a_column_has_the_type_of_its_field(kind, name, wanted):
+    assert columns(kind)[name] == wanted

@@ -7,10 +7,17 @@ from pathlib import Path
 import pytest
 
 from p2pgan.inspect.report.collected import ReportData
-from p2pgan.inspect.report.verdict import SILENT_AFTER_S, RunStatus, state_of, verdict
+from p2pgan.inspect.report.verdict import SILENT_AFTER_S, RunStatus, diverged_of, state_of, verdict
 from p2pgan.inspect.summary import summarise
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import Body, FaultInjected, NodeStarted, NodeStopped, RoundFinished
+from p2pgan.record.schema import (
+    Body,
+    FaultInjected,
+    NodeStarted,
+    NodeStopped,
+    RoundFinished,
+    Scores,
+)
 
 Lines = list[tuple[str, Body]]
 
@@ -82,3 +89,19 @@ def test_how_nodes_do(tmp_path: Path, write: Callable[[Path, Lines], None]) -> N
     assert states == ["ended", "stopped", "up"]
     assert state_of(nodes[2], "finished", has_log=True) == "gone"
     assert state_of(nodes[2], "finished", has_log=False) == "unheard"
+
+
+def test_a_crashed_node_is_gone_but_a_coordinator_needs_no_stop(tmp_path, write):
+    coordinator = ("coordinator", RoundFinished(round=1, iterations=20))
+    write(tmp_path / "log", [*UP, coordinator, _end("a", "crash"), _end("b")])
+    nodes = {node.node: node for node in summarise(tmp_path / "log").nodes}
+    assert state_of(nodes["a"], "running", has_log=True) == "gone"
+    assert state_of(nodes["coordinator"], "finished", has_log=True) == "ended"
+    assert state_of(nodes["coordinator"], "silent", has_log=True) == "gone"
+
+
+def test_diverged_nodes_are_counted_among_those_with_scores(tmp_path, write):
+    fids = {"a": None, "b": 9.0, "c": 8.0}
+    scores = [(one, Scores(round=1, iterations=20, fid=fids[one], samples=5)) for one in fids]
+    write(tmp_path / "log", [*UP, ("d", NodeStarted()), *scores])
+    assert diverged_of(summarise(tmp_path / "log")) == (1, 3)

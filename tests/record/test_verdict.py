@@ -1,0 +1,94 @@
+"""The rules by which a series of FIDs becomes a trend, a tone and advice."""
+
+import math
+
+import pytest
+
+from p2pgan.record._young import too_short
+from p2pgan.record.schema import Shard
+from p2pgan.record.verdict import SWAP_HINT, are_uneven, in_steps, judged, remedy, trend
+
+LEVEL = [900, 500, 60, 60, 60, 60]
+UNEVEN = [Shard(images=100, classes=[100, 0]), Shard(images=100, classes=[0, 100])]
+
+
+@pytest.mark.parametrize(
+    ("fids", "real_fid", "wanted"),
+    [
+        ([100, math.nan], None, "diverged"),
+        ([math.nan, 100], None, "unknown"),
+        ([100, math.inf, 50], None, "learning"),
+        ([100, 20, 61], None, "worse"),
+        ([100, 20, 59], None, "learning"),  # less than half of the gain is lost
+        ([100, 121], None, "worse"),
+        ([100, 119], None, "flat"),
+        ([100, 91], None, "flat"),
+        ([100, 89], None, "learning"),
+        ([100, 100], 34, "plateau"),
+        ([100, 100], 33, "flat"),
+        (LEVEL, 13, "plateau"),
+        (LEVEL, 11, "far"),
+        ([900, 500, 60, 60, 56, 56], 11, "learning"),
+    ],
+)
+def test_the_trend_turns_at_its_thresholds(fids, real_fid, wanted):
+    assert trend(fids, real_fid) == wanted
+
+
+@pytest.mark.parametrize(
+    ("fids", "is_over", "wanted"),
+    [
+        ([900, 50], True, ("learning", "good")),
+        ([900, 100], True, ("far", "warn")),
+        ([900, 101], True, ("failed", "bad")),
+        ([900], True, ("unknown", "")),
+        ([900, math.inf], True, ("diverged", "bad")),
+        ([200, 200], False, ("flat", "warn")),
+        ([20, 40], True, ("worse", "bad")),
+    ],
+)
+def test_only_a_run_that_has_ended_with_a_trend_can_have_failed(fids, is_over, wanted):
+    assert judged(fids, 10, is_over=is_over) == wanted
+
+
+def test_smoothing_averages_each_tenth_but_keeps_both_ends():
+    curve = [(1, 90.0), (2, 80.0), (9, 60.0), (10, 50.0), (95, 30.0), (100, 20.0)]
+    assert in_steps(curve) == [90, 70, 50, 30, 20]
+
+
+@pytest.mark.parametrize(
+    ("fids", "settings", "shards", "has_attackers", "said"),
+    [
+        ([9, 90], {"robust": {"generator": "mean"}}, [], True, "attackers"),
+        ([9, 90], {"robust": {"generator": "median"}}, [], True, "lower `train.learning_rate`"),
+        ([9, 90], {"robust": {"generator": "mean"}}, UNEVEN, False, "lower `train.learning_rate`"),
+        ([90, 9], {"algorithm": "gossip"}, UNEVEN, False, SWAP_HINT),
+        ([90, 9], {"algorithm": "gossip-swap"}, UNEVEN, False, "longer, with more `--iterations`"),
+        ([90, 9], {"minutes": 5}, [], False, "longer, with more `--minutes`"),
+        ([90, 90], {"defaults": "plain"}, [], False, "default settings"),
+        ([90, 90], {}, [], False, "another `--model`"),
+    ],
+)
+def test_the_advice_is_for_the_likeliest_cause(fids, settings, shards, has_attackers, said):
+    assert said in remedy(fids, {"model": "mlp-digits"} | settings, shards, has_attackers)
+
+
+@pytest.mark.parametrize(
+    ("shards", "wanted"),
+    [
+        ([Shard(images=100), Shard(images=200)], False),
+        ([Shard(images=100), Shard(images=201)], True),
+        ([Shard(images=100), Shard(images=900, is_private=True)], False),
+        ([Shard(classes=[7, 3]), Shard(classes=[3, 7])], False),  # as by chance
+        ([Shard(classes=[700, 300]), Shard(classes=[300, 700])], True),
+        ([Shard(classes=[580, 420]), Shard(classes=[420, 580])], False),
+    ],
+)
+def test_shards_are_uneven_by_size_or_by_classes_beyond_chance(shards, wanted):
+    assert are_uneven(shards) == wanted
+
+
+def test_a_time_limit_that_is_too_short_names_one_that_suffices():
+    assert too_short(2, 100, done=200) == []
+    assert too_short(2, 100)[0].endswith("`--minutes 6`, or a smaller `--size`")
+    assert too_short(2, 100, done=100, other_s=30)[0].endswith("`--minutes 5`")
