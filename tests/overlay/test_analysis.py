@@ -9,7 +9,9 @@ from hypothesis import strategies as st
 
 from p2pgan.overlay.analysis import (
     CONNECTIVITY_COST_MAX,
+    consensus_rounds,
     metropolis_hastings,
+    overlay_gap,
     push_rounds,
     spectral_gap,
     stats,
@@ -202,3 +204,26 @@ def test_a_large_overlay_needs_no_dense_matrix(monkeypatch: pytest.MonkeyPatch) 
     assert found.push_rounds == pytest.approx(1500, rel=0.02)
     apart = stats(Overlay("apart", nx.empty_graph(1500)), rng())
     assert (apart.spectral_gap, apart.consensus_rounds, apart.push_trials) == (0, None, 0)
+
+
+@pytest.mark.parametrize(("gap", "rounds"), [(0, None), (0.5, 10), (0.95, 3), (1, 1)])
+def test_consensus_takes_the_rounds_that_leave_a_thousandth(gap, rounds) -> None:
+    assert consensus_rounds(gap) == rounds
+
+
+@pytest.mark.parametrize(("edges", "gap"), [("ab bc cd da", 2 / 3), ("ab cd", 0)])
+def test_the_sparse_gap_is_exact_for_a_ring_and_for_pieces(monkeypatch, edges, gap) -> None:
+    monkeypatch.setattr("p2pgan.overlay.analysis.DENSE_NODES_MAX", 0)
+    overlay = Overlay("small", nx.Graph([*map(tuple, edges.split())]))
+    assert overlay_gap(overlay) == (pytest.approx(gap), True)
+
+
+@pytest.mark.parametrize(
+    ("graph", "connectivity"),
+    [(nx.barbell_graph(4, 0), 1), (nx.cycle_graph(6), 2), (nx.petersen_graph(), None)],
+)
+def test_without_flows_connectivity_is_given_only_where_it_is_certain(
+    monkeypatch, graph, connectivity
+) -> None:
+    monkeypatch.setattr("p2pgan.overlay.analysis.CONNECTIVITY_COST_MAX", 0)
+    assert stats(Overlay("small", graph), rng()).connectivity == connectivity

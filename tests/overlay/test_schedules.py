@@ -95,3 +95,18 @@ def test_functions_and_directed_graphs_with_shares(tmp_path):
 def test_a_wrong_schedule_is_refused(schedule, expected):
     with pytest.raises(OverlayError, match=expected):
         schedule_of(written(schedule), 0)
+
+
+def test_a_list_of_graphs_repeats_with_its_directions_and_shares():
+    rounds = [nx.DiGraph([(0, 1, {"share": 0.25})]), nx.Graph([(1, 2, {"share": 0.5})])]
+    schedule = schedule_of(overlay_of_graph(lambda: iter(rounds)), 0)
+    assert (schedule.period, schedule.has_shares) == (2, True)
+    assert [schedule.at(r) for r in (2, 3)] == [{1: {2: 0.5}, 2: {1: 0.5}}, {0: {1: 0.25}}]
+
+
+@pytest.mark.parametrize(("share", "rounds"), [(0.1, 31), (1.0, None)])
+def test_rounds_beyond_the_simulated_ones_follow_from_the_rate(monkeypatch, share, rounds):
+    """The difference of a pair shrinks by `|1 - 2 share|` in a round, and 0.8 ** 31 < 0.001."""
+    monkeypatch.setattr(schedules, "MESSAGES_MAX", 10)
+    pair = overlay_of_graph([nx.Graph([(0, 1, {"share": share})])])
+    assert measured(pair) == (rounds, False, 1.0)

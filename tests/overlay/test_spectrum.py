@@ -57,3 +57,10 @@ def test_an_unfinished_iteration_gives_an_upper_bound(monkeypatch: pytest.Monkey
     found = sparse_gap(w_NN)
     assert not found.is_exact
     assert gap < found.value < 1e-3
+
+
+def test_a_ring_that_lanczos_does_not_finish_is_factored(monkeypatch) -> None:
+    monkeypatch.setattr(spectrum, "STEPS_BEFORE_FACTORING", 10)
+    monkeypatch.setattr(spectrum, "LANCZOS_COST_MAX", 0)
+    w_NN, gap = ring(100)
+    assert sparse_gap(w_NN) == (pytest.approx(gap, rel=1e-5), True)

@@ -43,3 +43,25 @@ def test_rumors_take_as_long_as_when_rounds_are_played(graph: nx.Graph) -> None:
     drawn = push_times(adjacency(overlay), rng, trials)
     assert np.mean(drawn) == pytest.approx(np.mean(played), abs=5 * np.std(played) / trials**0.5)
     assert np.std(drawn) == pytest.approx(np.std(played), rel=0.2)
+
+
+@pytest.mark.parametrize(
+    ("graph", "longest"), [(nx.cycle_graph(7), 3), (nx.lollipop_graph(3, 4), 5)]
+)
+def test_as_many_edges_as_nodes_make_a_ring_only_if_no_node_has_three(graph, longest) -> None:
+    assert diameter(adjacency(Overlay("graph", graph))) == (longest, True)
+
+
+def test_a_diameter_that_the_sweeps_miss_is_searched_for_or_called_a_bound(monkeypatch) -> None:
+    adjacency_NN = adjacency(Overlay("path", nx.Graph([(0, 1), (0, 2), (1, 3), (2, 4)])))
+    monkeypatch.setattr(structure, "SWEEPS", 1)  # from the middle
+    assert diameter(adjacency_NN) == (4, True)
+    monkeypatch.setattr(structure, "DIAMETER_COST_MAX", 0)
+    assert diameter(adjacency_NN) == (2, False)
+
+
+def test_a_rumor_on_a_path_of_three_takes_three_rounds_on_average() -> None:
+    """The middle needs 1 + 2 rounds for both ends; an end needs 1, and the middle then 2."""
+    times = push_times(adjacency(Overlay("path", nx.path_graph(3))), np.random.default_rng(0), 100)
+    assert min(times) == 2
+    assert np.mean(times) == pytest.approx(3, abs=0.45)
