@@ -1,14 +1,24 @@
 """The losses on whole feature maps, and the orientations in which the features are taken."""
 
 import itertools
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
 from scipy.spatial.distance import cosine
 
-from p2pgan.gan.sites._joint.examples import ORIENTATIONS, oriented
-from p2pgan.gan.sites._joint.losses import feature_distances
+from p2pgan.gan.losses import loss
+from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, oriented
+from p2pgan.gan.sites._joint.losses import (
+    WEIGHTS,
+    Look,
+    distances,
+    feature_distances,
+    pixel_distance,
+)
+from p2pgan.gan.sites._joint.step import descended, judged
+from tests.gan.sites.stand_ins import DESCRIBED, blank_generator
 
 
 def unlikeness(one, other):
@@ -48,3 +58,71 @@ def test_the_orientations_hide_no_mirrored_or_turned_samples():
         for made in forms
     ]
     assert np.linalg.matrix_rank(counts) == 8
+
+
+@pytest.mark.parametrize("views", [1, 2])
+def test_the_distances_of_statistics_sum_over_the_stages_and_average_over_the_views(views):
+    def look(layout, spread, roughness, spectrum):
+        full = torch.ones(2, 4)
+        layouts, spreads = [layout * full] * (1 + 3 * views), [spread * full] * 3 * views
+        return Look(layouts, spreads, roughness * full, spectrum * full)
+
+    found = distances(look(1, 1, 1, 1), look(4, -1, 6, -6), [2] + [12] * 3 * views)
+    wanted = {"layout": 6 / 2 + 3 * 6 / 12, "spread": 3 * 2, "roughness": 5, "spectrum": 7}
+    assert {name: float(one) for name, one in found.items()} == pytest.approx(wanted)
+
+
+def test_unpaired_images_must_match_only_the_roughness_and_the_spectrum():
+    rows = torch.arange(5)
+    look = Look([rows], [rows], rows, rows).paired(2)
+    found = *look.layouts, *look.spreads, look.roughness, look.spectrum
+    assert [one.tolist() for one in found] == [[0, 1]] * 2 + [[0, 1, 2, 3, 4]] * 2
+
+
+def test_a_look_has_the_quarters_and_the_log_deviation_of_each_feature_map():
+    rng = torch.Generator().manual_seed(0)
+    images, maps = torch.randn(2, 1, 8, 8, generator=rng), torch.randn(2, 3, 4, 4, generator=rng)
+    descriptions = torch.ones(2, DESCRIBED)
+    look = Look.of(blank_generator(), images, descriptions, [maps])
+    color, contrast = blank_generator().tone(descriptions)
+    torch.testing.assert_close(look.layouts[0], ((images - color) * 0.45 / contrast).flatten(1))
+    torch.testing.assert_close(look.layouts[1], maps.view(2, 3, 2, 2, 2, 2).mean((3, 5)).flatten(1))
+    torch.testing.assert_close(look.spreads[0], (maps.std((2, 3)) + 0.05).log())
+
+
+def test_the_spectrum_follows_the_log_of_the_contrast_and_ignores_the_brightness():
+    images = torch.randn(1, 1, 8, 8, generator=torch.Generator().manual_seed(0))
+    both = torch.cat([images, 3 * images + 5])
+    plain, vivid = Look.of(blank_generator(), both, torch.zeros(2, DESCRIBED), []).spectrum
+    np.testing.assert_allclose(vivid - plain, np.log(3), atol=0.01)
+
+
+def test_the_pixel_distance_is_the_mean_of_the_images_relative_root_mean_square_errors():
+    real, fake = np.random.default_rng(0).normal(size=(2, 3, 1, 4, 4))
+    errors = [
+        np.sqrt(np.mean((one - other) ** 2)) * 0.3 / (one.std(ddof=1) + 0.03)
+        for one, other in zip(real, fake, strict=True)
+    ]
+    found = pixel_distance(torch.tensor(real), torch.tensor(fake))
+    assert float(found) == pytest.approx(np.mean(errors))
+
+
+def test_the_generator_descends_the_weighted_sum_of_its_losses():
+    x, unused = torch.tensor(3.0, requires_grad=True), torch.ones((), requires_grad=True)
+    total, gradients = descended({"pixels": x, "fooling": x**2}, [x, unused])
+    assert total == 3 * WEIGHTS["pixels"] + 9 * WEIGHTS["fooling"]
+    assert [*map(float, gradients)] == [WEIGHTS["pixels"] + 6 * WEIGHTS["fooling"], 0]
+
+
+def test_the_heads_learn_from_both_batches_and_the_generator_from_its_own():
+    generator, hinge = blank_generator(), loss("hinge")
+    judge = SimpleNamespace(module=lambda maps, codes: [maps[0], codes[:, 0]])
+    real, fake = (
+        (
+            Described(None, torch.full((2, DESCRIBED), second), torch.arange(2)),
+            [torch.full((2,), first)],
+        )
+        for first, second in ((0.5, 0.75), (-0.25, 2.0))
+    )
+    loss_d, loss_g = judged(generator, judge, hinge, real, fake)
+    assert (float(loss_d), float(loss_g)) == (0.5 + 0.25 + 0.75 + 3, 0.25 - 2)

@@ -3,6 +3,7 @@
 import pytest
 import torch
 
+from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._joint.momentum import OuterMomentum, outer_share, paired_share_max
 
 SIZE = 200
@@ -110,3 +111,40 @@ def test_no_outer_step_outruns_its_own_round_when_rounds_vary(seed):
         drift = torch.tensor([float(period)])
         weights = weights + outer_step + 1.1 * drift
     assert outer_step > 0
+
+
+@pytest.mark.parametrize(
+    ("sites", "period", "share"),
+    [(2, 4, 0.65), (4, 4, 0.65), (8, 4, 0.725), (16, 1, 0.8), (64, 4, 0.8), (16, 8, 0.725)],
+)
+def test_many_paired_sites_with_short_rounds_may_take_longer_outer_steps(sites, period, share):
+    most = paired_share_max(sites, period)
+    assert most == pytest.approx(share)
+    assert outer_share(100, period, most) == pytest.approx(share)
+
+
+def outer_steps(momentum, merges, weights):
+    """Plays rounds whose own steps add up to 1, and whose merges move the weights sideways."""
+    drift, steps = torch.tensor([1.0, 0.0]), []
+    for merge in merges:
+        weights += drift + torch.tensor([0, merge])
+        steps.append(momentum.outer_step(weights, drift, 2, 8))
+        weights += steps[-1]
+    return torch.stack(steps)
+
+
+def test_outer_steps_pause_from_the_second_round_without_a_merge_until_the_next_merge():
+    steps = outer_steps(OuterMomentum(), [0, 0.02, 0.005, 0.005, 0, 0.02, 0], torch.zeros(2))
+    assert steps.any(1).tolist() == [False, True, True, False, False, True, True]
+
+
+def test_restored_momentum_takes_the_same_outer_steps():
+    one, other, weights = OuterMomentum(), OuterMomentum(), torch.zeros(2)
+    outer_steps(one, [0, 0.5, 0], weights)
+    restored(other, unpacked(packed(one), torch.device("cpu")))
+    for merges in ([0.5, 0.5], [0], [0]):
+        steps = [
+            outer_steps(each, merges, own) for each, own in ((other, 1 * weights), (one, weights))
+        ]
+        assert torch.equal(*steps)
+        other = restored(OuterMomentum(), unpacked(packed(one), torch.device("cpu")))

@@ -5,6 +5,7 @@ import torch
 
 from p2pgan.gan.sites._joint import rates
 from p2pgan.gan.sites._joint.networks import new_joint
+from tests.gan.sites.stand_ins import DESCRIBED, blank_generator
 
 
 def test_only_the_warp_slows_down_on_rigid_images():
@@ -25,3 +26,17 @@ def test_only_the_warp_slows_down_on_rigid_images():
 def test_only_a_round_of_very_few_steps_takes_longer_ones(length, usual, times):
     stands_for = rates.shortfall(length, usual)
     assert rates.factor("up0", softness=1, stands_for=stands_for) == times
+
+
+@pytest.mark.parametrize(
+    ("name", "times"),
+    [("prior_center", 4), ("sketch", 4), ("prior_in", 2), ("pose_bias", 1), ("bend1", 0.5)],
+)
+def test_exact_steps_add_up_in_full_and_noisy_ones_by_their_root(name, times):
+    assert rates.factor(name, softness=0.5, stands_for=4) == times
+
+
+def test_softness_depends_on_the_spread_of_the_shape_alone():
+    variances = torch.full([DESCRIBED], 9.0)
+    variances[2:30] = torch.tensor([0, 2 * 0.26**2]).repeat(14)
+    assert rates.softness_of(blank_generator(), variances) == pytest.approx(0.5)

@@ -14,11 +14,13 @@ import torch
 
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.config.training import SiteConfig
 from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.replay import Attendance
-from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, keeping_newest_rows
+from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, are_alike, keeping_newest_rows
 from p2pgan.gan.sites._shared.ages import AGE_UNIT
+from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.overlay.files import from_node_link
 from p2pgan.run._merging import RowKeeper
 from p2pgan.run.plan import size_table_of
@@ -274,3 +276,151 @@ def test_simulated_nodes_get_the_newest_rows_of_only_the_sites_that_they_are_ave
         b.vector.copy_(a.vector.lerp_(b.vector, 0.5))
     assert a.site_table.clocks() == b.site_table.clocks() == {a.slot: 120, b.slot: 120}
     assert c.site_table.clocks() == {c.slot: 120}
+
+
+def generator_with(clocks, editions=(), size=0.01):
+    """Returns weights and their table, in which the site in slot n has the class n."""
+    vector = torch.zeros(MODEL.generator.size)
+    table = SiteTable.of(vector, SHAPE)
+    for slot, clock in enumerate(clocks):
+        table.sizes_KS1[slot, slot] = size
+        table.sign(slot, clock)
+    table.editions_S[: len(editions)] = torch.tensor(editions) / AGE_UNIT
+    return vector, table
+
+
+@pytest.mark.parametrize(
+    ("clocks", "editions", "is_young", "behind"),
+    [
+        ([300, 150, 149], [], False, [2]),
+        ([120, 20, 19], [], True, [2]),
+        ([1200, 200, 199], [], False, [2]),
+        ([1200, 400, 399, 399], [0, 1, 1, 0], False, [2]),
+        ([60_000, 2000, 1999], [], False, [2]),
+    ],
+    ids=["at least 150", "young", "a sixth", "a third after a restart", "2000 always do"],
+)
+def test_a_site_is_behind_until_it_has_its_share_of_the_longest_clock(
+    clocks, editions, is_young, behind
+):
+    assert generator_with(clocks, editions)[1].behind(is_young=is_young) == behind
+
+
+def test_a_shrunk_row_is_restored_but_a_class_ends_below_half_an_image():
+    _, table = generator_with([40, 80, 120])
+    table.sizes_KS1[1, 1], table.sizes_KS1[2, 2], table.sizes_KS1[3, 0] = 0.6e-4, 0.4e-4, -0.05
+    for tensor in table[1:]:
+        tensor.div_(8)
+    assert table.clocks() == {0: 40, 1: 80, 2: 120}
+    table.restore()
+    assert table.sizes_KS1.sum((1, 2)).tolist() == pytest.approx([0.01, 0.6e-4, 0, -0.05])
+    assert table.presence_S[:3].tolist() == [1, 1, 0]
+    assert (table.clocks_S[:3] * AGE_UNIT).tolist() == [40, 80, 0]
+
+
+def test_the_age_rises_with_every_step_and_is_never_behind_a_sites_own_count():
+    _, table = generator_with([500])
+    table.sign(0, 30, began=10)
+    assert (table.iterations(), table.clocks()) == (501, {0: 20})
+    table.sign(0, 900)
+    assert table.iterations() == 900
+
+
+def test_a_later_edition_wins_over_a_longer_clock():
+    _, own = generator_with([50, 50, 50, 50], [0, 0, 1, 0])
+    own.take_newer(generator_with([60, 10, 90, 50], [0, 1, 0, 0], size=0.5)[1])
+    assert own.clocks() == {0: 60, 1: 10, 2: 50, 3: 50}
+    assert own.sizes_KS1.sum((0, 2))[:4].tolist() == pytest.approx([0.5, 0.5, 0.01, 0.01])
+
+
+@pytest.mark.parametrize(
+    ("is_resumed", "edition", "wanted"),
+    [(False, 0, (1, 50)), (True, 2, (3, 50)), (True, 0, (0, 90))],
+)
+def test_a_site_outdoes_a_newer_copy_of_its_row_unless_it_has_only_resumed(
+    is_resumed, edition, wanted
+):
+    _, own = generator_with([50])
+    own.take_newer(generator_with([90], [edition])[1], 0, is_resumed=is_resumed)
+    assert (float(own.editions_S[0]) * AGE_UNIT, own.clocks()[0]) == wanted
+
+
+def test_a_row_of_a_site_that_cannot_train_yet_spreads():
+    (_, own), (_, waiting) = generator_with([]), generator_with([])
+    waiting.sizes_KS1[0, 0] = JointGenerator.SHARE / 2
+    waiting.enter(0)
+    own.take_newer(waiting.restored())
+    assert own.sizes_KS1.equal(waiting.sizes_KS1)
+    assert [*map(round, own.clocks().values())] == [0]
+
+
+def test_a_peer_advances_an_edition_by_64_at_most():
+    _, told = generator_with([5, 5], [500, 7])
+    editions = told.credible(generator_with([5, 5], [3, 3])[1]).editions_S * AGE_UNIT
+    assert editions[:2].tolist() == [67, 7]
+
+
+@pytest.mark.parametrize(
+    ("other", "is_alike"),
+    [({0: [1.25, 1.5], 1: [0, 0]}, True), ({0: [0, 0], 1: [0, 2]}, False), ({0: [0, 0]}, False)],
+)
+def test_images_are_others_once_a_class_has_moved_or_is_missing(other, is_alike):
+    assert are_alike(other, {0: [0, 0], 1: [0, 0]}) == is_alike
+
+
+def test_a_faint_generator_tells_of_its_sites_but_not_of_their_training():
+    (own, table), (other, _) = generator_with([50]), generator_with([0, 70])
+    with MODEL.family.keeping_rows([own], [other], Merger(0, faint=[0])):
+        own.lerp_(other, 0.01)
+    assert table.clocks() == {0: 50, 1: 1}
+
+
+def test_an_erased_site_leaves_nothing_in_the_table_and_the_others_stay():
+    vector, table = generator_with([50, 70], [1, 2])
+    MODEL.family.erase_site(vector, 1)
+    assert all(map(torch.equal, table[1:], generator_with([50], [1])[1][1:]))
+
+
+def test_a_run_that_starts_from_a_generator_keeps_its_age_and_none_of_its_sites():
+    vector, _ = generator_with([50, 70], [1, 2])
+    MODEL.family.forget_sites(vector)
+    assert vector.count_nonzero() == 1
+    assert MODEL.family.youngest(vector) == ("the generator", 70)
+
+
+def test_an_export_tells_neither_how_long_a_site_has_trained_nor_its_share_of_a_pool():
+    vector, table = generator_with([50, 70], [1, 2])
+    table.sizes_KS1[3, :2] = 0.6 * JointGenerator.SHARE
+    MODEL.family.anonymize(vector, str)
+    assert vector[vector != 0].tolist() == pytest.approx([0.01, 0.01, 1.2 * JointGenerator.SHARE])
+    assert not table.sizes_KS1[3, :2].any()
+
+
+def test_the_generator_for_one_site_makes_its_own_classes_and_the_whole_of_its_pools():
+    slots = table_of("ab")
+    a, b, vector = slots.slot("a"), slots.slot("b"), torch.zeros(MODEL.generator.size)
+    sizes = slots.view(vector)[..., 0]
+    sizes[:, a], sizes[:, b] = torch.tensor([[1, -0.05, 0, 0], [2, -0.05, 3, -0.1]])
+    own = slots.view(MODEL.family.for_site(vector, slots, "a"))[..., 0]
+    assert own[:, a].equal(sizes[:, a])
+    assert own[:, b].tolist() == pytest.approx([0, -0.05, 0, 0])
+
+
+def test_a_lagging_site_is_named_with_only_the_classes_that_no_other_site_has():
+    vector, table = generator_with([900, 12, 30])
+    table.sizes_KS1[1, 0] = 0.01
+    text, is_renewed = MODEL.family.lagging(vector, {"a": 0, "b": 1, "c": 2}, CLASSES, False)
+    assert "`b` and `c` have had at most 30 iterations" in text
+    assert "no other site has `y`;" in text
+    assert "restart" not in text
+    assert not is_renewed
+    assert "of 2 sites" in MODEL.family.lagging(vector, {"b": 1}, CLASSES, False)[0]
+
+
+@pytest.mark.parametrize("pools", [False, True])
+def test_a_site_is_told_the_size_of_its_clusters_and_the_risk_of_pooling(pools):
+    given = {"small_groups": "pool"} if pools else {}
+    config = RunConfig(site=SiteConfig(min_patients=17, **given))
+    said = " ".join(MODEL.family.disclosures(config, "generator", rotates=False))
+    assert "at least 17 patients" in said
+    assert ("can tell who was in it" in said) == pools

@@ -9,9 +9,10 @@ import torch
 import p2pgan
 from p2pgan.gan.sampler import unknown_classes
 from p2pgan.gan.sites._joint.networks import JointGenerator
-from p2pgan.gan.sites._joint.small_groups import merge_shares, taught_clusters
+from p2pgan.gan.sites._joint.small_groups import SmallGroups, merge_shares, taught_clusters
 from p2pgan.run.results.saved import Run
 from tests.gan.sites.plans import SMALL, plan_of
+from tests.gan.sites.stand_ins import DESCRIBED, examples_of
 
 pytestmark = pytest.mark.usefixtures("pretrained")
 
@@ -120,3 +121,74 @@ def test_sites_make_a_class_together_until_one_withdraws(tmp_path, given):
     assert export["layers"].sizes[1].count_nonzero() == 1
     run.withdraw("2", force=True)
     assert unknown_classes(*saved()) == [1]
+
+
+def test_a_site_announces_the_share_of_a_small_class_instead_of_its_images():
+    sizes = torch.ones(4, 3)
+    SmallGroups(examples_of([6, 2], pools=True), 2).announce(sizes)
+    wanted = torch.ones(4, 3)
+    wanted[1, 2] = 2 / 5 * JointGenerator.SHARE
+    torch.testing.assert_close(sizes, wanted)
+
+
+@pytest.mark.parametrize(
+    ("others", "is_admitted"),
+    [
+        (0, False),
+        (0.4 * JointGenerator.SHARE, False),
+        (0.6 * JointGenerator.SHARE, True),
+        (1, True),
+    ],
+    ids=["alone", "one patient short", "a full pool", "a site with enough"],
+)
+def test_a_small_class_is_admitted_only_once_all_sites_together_have_enough(others, is_admitted):
+    sizes = torch.zeros(4, 2)
+    sizes[1, 1] = others
+    mixed, only = (SmallGroups(examples_of([large, 2], pools=True), 0) for large in (6, 0))
+    mixed.announce(sizes)
+    admitted = mixed.admitted(sizes)
+    assert admitted.labels[admitted.shard].tolist() == [0] * 6 + [1] * 2 * is_admitted
+    assert admitted.patients.tolist() == admitted.shard.tolist()
+    assert mixed.admitted(sizes) is admitted
+    assert (only.admitted(sizes) is not None) == is_admitted
+
+
+def test_the_prior_learns_a_pooled_class_under_the_code_of_no_site():
+    small = SmallGroups(examples_of([6, 2], pools=True), 7)
+    assert small.slots(torch.tensor([0, 1, 0])).tolist() == [7, JointGenerator.SLOTS, 7]
+
+
+@pytest.mark.parametrize(("others", "pull"), [(-0.06, 0.75 * 2 / 5), (0.01, 0)])
+def test_a_pool_is_taught_as_a_mixture_of_the_priors_own_draws_and_the_group(
+    others, pull, monkeypatch
+):
+    examples, asked = examples_of([6, 2], pools=True), []
+    spreads = torch.linspace(0.5, 3, DESCRIBED)
+
+    def draw(self, weights, noise, labels, slots):
+        asked.append({*zip(labels.tolist(), slots.tolist(), strict=True)})
+        return 1 + spreads * noise.sign()
+
+    monkeypatch.setattr(JointGenerator, "draw", draw)
+    sizes = torch.tensor([[0.01, 0], [-0.04, others], [0, 0], [0, 0]])
+    own, taught = examples.clusters, taught_clusters(examples, {}, sizes, np.random.default_rng(0))
+    assert asked == [{(1, JointGenerator.SLOTS if pull else 1)}]
+    mean, axes = own.means_GD[1], own.axes_GDD[1]
+    variances = (axes * own.variances_GD[1] @ axes.T).diagonal()
+    wanted = (1 - pull) + pull * mean
+    squares = (1 - pull) * (spreads.square().clamp(max=4) + 1) + pull * (variances + mean**2)
+    torch.testing.assert_close(taught.means_GD, torch.stack([own.means_GD[0], wanted]))
+    torch.testing.assert_close(taught.variances_GD[1], squares - wanted**2)
+    assert taught.axes_GDD.equal(torch.stack([own.axes_GDD[0], torch.eye(DESCRIBED)]))
+
+
+def test_a_pool_counts_at_least_as_much_as_an_average_site():
+    sizes = torch.tensor([[0.2, 0.4, -0.1, 0], [0, -0.1, -0.05, -0.05], [0.2, -0.05, -0.04, 0]])
+    wanted = [[0.2, 0.4, 0, 0, 0.3], [0, 0, 0, 0, 2 * JointGenerator.POOL_SIZE], [0.2, 0, 0, 0, 0]]
+    torch.testing.assert_close(JointGenerator.offered(sizes), torch.tensor(wanted))
+
+
+def test_merged_shares_keep_the_sum_of_a_full_pool_and_drop_the_others():
+    sizes = torch.tensor([[0.2, 0.4, 0], [-0.07, -0.05, 0], [-0.05, -0.04, 0]])
+    merge_shares(sizes)
+    torch.testing.assert_close(sizes, torch.tensor([[0.2, 0.4, 0], [0, 0, -0.12], [0, 0, 0]]))
