@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.sites._shared.clusters import narrow_clusters
+from p2pgan.gan.sites._shared.backgrounds import background_of
+from p2pgan.gan.sites._shared.clusters import Clustering, narrow_clusters
 from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.pixels import to_float
 
@@ -91,3 +92,61 @@ def test_narrow_clusters_part_the_kinds_of_a_small_site_but_hide_each_image(seed
     assert all(len(set(own.argmax(1).tolist())) == 1 for own in clusters)
     assert len(narrow_clusters(rows, 3)) == 3
     assert len(narrow_clusters(torch.ones(100, 20).double(), 32)) == 1
+
+
+@pytest.mark.parametrize(
+    ("patients", "wanted"),
+    [
+        (None, [[0, 1, 2], [10, 11, 12], [13, 14, 15]]),
+        ([0, 1, 2, 3, 4, 5, 6, 6, 7], [[0, 1, 2], [10, 11, 12, 13, 14, 15]]),
+        ([0, 1, 2, 3, 3, 4, 3, 4, 4], [[0, 1, 2, 10, 11, 12, 13, 14, 15]]),
+    ],
+    ids=["enough", "one is short", "the same patients in two"],
+)
+def test_a_cluster_with_too_few_patients_joins_the_nearest_one(patients, wanted):
+    rows = torch.tensor([0.0, 1, 2, 10, 11, 12, 13, 14, 15])[:, None]
+    way = Clustering(patients and np.array([9, *patients]), least=3)
+    merged = way.merged([*rows.split(3)], rows, np.arange(1, 10))
+    assert [sorted(one.flatten().tolist()) for one in merged] == wanted
+
+
+def test_the_widest_cluster_is_halved_first_and_outliers_get_no_half_of_their_own():
+    rows = torch.tensor([0.0, 1, 100, 110]).repeat_interleave(25)[:, None].double()
+    means = sorted(float(one.mean()) for one in narrow_clusters(rows, 3))
+    assert means == [0.5, 100, 110]
+    rows = torch.tensor([0.0] * 45 + [100.0] * 3)[:, None].double()
+    assert sorted(map(len, narrow_clusters(rows, 8))) == [16, 32]
+    assert len(narrow_clusters(rows[1:], 8)) == 1
+
+
+@pytest.mark.parametrize(
+    ("exact", "near", "margin"), [(10, 0, 4), (9, 0, 0), (10, 10, 4), (10, 11, 2)]
+)
+def test_a_background_needs_a_tenth_of_the_pixels_and_half_of_those_in_its_margin(
+    exact, near, margin
+):
+    pixels = np.arange(100, 200, dtype=np.uint8)
+    pixels[: exact + near] = [50] * exact + [47] * (near // 2) + [53] * (near - near // 2)
+    color, found = background_of(pixels.reshape(1, 1, 10, 10), 4)
+    assert (color.tolist(), found) == ([50], margin)
+
+
+def test_the_sizes_of_groups_are_rounded_to_a_quarter_octave():
+    sizes = groups_of(images_of([10] * 21)).sizes_KJ
+    assert sizes[sizes > 0].tolist() == pytest.approx([2**4.5])
+
+
+def test_a_new_site_avoids_the_slot_of_a_withdrawn_one_while_another_is_free():
+    usual = SizeTable((1, 3, 1), {}, True).slot("new")
+    assert SizeTable.of((1, 3, 1), ["new"], is_trusting=True, _withdrawn=(usual,)).slots == {
+        "new": (usual + 1) % 3
+    }
+    taken = {"a": (usual + 1) % 3, "b": (usual + 2) % 3}
+    assert SizeTable((1, 3, 1), taken, True, _withdrawn=(usual,)).slot("new") == usual
+
+
+@pytest.mark.parametrize(("is_trusting", "size"), [(True, 0.003), (False, 1)])
+def test_counts_that_are_negative_or_not_finite_are_written_as_0(is_trusting, size):
+    table, sizes = SizeTable((1, 2, 4), {"a": 1}, is_trusting), torch.ones(1, 2, 4)
+    table.write(sizes, "a", torch.tensor([[30, -5, torch.nan, torch.inf]]))
+    assert sizes.flatten().tolist() == pytest.approx([1, 1, 1, 1, size, 0, 0, 0])

@@ -80,3 +80,44 @@ def test_reordering_the_slots_leaves_each_group_with_its_part(seed):
     parts.reorder(order)
     assert parts.iterations() == [1 + slot for slot in order]
     assert torch.equal(parts.weights_SP[parts.makers()], before[:, order])
+
+
+@pytest.mark.parametrize("makes_others", [False, True])
+def test_an_erased_sites_groups_go_and_its_part_too_unless_it_makes_others_images(makes_others):
+    vector = vector_of([5] * 5)
+    parts = Parts.of(vector, SHAPE)
+    parts.routes_KSJ[0, 1, 0] = makes_others
+    others = [parts.one(slot) for slot in (0, 1, 3, 4)]
+    FAMILY.erase_site(vector, 2)
+    assert not any(rows[2].any() for rows in parts.by_site())
+    assert parts.weights_SP[2].any() == bool(parts.iterations()[2]) == makes_others
+    assert all(map(torch.equal, others, map(parts.one, (0, 1, 3, 4))))
+
+
+def test_an_export_hides_the_slot_and_the_age_of_each_part():
+    vector = vector_of([5] * 5)
+    FAMILY.anonymize(vector, lambda weights: str(9999 - int(weights[0])))
+    parts = Parts.of(vector, SHAPE)
+    assert parts.weights_SP[:, 0].tolist() == [4005, 3005, 2005, 1005, 5]
+    assert FAMILY.versions(vector) == ([0] * 5, [0] * 5)
+
+
+def family_with_parcel():
+    """Its discriminator has 3 values of heads, two copies of a part, and 2 buffers."""
+    generator = SimpleNamespace(parameters=5 * VALUES)
+    judge = SimpleNamespace(parameters=3 + 2 * VALUES)
+    return PartsFamily(SimpleNamespace(sites=SHAPE, generator=generator, discriminator=judge))
+
+
+def test_erasing_the_copies_in_a_discriminator_leaves_only_its_heads():
+    judge = torch.ones(19)
+    family_with_parcel().erase_copies(judge)
+    assert judge.tolist() == [1] * 3 + [0] * 16
+
+
+def test_a_run_from_a_checkpoint_takes_no_sketches_of_earlier_sites_from_its_discriminator():
+    given, new = ({net: torch.full((19,), value) for net in "GD"} for value in (1.0, 0.0))
+    first = family_with_parcel().start_from(given, new)
+    assert first["D"].tolist() == [1] * 17 + [0] * 2
+    assert not first["G"].any()
+    assert not new["D"].any()
