@@ -43,3 +43,11 @@ def test_the_probability_rises_where_a_discriminator_is_sure_and_stays_below_lea
     assert augmenter.probability_N.tolist() == pytest.approx([0, 0, PROBABILITY_MAX])
     augmenter.adapt(-logits)
     assert augmenter.probability_N.tolist() == pytest.approx([0, 0, PROBABILITY_MAX - 0.1])
+
+
+@pytest.mark.parametrize(("sure", "sign"), [(79, -1), (81, 1)])
+def test_a_discriminator_overfits_once_it_takes_four_in_five_real_images_for_real(sure, sign):
+    augmenter = Augmenter(1, torch.device("cpu"))
+    augmenter.probability_N += 0.5
+    augmenter.adapt(torch.tensor([[0.1] * sure + [-9.0] * (100 - sure)]))
+    assert float(augmenter.probability_N) == pytest.approx(0.5 + sign * 100 / RAMP_IMAGES)

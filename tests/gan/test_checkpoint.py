@@ -10,7 +10,16 @@ import safetensors.torch
 import torch
 
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.checkpoint import METADATA_KEY, Checkpoint, load, save
+from p2pgan.gan.checkpoint import (
+    METADATA_KEY,
+    Checkpoint,
+    Rating,
+    about_of,
+    load,
+    save,
+    to_bytes,
+    to_tensor,
+)
 from p2pgan.gan.models import model
 from p2pgan.types import NETS, Net
 
@@ -260,3 +269,30 @@ def test_another_state_is_seen(path: Path, change: dict[str, str]) -> None:
     safetensors.torch.save_file(tensors, path, {METADATA_KEY: json.dumps(about | change)})
     with pytest.raises(CheckpointError, match=r"SHA-256|cannot read"):
         load(path, DIGITS)
+
+
+def test_the_rating_and_the_withdrawn_sites_come_back_also_from_the_header_alone(path) -> None:
+    rating = Rating(fid=12.5, scorer="random", samples=300)
+    save(
+        path, dataclasses.replace(some_checkpoint(), rating=rating, withdrawn_slots=(0, 7)), DIGITS
+    )
+    for found in (load(path, DIGITS), about_of(path)):
+        assert (found.rating, found.withdrawn_slots, found.iterations) == (rating, (0, 7), 300)
+    path.write_bytes(path.read_bytes()[:50])
+    assert about_of(path) is None
+
+
+def test_a_changed_tensor_that_resuming_needs_is_noticed(path: Path) -> None:
+    save(path, dataclasses.replace(some_checkpoint(), kept={"moments": torch.ones(3)}), DIGITS)
+    with safetensors.safe_open(path, "pt") as file:
+        metadata = file.metadata()
+    tensors = safetensors.torch.load_file(path) | {"kept.moments": torch.zeros(3)}
+    safetensors.torch.save_file(tensors, other := path.with_name("other"), metadata)
+    with pytest.raises(CheckpointError, match="SHA-256"):
+        load(other, DIGITS)
+
+
+def test_moments_are_stored_in_order_as_little_endian_float32() -> None:
+    stored = to_bytes([torch.tensor([1.0]).double(), torch.tensor([-2.0]).double()])
+    assert stored == bytes.fromhex("0000803f 000000c0")
+    assert to_tensor(stored).tolist() == [1, -2]

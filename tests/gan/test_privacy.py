@@ -4,13 +4,16 @@ import math
 import sys
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
+import torch
 from opacus.accountants import RDPAccountant
 from opacus.accountants.analysis import rdp
+from scipy import optimize, stats
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import privacy
-from p2pgan.gan.privacy import Spending, check_library, epsilon, noise_for
+from p2pgan.gan.privacy import PrivacyTerms, Spending, check_library, epsilon, noise_for
 
 
 def by_hand(history: list[tuple[float, float, int]], delta: float) -> float:
@@ -68,3 +71,27 @@ def test_opacus_is_imported_whole_if_its_file_does_not_load_alone(file, tmp_path
     package = SimpleNamespace(submodule_search_locations=[tmp_path])
     monkeypatch.setattr(privacy, "find_spec", lambda _: package)
     assert privacy._opacus.__wrapped__() is rdp
+
+
+def test_releases_of_all_images_compose_into_one_exact_gaussian_mechanism() -> None:
+    spent = [Spending(noise=2.0, rate=1, steps=3), Spending(noise=4.0, rate=1, steps=24)]
+    mu = math.sqrt(3 / 4 + 24 / 16)
+
+    def excess(eps: float) -> float:
+        tails = stats.norm.cdf([mu / 2 - eps / mu, -mu / 2 - eps / mu])
+        return tails[0] - math.exp(eps) * tails[1] - 1e-5
+
+    assert epsilon(spent, 1e-5) == pytest.approx(optimize.brentq(excess, 0, 50))
+
+
+def test_one_release_without_noise_costs_all_whatever_the_others_have() -> None:
+    spent = [Spending(noise=noise, rate=1, steps=1) for noise in (0.0, 5.0)]
+    assert epsilon(spent, 1e-5) == math.inf
+
+
+def test_a_part_of_the_nodes_keeps_their_own_padding_and_sources_of_noise() -> None:
+    streams = [np.random.default_rng(seed) for seed in range(3)]
+    terms = PrivacyTerms(torch.eye(3), streams, clip=2.0, noise=1.0, batch=4).part(slice(1, 2))
+    assert terms.streams == streams[1:2]
+    shares = terms.shares(torch.tensor([[1.0, 8, 1, 0, 4]]))
+    assert (4 * shares).tolist() == [[0, 0.25, 0, 1, 0.5]]

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import numpy as np
 import torch
 
+from p2pgan.data.batches import BatchSampler
 from p2pgan.gan.serialisation import packed, restored, unpacked
 
 
@@ -30,3 +31,24 @@ def test_former_names_in_a_snapshot_are_read():
     run = SimpleNamespace(STATE=names, _round=round_, _attackers=0, _lossy=0)
     restored(run, {"_tracked": [1], "_liars": 2, "_telling": 3})
     assert (round_.tracked, run._attackers, run._lossy) == ({"G": 1}, 2, 3)
+
+
+def test_containers_lose_the_items_that_the_saved_state_lacks():
+    state = {"shorter": [1, 2, 3], "longer": [], "empty": torch.zeros(0), "stale": 1}
+    saved = {"shorter": [np.int64(4)], "longer": [5, 6], "empty": torch.ones(2)}
+    restored(state, unpacked(packed(saved), torch.device("cpu")))
+    assert state.pop("empty").tolist() == [1, 1]
+    assert state == {"shorter": [4], "longer": [5, 6]}
+
+
+def test_a_restored_array_keeps_its_type_and_can_be_written():
+    array = unpacked(packed(np.eye(2, 3, dtype=np.int16)), torch.device("cpu"))
+    array += 1
+    assert (array.dtype, array.tolist()) == (np.int16, [[2, 1, 1], [1, 2, 1]])
+
+
+def test_a_restored_sampler_goes_on_with_the_same_batches():
+    one, other = (BatchSampler(np.arange(9), 2, np.random.default_rng(seed)) for seed in (0, 1))
+    one.take(3)
+    restored(other, unpacked(packed(one), torch.device("cpu")))
+    np.testing.assert_array_equal(other.take(4), one.take(4))

@@ -262,3 +262,31 @@ def test_without_noise_it_is_fid() -> None:
     real, generated = statistics(SCALES, 0), statistics(SCALES[::-1], 1)
     found = distance_to_noisy(real, Noise(0.0, 0.0), generated)
     assert found == pytest.approx(frechet_distance(*real, *generated), rel=1e-6)
+
+
+def test_the_noise_in_a_mean_is_taken_off_its_squared_distance_but_never_below_0() -> None:
+    zero, eye = torch.zeros(4).double(), torch.eye(4).double()
+    for shift, wanted in ((3, 4 * (9 - 0.25)), (0.1, 0)):
+        found = distance_to_noisy((zero, eye), Noise(0.5, 0.0), (zero + shift, eye))
+        assert found == pytest.approx(wanted)
+
+
+def test_the_noise_in_a_covariance_does_not_make_a_blurred_generator_look_better() -> None:
+    zero, eye = torch.zeros(16).double(), torch.eye(16).double()
+    real = torch.diag(torch.tensor([50.0] + [0.0] * 15)).double()
+    noisy = real + 0.5 * symmetric(16, np.random.default_rng(0))
+    exact = frechet_distance(zero, real, zero, eye)
+    assert frechet_distance(zero, noisy, zero, eye) < 0.8 * exact
+    found = distance_to_noisy((zero, noisy), Noise(0.0, 0.5), (zero, eye))
+    assert found == pytest.approx(exact, rel=0.1)
+
+
+@pytest.mark.parametrize(("noise", "wanted"), [(None, 2 * 9), (Noise(1.0, 0.0), 2 * 8)])
+def test_the_fid_over_all_nodes_is_against_their_statistics_less_their_noise(noise, wanted) -> None:
+    def pixels(images: Tensor) -> tuple[Tensor, Tensor]:
+        return torch.ones(len(images), 1), images
+
+    images = torch.from_numpy(np.random.default_rng(0).normal(size=(9, 2)))
+    own = Reference.of(images)
+    found = score(pixels, own, images, Reference(own.mean_F + 3, own.covariance_FF, 90, noise))
+    assert (found.fid, found.fid_all) == pytest.approx((0, wanted), abs=1e-6)

@@ -1,12 +1,27 @@
 """Sums of several nodes against statistics of all images in one place."""
 
+from types import SimpleNamespace
+
 import numpy as np
 import pytest
 import torch
 
 from p2pgan.errors import ConfigError
+from p2pgan.gan.privacy import noise_for
 from p2pgan.gan.scoring.scores import Reference, frechet_distance
-from p2pgan.gan.scoring.sums import STEP, Sums, bytes_of, features_of, images_min
+from p2pgan.gan.scoring.sums import (
+    STEP,
+    PrivacyBudget,
+    Sums,
+    bytes_of,
+    everybody,
+    features_of,
+    images_min,
+    most_nodes,
+    noisy,
+    reach,
+    sums_of,
+)
 
 FEATURES = 7
 
@@ -96,3 +111,56 @@ def test_features_that_do_not_fit_are_refused(value: float) -> None:
 def test_sums_of_one_image_are_no_reference() -> None:
     with pytest.raises(ConfigError, match="at least 2"):
         _ = Sums.of(torch.ones(1, FEATURES)).reference
+
+
+ONES = SimpleNamespace(standard_normal=np.ones)
+"""A source of noise whose every draw is one standard deviation."""
+
+
+def test_only_features_beyond_the_reach_are_clipped():
+    found = noisy(torch.tensor([[0.3, 0.4], [30, 40]]), 2.0, 0.0, ONES)
+    clipped = torch.tensor([[0.3, 0.4], [1.2, 1.6]]).double()
+    torch.testing.assert_close(found.sum_F, clipped.sum(0))
+    torch.testing.assert_close(found.products_FF, clipped.T @ clipped)
+
+
+def test_the_largest_contribution_of_an_image_is_one_sigma_th_of_the_noise():
+    noise = noisy(torch.zeros(0, 2), 3.0, 5.0, ONES)
+    image = noisy(torch.tensor([[30.0, 40.0]]), 3.0, 0.0, ONES)
+    products = (image.products_FF / noise.products_FF).triu()
+    ratios = [image.count / noise.count, *image.sum_F / noise.sum_F, *products.flatten()]
+    assert np.linalg.norm(ratios) == pytest.approx(1 / 5)
+
+
+def test_the_noise_of_pooled_sums_is_declared_with_its_variances_added_up():
+    noise = noisy(torch.zeros(0, 2), 30.0, 0.5, ONES)
+    own = (Sums.of(torch.ones(50, 2)) + noise).encode()
+    nodes, real = everybody([(3, own), (4, own)])
+    count = 2 * (50 + noise.count)
+    assert (nodes, real.samples) == (7, round(count))
+    wanted = [2**0.5 * float(one) / count for one in (noise.sum_F[0], noise.products_FF[0, 0])]
+    assert real.noise == pytest.approx(wanted, rel=1e-4)
+    assert everybody([]) is None
+
+
+class Pixels:
+    """A scorer whose features are the four pixels of an image."""
+
+    image_shape = (1, 2, 2)
+
+    def __call__(self, images):
+        return torch.ones(len(images), 1), images.flatten(1)
+
+
+def test_a_privacy_budget_gives_the_sums_the_noise_of_one_release_of_all_images():
+    images = torch.linspace(-1, 1, 24).view(6, 1, 2, 2)
+    assert reach(Pixels()) == 1.5 * 2  # the norm of black and white pixels is 2
+    exact = sums_of(Pixels(), iter(images.split(4)))
+    assert exact == Sums.of(images.flatten(1)).encode()
+    guarded = sums_of(Pixels(), iter(images.split(4)), PrivacyBudget(2.0, 1e-5), ONES)
+    assert guarded == noisy(images.flatten(1), 3.0, noise_for(2.0, 1e-5, 1.0, 1), ONES).encode()
+
+
+@pytest.mark.parametrize(("size", "nodes"), [(1000, 200), (2**20, 64), (2**27, 0)])
+def test_the_nodes_in_a_sum_are_limited_by_their_number_and_by_their_bytes(size, nodes):
+    assert most_nodes(size) == nodes
