@@ -1,5 +1,7 @@
 """Batches: every image once per pass, and the same stream however it is taken."""
 
+from types import SimpleNamespace
+
 import numpy as np
 import pytest
 from hypothesis import given
@@ -105,3 +107,13 @@ def test_a_batch_of_patients_has_its_mean_size_however_many_images_they_have() -
     batches = [patients[drawing.next()] for _ in range(500)]
     assert all(len({*batch}) == len(batch) for batch in batches)
     assert np.mean([*map(len, batches)]) == pytest.approx(8, rel=0.05)
+
+
+@pytest.mark.parametrize(
+    ("draws", "batch"),
+    [([0.0, 0.5], [11]), ([0.2, 0.0], [13, 10]), ([0.49, 0.3], [14, 12]), ([0.5, 0.9], [])],
+)
+def test_a_drawn_patient_gives_any_one_of_their_images_wherever_these_lie(draws, batch) -> None:
+    rng = SimpleNamespace(random=lambda _: np.array(draws))
+    drawing = PoissonSampler(np.arange(10, 15), 1, rng, np.array([7, 3, 7, 3, 3]))
+    assert drawing.next().tolist() == batch

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.data.datasets import DATASETS, load, to_float, to_uint8
+from p2pgan.data.datasets import DATASETS, Dataset, load, to_float, to_uint8
 from p2pgan.errors import DataError
 
 WriteMnist = Callable[..., Path]
@@ -199,3 +199,12 @@ def test_a_data_set_cannot_be_reduced_to_more_than_it_has() -> None:
     whole = load("digits", Path("unused"))
     with pytest.raises(DataError, match=f"at most {len(whole.images)}"):
         whole.reduced(len(whole.images) + 1, np.random.default_rng(0))
+
+
+def test_a_reduced_data_set_keeps_the_patient_and_the_target_of_each_image() -> None:
+    numbers = np.arange(20)
+    whole = Dataset("own", *[numbers] * 4, 20, targets=numbers + 0.5, patients=numbers // 3)
+    reduced = whole.reduced(7, np.random.default_rng(0))
+    assert reduced.patients_of(np.arange(7)).tolist() == (reduced.images // 3).tolist()
+    assert reduced.training_targets.tolist() == (reduced.images + 0.5).tolist()
+    assert whole.reduced(20, np.random.default_rng(0)).images.tolist() == numbers.tolist()

@@ -1,8 +1,10 @@
 """Nodes get disjoint shares of a user's data set, apart from its held-out examples."""
 
+import random
+
 import numpy as np
 import pytest
-from torch.utils.data import DataLoader
+from torch.utils.data import DataLoader, IterableDataset
 
 from p2pgan.data.streams import Stream, whole_batches
 from p2pgan.errors import DataError
@@ -27,3 +29,29 @@ def test_one_loader_cannot_be_shared():
 @pytest.mark.parametrize(("count", "expected"), [(2, [0, 1, 0]), (7, [0, 1, 2, 3, 4, 5])])
 def test_batches_are_always_full(count, expected):
     assert whole_batches(np.arange(count), 3).tolist() == expected
+
+
+def test_a_large_data_set_holds_out_250_examples_at_most():
+    (held,) = Stream(range(2501)).loader(2501, is_held_out=True)
+    assert held.tolist() == [*range(0, 2501, 11)]
+
+
+@pytest.mark.parametrize(("batch", "sizes"), [(4, [4, 4]), (20, [9])])
+def test_an_epoch_drops_its_last_short_batch_unless_that_is_the_only_one(batch, sizes):
+    assert [len(one) for one in Stream(range(10)).loader(batch)] == sizes
+
+
+class Draws(IterableDataset):
+    def __init__(self):
+        self.numbers, self.rng = iter(range(100)), random.Random(0)
+
+    def __iter__(self):
+        return (number + self.rng.random() for number in self.numbers)
+
+
+@pytest.mark.parametrize("wrap", [lambda source: source, lambda source: DataLoader(source, 2)])
+def test_a_look_at_the_first_batches_does_not_use_up_an_iterable_data_set(wrap):
+    stream = Stream(wrap(Draws()))
+    first, again = ([one.tolist() for one in stream.some(2, 3, is_held_out=False)] for _ in "12")
+    assert len(first) == 2
+    assert first == again

@@ -9,6 +9,16 @@ from PIL import Image
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images import fitting
+from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images.cache import (
+    Cache,
+    FileEntry,
+    PageEntry,
+    digest_of,
+    forget_withdrawn,
+    shape_name,
+    write_cache,
+)
 from p2pgan.data.images.decode import ImageFile, read_image
 from p2pgan.data.own import ImageSpec, OwnImages, read_own
 from p2pgan.errors import DataError
@@ -145,3 +155,60 @@ def test_the_nodes_of_a_machine_decode_a_shared_folder_once(photos, decoded, mon
     assert np.array_equal(first.images, second.images)
     assert len(decoded) == 30
     assert sum(line.startswith("read 1 of 30 images") for line in lines) == 1
+
+
+PAGES = np.arange(12, dtype=np.uint8).reshape(3, 1, 2, 2)
+STAMPS = {("a.tif",): (1, 2, 3), ("b.png",): (4, 5, 6)}
+
+
+@pytest.fixture
+def stored(tmp_path: Path) -> Path:
+    """A cache of a file with two pages, and of one with a single page."""
+    pages = [PageEntry(digest_of(page), 0, False, False) for page in PAGES]
+    files = zip(STAMPS.items(), (pages[:2], pages[2:]), strict=True)
+    entries = [FileEntry(inside, stamp, b"digest", (*own,)) for (inside, stamp), own in files]
+    write_cache(tmp_path / "one.images", PAGES, entries)
+    return tmp_path / "one.images"
+
+
+@pytest.mark.parametrize(
+    ("damage", "size", "intact"),
+    [
+        (None, 4, [True, True]),
+        (5, 4, [False, True]),
+        (b"digest", 4, []),
+        (-1, 4, []),
+        (None, 3, []),
+    ],
+    ids=["whole", "a pixel", "an entry", "the layout", "another size"],
+)
+def test_a_cache_gives_only_images_that_are_intact(stored, damage, size, intact):
+    content = bytearray(stored.read_bytes())
+    if damage:
+        content[content.index(damage) if isinstance(damage, bytes) else damage] ^= 1
+    stored.write_bytes(content)
+    with Cache.opened(stored, size) as cache:
+        entries = filter(None, (cache.read(*one) for one in STAMPS.items()))
+        assert [cache.pixels(one, PAGES[: len(one.pages)].copy()) for one in entries] == intact
+
+
+@pytest.mark.parametrize(
+    ("change", "stays"), [({("new.png",): (7, 8, 9)}, True), ({("b.png",): (4, 0, 6)}, False)]
+)
+def test_a_cache_is_deleted_if_it_is_unreadable_or_one_of_its_files_has_changed(
+    stored, change, stays
+):
+    stored.with_name("unreadable.images").write_bytes(PAGES.tobytes())
+    forget_withdrawn(stored.parent, STAMPS | change)
+    assert [*stored.parent.iterdir()] == [stored] * stays
+
+
+def test_every_rule_that_changes_the_pixels_has_a_cache_of_its_own():
+    changes = {"fit": "pad", "aspect": "4:3", "window": "lung", "axis": "coronal", "channels": (1,)}
+    changes |= dict.fromkeys(["is_old", "is_before_plans", "is_by_names", "is_private"], True)
+    names = {shape_name((1, 8, 8)), shape_name((3, 8, 8))}
+    for name, value in (changes | {"keeps_form": True}).items():
+        with changed_rules(**{name: value}):
+            own = shape_name((1, 8, 8))
+        assert own not in names, name
+        names.add(own)

@@ -220,3 +220,42 @@ def test_without_the_extra_it_is_named(tmp_path, monkeypatch):
     monkeypatch.setattr(dicom, "is_installed", lambda: False)
     with pytest.raises(DataError, match=r"6 \.dcm \(`pip install 'p2pgan\[dicom\]'`"):
         dataset(tmp_path)
+
+
+def frames_of(made):
+    made.save_as(file := io.BytesIO(), enforce_file_format=True)
+    file.seek(0)
+    return [*dicom.frames(file)]
+
+
+@pytest.mark.parametrize(
+    "tags",
+    [
+        {"ImageType": ["DERIVED", "SCREEN SAVE"]},
+        {"SeriesDescription": "Dose Report"},
+        {"SeriesDescription": "Patient Protocol"},
+        {"Modality": "DOC"},
+        {"Modality": "RTDOSE"},
+    ],
+    ids=str,
+)
+def test_screens_documents_and_doses_are_passed_over(tags):
+    with pytest.raises(dicom.PassedOverError):
+        frames_of(scan(**tags))
+
+
+def test_a_patient_is_known_by_a_digest_of_the_id_or_else_only_by_the_study():
+    cases = ("ada", "1.1"), ("ada", "1.2"), ("bob", "1.1"), ("", "1.1"), ("", "")
+    ada, again, bob, study, nobody = (
+        frames_of(scan(PatientID=name, StudyInstanceUID=study))[0].patient for name, study in cases
+    )
+    assert ada == again != bob
+    assert "bob" not in bob
+    assert (study.startswith("study "), ada.startswith("study"), nobody) == (True, False, "")
+
+
+def test_a_slice_has_the_plane_of_its_orientation_and_the_proportions_of_its_pixels():
+    tags = {"ImageOrientationPatient": [1, 0, 0, 0, 0, -1], "PixelSpacing": [3, 2]}
+    (frame,) = frames_of(scan(Modality="MR", ImageType=["LOCALIZER"], **tags))
+    assert {"coronal", "localizer"} <= {*frame.notes}
+    assert frame.aspect == 1.5

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 from p2pgan.data.images import _nifti
+from p2pgan.data.images._rules import changed_rules
 from p2pgan.data.images.dicom import UnreadableError
 
 VALUES = np.random.default_rng(0).uniform(0, 500, (8, 9, 10)).astype(np.float32)
@@ -32,3 +33,30 @@ def test_few_shades_make_a_mask():
 def test_a_truncated_file_is_refused(kept):
     with pytest.raises(UnreadableError):
         next(_nifti.slices(content(VALUES)[:kept]))
+
+
+@pytest.mark.parametrize("flipped", [(), (0,), (1,)])
+def test_the_patients_right_front_is_at_the_top_left_however_the_volume_is_stored(flipped):
+    volume = VALUES / 2
+    volume[-1, -1] = 500
+    sizes = [-size if axis in flipped else size for axis, size in enumerate((1, 1.25, 1))]
+    frame = next(_nifti.slices(content(np.flip(volume, flipped), sizes)))
+    assert (frame.values.shape, frame.values.argmax(), frame.aspect) == ((9, 8), 0, 1.25)
+
+
+@pytest.mark.parametrize(("has_whole_files", "is_alike"), [(False, True), (True, False)])
+def test_with_privacy_for_single_images_no_slice_sets_the_grays_of_another(
+    has_whole_files, is_alike
+):
+    with changed_rules(is_private=True, has_whole_files=has_whole_files):
+        one, other = (
+            next(_nifti.slices(content(VALUES * np.float32([1] + [gain] * 9)))) for gain in (1, 3)
+        )
+    assert np.array_equal(one.values, other.values) == is_alike
+
+
+def test_a_chosen_axis_overrules_the_plane_of_the_scan_with_a_note():
+    with changed_rules(axis="coronal"):
+        frames = [*_nifti.slices(content(VALUES, (1, 1, 5)))]
+    assert len(frames) == 9
+    assert {"coronal", "recut"} <= {*frames[0].notes}
