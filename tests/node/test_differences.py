@@ -131,3 +131,29 @@ def test_runs_keep_their_invariants_and_their_copies(settings, tmp_path):
     assert sum(size < 10_000 for size in sizes) >= 10
     reasons = {body.reason for body in bodies if isinstance(body, VectorDropped)}
     assert not reasons & {"no_copy", "malformed", "norm"}
+
+
+def test_hanging_up_drops_the_copies_of_that_peer_alone_in_both_directions(plan):
+    a, b = peer(plan), peer(plan)
+    send(a, b)
+    for side in (a, b):
+        side.translated(do.HangUp(peer="c"))
+    assert send(a, b) == (False, "")
+    assert a.translated(do.HangUp(peer="b")) == do.HangUp(peer="b")
+    assert send(a, b) == (True, "")
+    b.translated(do.HangUp(peer="a"))
+    assert send(a, b) == (False, "no_copy")
+
+
+def test_only_the_acceptance_of_the_inspected_message_carries_a_receipt(plan):
+    a, b = peer(plan), peer(plan)
+    send(a, b)
+    for exchange, accepted in (("a.2", True), ("a.1", False)):
+        ack = VectorAck(clock=1, exchange=exchange, accepted=accepted, reason="as it was")
+        assert b.translated(do.Reply(route=b"", message=ack)).message == ack
+
+
+def test_networks_that_are_not_for_mixing_are_checked_but_not_decoded(plan):
+    gate = Differences(plan, lambda arrival, round: arrival.data.decode())
+    arrival = Arrival(peer="a", exchange="a.1", nets=NETS, round=1, data=b"norm", purpose="adopt")
+    assert gate.inspect(arrival, 1) == "norm"

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,8 +12,16 @@ from p2pgan.node.jobs import JobDone
 from p2pgan.node.wire import Tallies, counted
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Credit, Leave, Message, VectorAck
-from p2pgan.record.schema import SamplesSaved
+from p2pgan.record.schema import (
+    Evaluated,
+    PeerJoined,
+    RoundFinished,
+    SamplesSaved,
+    Scores,
+    VectorMixed,
+)
 
 
 class Recorder:
@@ -74,6 +83,8 @@ class Around:
     def __init__(self, *answers: Sequence[do.Instruction]) -> None:
         self.machine, self.recorder = Told(*answers), Recorder()
         self.timers: dict[str, float] = {}
+        self.flushed: list[int] = []
+        """How much had been asked at each flush of the log."""
         around = Surroundings(
             network=self.recorder,
             worker=self.recorder,
@@ -81,6 +92,7 @@ class Around:
             record=lambda record: self.recorder.asked.append(record),
             clock=lambda: 42.0,
             chunk_bytes=64,
+            settle=lambda: self.flushed.append(len(self.recorder.asked)),
         )
         self.host = Host(self.machine, around)
 
@@ -288,3 +300,114 @@ def test_nothing_is_kept_of_a_peer_that_could_not_be_dialled_and_is_given_up() -
     around.recorder.refuses = True
     around.feed(EVENT)
     assert (around.host._refused, around.host._undialled) == (set(), {})
+
+
+@pytest.mark.parametrize(
+    ("instruction", "flushed"),
+    [
+        (do.Send(peer="b", message=Leave(clock=1)), [1, 3]),
+        (do.Reply(route=b"r", message=Leave(clock=1)), [1, 3]),
+        (vector(data=b"new"), [1, 3]),
+        (do.Close(reason="done"), [1, 2]),
+        (do.Train(iterations=1), [3]),
+    ],
+)
+def test_the_log_is_flushed_before_others_see_anything_and_at_the_end(instruction, flushed):
+    around = Around([record("x"), instruction, record("y")])
+    around.feed(EVENT, EVENT)
+    assert around.flushed == flushed
+
+
+def test_a_note_has_the_clock_of_the_latest_record_and_is_flushed():
+    around = Around([record("x")])
+    around.feed(EVENT)
+    around.host.note(PeerJoined(peer="b"))
+    assert around.feed()[-1] == do.Record.of(PeerJoined(peer="b"), 5)
+    assert around.flushed == [1, 2]
+
+
+@pytest.mark.parametrize(
+    ("body", "known", "added"),
+    [
+        (RoundFinished(round=1, iterations=2), "metrics", {"loss": 0.5}),
+        (RoundFinished(round=1, iterations=2), "parts", {"b": 2}),
+    ],
+)
+def test_a_round_is_logged_with_the_figures_of_its_training_despite_a_later_job(body, known, added):
+    around = Around([], [do.Record.of(body, 5)])
+    around.host.take(JobDone(event=EVENT, **{known: added}))
+    around.host.take(JobDone(event=EVENT))
+    assert getattr(around.feed()[0].body, known) == added
+
+
+def test_the_details_of_a_merge_are_logged_with_its_own_message():
+    mixed = [VectorMixed(peer="b", round=1, nets=["G"], exchange=name) for name in "xy"]
+    around = Around([do.Record.of(body, 5) for body in mixed])
+    around.host.take(JobDone(event=EVENT, details={"y": {"parts": {"b": 2}}}))
+    assert [one.body.parts for one in around.feed()] == [None, {"b": 2}]
+
+
+@pytest.mark.parametrize(("is_single", "kind"), [(False, Scores), (True, Evaluated)])
+def test_the_scores_of_a_single_network_are_logged_as_its_evaluation(is_single, kind):
+    figures = {"round": 1, "iterations": 2, "fid": 0.5, "samples": 3}
+    around = Around([do.Record.of(Scores(**figures), 5)])
+    around.host.take(JobDone(event=EVENT, is_single=is_single))
+    assert [one.body for one in around.feed()] == [kind(**figures)]
+
+
+def test_networks_are_encoded_once_for_all_receivers_and_again_when_they_change():
+    around, write = Around(*[[vector(), vector()]] * 2), Mock(side_effect=lambda _, it: it.upper())
+    around.host.provide({"G": b"g", "D": b"d"}, bytes, write=write)
+    around.feed(EVENT)
+    around.host.take(JobDone(event=EVENT, snapshot={"G": b"h", "D": b"e"}))
+    assert [asked[2] for asked in around.feed()] == [b"DG", b"DG", b"EH", b"EH"]
+    assert write.call_count == 4
+
+
+def test_a_vector_without_networks_holds_the_latest_images():
+    around = Around([], [], [vector(nets=())])
+    for images in (b"old", b"new", b""):
+        around.host.take(JobDone(event=EVENT, images=images))
+    assert around.feed() == [("vector", "b", b"new", 64)]
+
+
+@pytest.mark.parametrize(("data", "adopted"), [(b"", b"own"), (b"theirs", b"theirs")])
+def test_a_node_that_adopts_its_own_networks_gets_those_that_it_sends(data, adopted):
+    arrival = Arrival(peer="a", exchange="a.1", nets=("G",), round=1, data=data)
+    around = Around([do.Adopt(arrival=arrival)])
+    around.host.provide({"G": b"own"}, bytes)
+    assert around.feed(EVENT)[0][1].arrival.data == adopted
+
+
+def test_a_mixture_is_based_on_whole_networks_although_a_change_was_sent():
+    answer = Arrival(peer="b", exchange="b.1", nets=("G",), round=1, data=b"them")
+    change = vector(nets=("G",), data=b"change", purpose="mix", keep=True)
+    around = Around([change, do.Mix(arrivals=(answer,), bases={"b.1": "x"})])
+    around.host.provide({"G": b"whole"}, bytes)
+    sent, (_, mix) = around.feed(EVENT)
+    assert (sent[2], mix.kept) == (b"change", {"x": b"whole"})
+
+
+def test_sparse_gossip_sees_new_networks_and_events_and_translates_instructions():
+    around, differences = Around([do.HangUp(peer="b")]), Mock()
+    differences.translated.side_effect = lambda order: do.HangUp(peer=order.peer.upper())
+    around.host.provide({}, bytes, differences=differences)
+    around.host.take(JobDone(event=EVENT, snapshot={"G": b"new"}))
+    assert (around.feed(), differences.snapshot) == ([("hang up", "B")], {"G": b"new"})
+    differences.see.assert_called_once_with(EVENT)
+
+
+def test_a_simulated_attacker_hears_arrivals_and_replaces_the_sent_networks():
+    came = Arrival(peer="b", exchange="b.1", nets=("G",), round=1, data=b"them")
+    around = Around([vector(data=b"abc"), do.Mix(arrivals=(came,))])
+    attacker = Mock(tell=lambda order, data: data[::-1])
+    around.host.provide({}, bytes, attacker)
+    assert around.feed(EVENT)[0] == ("vector", "b", b"cba", 64)
+    attacker.hear.assert_called_once_with((came,))
+
+
+def test_another_failed_dial_does_not_put_off_the_retry():
+    around = Around([do.Dial(peer="b", address="b")])
+    around.recorder.refuses, around.timers[REDIAL] = True, 43.0
+    around.feed(EVENT)
+    assert around.timers == {REDIAL: 43.0}

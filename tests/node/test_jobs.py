@@ -3,11 +3,12 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock, call
 
 import pytest
 
 from p2pgan.errors import CheckpointError, RemoteProtocolError
-from p2pgan.node.jobs import Criticised, Job, NodeScores, NodeWork, perform
+from p2pgan.node.jobs import Criticised, Job, JobDone, NodeScores, NodeWork, perform, trained
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -157,3 +158,47 @@ def test_work_that_is_another_node_s_is_a_bug(job: Job, event: ev.Event, is_sent
     del event, is_sent
     with pytest.raises(AssertionError, match="NodeWork does not implement"):
         perform(NodeWork(), job)
+
+
+TOTALS = (do.Total(nodes=("a", "b"), data=b""), do.Total(nodes=("c",), data=b""))
+
+
+@pytest.mark.parametrize(
+    ("job", "before", "nodes"),
+    [
+        (do.Score(), [], None),
+        (do.Score(totals=TOTALS), [call.learn_of(TOTALS)], 3),
+        (do.FinalScore(), [call.end_training()], None),
+    ],
+)
+def test_scoring_follows_the_end_of_training_and_the_shared_statistics(job, before, nodes):
+    figures = {"fid": 1.0, "ms": 2.0, "samples": 3, "epsilon": 4.0, "fid_all": 5.0, "images_all": 6}
+    work, figures["metrics"] = Mock(), {"f1": 0.5}
+    work.score.return_value = NodeScores(**figures, saved="sheet", is_single=True)
+    done = perform(work, job)
+    assert work.mock_calls[:-1] == [*before, call.score()]
+    assert done.event == ev.ScoringDone(**figures, nodes_all=nodes)
+    assert (done.beside, done.is_single) == (("sheet",), True)
+
+
+def test_the_models_of_late_rounds_are_kept_before_the_next_average():
+    work = Mock(**{"average.return_value": {}})
+    perform(work, do.Average(updates=(ARRIVAL,), late_rounds=(2,)))
+    assert work.mock_calls[:2] == [call.keep_models((2,)), call.average((ARRIVAL,))]
+
+
+@pytest.mark.parametrize("job", [do.Mix(arrivals=()), do.Adopt(arrival=ARRIVAL)])
+def test_a_merge_hands_on_its_details(job):
+    work = Told()
+    work.merge_details = lambda: {"b.1": {"groups": ["cats"]}}
+    assert perform(work, job).details == {"b.1": {"groups": ["cats"]}}
+
+
+def test_a_training_hands_on_its_networks_images_metrics_and_parts():
+    work, event = Told(), ev.Started()
+    vars(work).update(
+        images=lambda: b"i", step_metrics=lambda: {"f1": 0.5}, trained_parts=lambda: {"b": 2}
+    )
+    assert trained(work, event) == JobDone(
+        event=event, snapshot={"G": b"g"}, images=b"i", metrics={"f1": 0.5}, parts={"b": 2}
+    )

@@ -3,6 +3,7 @@
 import dataclasses
 import re
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -15,6 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig
 from p2pgan.node import members as around
 from p2pgan.node.members import KnownMembers, Views, timing_of
+from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.mending import overlay_now
 from p2pgan.protocol.coordinator.settings import JoinSettings
@@ -112,3 +114,56 @@ def test_where_nobody_may_come_there_is_a_reason(
     assert isinstance(found, str)
     assert re.search(why, found)
     assert arrivals(tmp_path, None) == ""
+
+
+def test_partial_views_turn_the_failure_detector_on_unless_the_user_turns_it_off():
+    assert timing_of(MembershipConfig(views="partial"), "off") == PRESETS["lan"]
+    assert timing_of(MembershipConfig(views="partial"), "local") == PRESETS["local"]
+
+
+def test_only_the_latest_views_are_cached(monkeypatch):
+    monkeypatch.setattr(around, "VIEWS_KEPT", 2)
+    views = Views(RING, mend=True)
+    first, second, _ = (views.of(rows({node: "dead"}, {})) for node in "012")
+    assert views.of(rows({"1": "dead"}, {})) is second
+    assert views.of(rows({"0": "dead"}, {})) is not first
+
+
+def surroundings(node, known, **settings):
+    plan, views = SimpleNamespace(config=RunConfig(**settings)), Views(known.base, mend=True)
+    return around.around_of(plan, seat_of(node, Path()), known, PRESETS["lan"], views)
+
+
+@pytest.mark.parametrize(
+    ("settings", "admits"),
+    [
+        ({}, True),
+        ({"membership": MembershipConfig(joins=False)}, False),
+        ({"final": "agree"}, False),
+        ({"final": "average", "revision": 6}, True),
+        ({"final": "average", "revision": 5}, False),
+    ],
+)
+def test_peers_admit_newcomers_unless_the_run_needs_a_fixed_list(settings, admits):
+    found = surroundings("0", company(), **settings)
+    assert (found.membership.admits, bool(found.charter(()))) == (admits, admits)
+
+
+@pytest.mark.parametrize(
+    ("node", "since", "given", "told"),
+    [("0", 0, "", "tcp://old:1"), ("0", 0, "tcp://new:1", "tcp://new:1"), ("x", 2, "", "")],
+)
+def test_a_node_lists_itself_as_alive_and_a_newcomer_drops_its_old_address(
+    node, since, given, told
+):
+    remembered = Member(node=node, address="tcp://old:1", state="dead", since=since)
+    known = company(members=(remembered,), since=since, address=given)
+    listed = {row.node: row for row in surroundings(node, known).membership.members}
+    assert listed[node] == Member(node=node, address=told, boot=f"{node}-boot", since=since)
+    assert listed["1"].address == "tcp://1.test:5550"
+
+
+def test_with_keys_only_nodes_with_a_key_are_known():
+    seat, keys = seat_of("0", Path()), NodeKeys(secret=b"", public_of={"1": b"key"}.get)
+    knows = around.known_to(dataclasses.replace(seat, keys=keys))
+    assert (knows("1"), knows("2"), around.known_to(seat)("2")) == (True, False, True)

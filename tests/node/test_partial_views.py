@@ -119,3 +119,23 @@ def test_a_newcomer_to_a_large_table_takes_the_table(count: int, told: Any) -> N
     members = tuple(Member(node=str(node)) for node in range(count))
     charter = Charter(run="run", config="", overlay="", members=members)
     assert joining.settings_of(charter).get("membership") == told
+
+
+@pytest.mark.parametrize("joins", [False, True])
+def test_a_closed_run_knows_only_its_first_nodes_and_offers_no_charter(joins):
+    around = settings_of(4, {**PARTIAL, "membership.joins": joins}).around
+    assert (around.membership.knows("3"), around.membership.knows("new")) == (True, joins)
+    assert (around.membership.admits, bool(around.charter(around.membership.members))) == (
+        joins,
+        joins,
+    )
+
+
+def test_a_newcomer_begins_with_its_contact_and_keeps_the_others_in_reserve():
+    plan, rows = plan_of(4, PARTIAL), tuple(Member(node=node, address=node) for node in "0213")
+    known = KnownMembers(base=plan.overlay, members=rows, address="own", is_new=True)
+    place = NodePlace(node="0", run="run", checkpoint=Path(), boot="boot")
+    settings = machine_inputs(plan, plan.overlay, place, known).settings
+    around = settings.around
+    assert (settings.neighbors, around.views.joins, around.is_new) == (("2",), True, True)
+    assert [row.address for row in around.membership.members] == ["own", "2", "1", "3"]

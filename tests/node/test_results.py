@@ -13,8 +13,11 @@ from p2pgan.config.coordinator import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.inspect.summary import summarise
-from p2pgan.node.results import consensus, last_step, sum_up
+from p2pgan.node.results import consensus, epsilon_of, last_step, sum_up
+from p2pgan.node.saving import ledger_beside
+from p2pgan.protocol.gossip._progress import lag_warning, unsent_warning
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     Agreed,
@@ -210,3 +213,66 @@ def test_discriminators_may_be_of_another_model_than_the_generator(tmp_path: Pat
         checkpoint = Checkpoint(vectors=vectors, run="run", node=node, iterations=1)  # type: ignore[arg-type]
         save(RunDirectory(tmp_path).checkpoint(node), checkpoint, usual.model)
     assert consensus(experiment, RunDirectory(tmp_path)) == {"D": pytest.approx(size**0.5)}
+
+
+def test_the_privacy_of_a_run_is_that_of_the_node_that_has_spent_most(experiment, directory):
+    assert epsilon_of(experiment, directory) is None
+    spent = [[Spending(noise=1.0, rate=1.0, steps=steps)] for steps in (2, 1)]
+    for node, entries in zip("01", spent, strict=True):
+        ledger_beside(directory.checkpoint(node)).write_bytes(msgspec.json.encode(entries))
+    assert epsilon_of(experiment, directory) == epsilon(spent[0], experiment.config.privacy.delta)
+
+
+def test_a_coordinator_s_iterations_are_not_counted_again_but_its_warnings_are(
+    experiment, directory
+):
+    log(
+        directory,
+        "coordinator",
+        NodeStopped(reason="finished", iterations=9, rounds=1, warnings=["late"]),
+    )
+    summary = sum_up(experiment, directory, wall_s=9.0, busy_s=2.0, interrupted=False)
+    assert (summary["node_iterations"], summary["least_iterations"]) == ({"0": 40, "1": 20}, 20)
+    assert summary["speed"]["node_iterations_per_s"] == (40 + 20) / 2
+    assert "late" in summary["warnings"]
+
+
+def test_only_counted_nodes_decide_the_least_iterations(experiment, directory):
+    summary = sum_up(experiment, directory, wall_s=9.0, interrupted=False, counted={"0"})
+    assert summary["least_iterations"] == 40
+
+
+@pytest.mark.parametrize("warning_of", [lag_warning, unsent_warning])
+def test_the_same_warning_of_several_nodes_becomes_one(experiment, tmp_path, warning_of):
+    directory = RunDirectory(tmp_path)
+    directory.run_toml.write_text("")
+    for node in "01":
+        warnings = [warning_of([node])]
+        log(
+            directory,
+            node,
+            NodeStopped(reason="finished", iterations=40, rounds=2, warnings=warnings),
+        )
+    summary = sum_up(experiment, directory, wall_s=9.0, interrupted=False)
+    assert summary["warnings"] == [warning_of(["0", "1"])]
+
+
+@pytest.mark.parametrize(
+    ("minutes", "interrupted", "reason", "iterations", "warned"),
+    [
+        (1.0, False, "finished", 0, ["nothing was trained"]),
+        (1.0, True, "interrupted", 0, []),
+        (1.0, False, "crash", 20, ["failed for good"]),
+        (None, False, "crash", 0, []),
+    ],
+)
+def test_a_run_with_a_time_limit_warns_of_no_training_and_of_dead_nodes(
+    experiment, tmp_path, minutes, interrupted, reason, iterations, warned
+):
+    directory = RunDirectory(tmp_path)
+    directory.run_toml.write_text("")
+    log(directory, "0", NodeStopped(reason=reason, iterations=iterations, rounds=0))
+    config = msgspec.structs.replace(experiment.config, minutes=minutes)
+    timed = dataclasses.replace(experiment, config=config)
+    text = " ".join(sum_up(timed, directory, wall_s=9.0, interrupted=interrupted)["warnings"])
+    assert [one for one in ("nothing was trained", "failed for good") if one in text] == warned

@@ -1,7 +1,7 @@
 """The part that each node of a run takes."""
 
 from pathlib import Path
-from types import NoneType
+from types import NoneType, SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -9,17 +9,19 @@ import pytest
 
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.exchange import ExchangeConfig
-from p2pgan.config.robust import AttackConfig
+from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.mixing.md_gan import first_places, moved
 from p2pgan.mixing.weights import Averaging, SumWeights
+from p2pgan.node.members import KnownMembers
 from p2pgan.node.roles import (
     NodeParts,
     assemble,
     check_algorithm,
+    machine_inputs,
     neighbors_of,
     peer_draws,
     peer_settings,
@@ -264,3 +266,47 @@ def test_the_coordinator_s_address_and_key_are_those_of_the_overlay_s_file(tmp_p
     assert overlay.address("coordinator") == "tcp://127.0.0.1:5550"
     assert overlay.address("3") == addresses["3"]
     assert overlay.public_keys == {"coordinator": key}
+
+
+def resumed_from(sealed: bytes) -> Resumption:
+    return Resumption(
+        path=Path("c"),
+        checkpoint=Checkpoint(vectors={}, run="run", node="0", iterations=1),
+        kept=WorkState(sealed=sealed),
+        sealed=msgspec.msgpack.decode(sealed, type=SealedState),
+    )
+
+
+def test_a_resumed_peer_goes_on_drawing_targets_and_judges_where_it_was_saved():
+    plan = SimpleNamespace(config=RunConfig())
+    draws = peer_draws(plan, seat_of("0", Path()))
+    assert draws.targets.random() != draws.judges.random()
+    again = peer_draws(plan, seat_of("0", Path(), resumed_from(draws.seal(b""))))
+    assert [rng.random() for rng in again] == [rng.random() for rng in draws]
+
+
+@pytest.mark.parametrize(
+    ("changes", "needs_quorum", "uses_late"),
+    [
+        ({}, False, True),
+        ({"train": TrainConfig(tracking=True)}, False, False),
+        ({"fl": FederatedConfig(secure=True)}, True, False),
+        ({"robust": RobustConfig(generator="median")}, True, False),
+    ],
+)
+def test_rules_that_take_updates_together_need_a_majority_and_use_no_late_ones(
+    tmp_path, changes, needs_quorum, uses_late
+):
+    plan = experiment_of(tmp_path, "fl-gan", **changes)
+    seat = seat_of("coordinator", tmp_path)
+    pacing = machine_inputs(plan, whole_overlay(plan), seat).settings.pacing
+    assert (pacing.quorum > len(WORKERS) / 2, pacing.uses_late) == (needs_quorum, uses_late)
+
+
+def test_a_worker_that_joins_knows_only_the_coordinator_and_says_if_it_was_there_before(tmp_path):
+    plan, found = experiment_of(tmp_path, "md-gan"), []
+    for since, is_new in ((0, False), (1, True), (1, False)):
+        known = KnownMembers(base=plan.overlay, since=since, is_new=is_new)
+        settings = machine_inputs(plan, plan.overlay, seat_of("0", tmp_path), known).settings
+        found.append((len(settings.neighbors), settings.is_again))
+    assert found == [(4, False), (1, False), (1, True)]

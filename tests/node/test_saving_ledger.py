@@ -155,3 +155,15 @@ def test_statistics_are_released_once_whatever_restarts(tmp_path):
     (tmp_path / "released.bin").unlink()
     with pytest.raises(CheckpointError, match=r"released.bin"):
         CohortWork(plan, place, own_cohort(plan, "0"))
+
+
+def test_the_last_iteration_of_the_budget_is_spent_and_none_beyond_it(experiment, tmp_path):
+    path = tmp_path / "privacy.json"
+    ledger = Ledger(experiment, "0", path)
+    ledger.spend(experiment.config.iterations - 1)
+    assert steps(path) == experiment.config.iterations, "nothing is reserved beyond the budget"
+    for allowed in (1, 0):
+        with pytest.raises(ConfigError, match="is spent"):
+            ledger.spend(allowed + 1)
+        ledger.spend(allowed)
+    assert (ledger.left, steps(path)) == (0, experiment.config.iterations)

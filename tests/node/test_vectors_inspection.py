@@ -15,10 +15,12 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, TrainConfig
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.models import model
-from p2pgan.mixing.norms import norms
+from p2pgan.mixing.norms import Segment, norms
 from p2pgan.node.vectors import (
+    MALFORMED,
     NORM,
     NOT_FINITE,
+    inspection,
     network_parts,
     of_discriminators,
     of_feedback,
@@ -254,3 +256,14 @@ def test_a_coordinator_that_resumes_while_gradients_vanish_takes_later_ones():
     for round_, (norm, verdict) in enumerate([(5e-5, ""), (0.6, ""), (600, NORM)], 200):
         data = words(torch.full((values,), norm / math.sqrt(values)))
         assert inspect(replace(arrival(data, (), "feedback"), round=round_), 0) == verdict
+
+
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [([1, 100], ""), ([100, 100], NORM), ([1, 10_000], NORM), ([1, math.inf], NOT_FINITE)],
+)
+def test_each_piece_of_a_vector_is_held_against_its_own_norm(values, reason):
+    pieces = [("small", [Segment(1, 1.0)]), ("large", [Segment(1, 100.0)])]
+    inspect = inspection(10.0, lambda _: pieces, lambda one: np.frombuffer(one.data, "<f4"))
+    assert inspect(arrival(np.array(values, "<f4").tobytes()), 1) == reason
+    assert inspect(arrival(b"odd"), 1) == MALFORMED

@@ -177,3 +177,33 @@ def test_patience_follows_what_is_usual() -> None:
         flow.send(chunk("a", at_s, at_s + 1, asks=True), at_s)
         flow.credit(credit("a", at_s + 1), at_s + took_s)
         assert flow.resumes_s == at_s + took_s + patience_s
+
+
+@pytest.mark.parametrize(
+    ("window", "took_s", "after"),
+    [
+        (200_000, WINDOW_S / 10, 400_000),
+        (200_000, 0.0, 400_000),
+        (200_000, WINDOW_S / 4, 300_000),
+        (200_000, WINDOW_S, 200_000),
+        (200_000, 1.125 * WINDOW_S, 66_666),
+        (200_000, 10 * WINDOW_S, LEAST_WINDOW),
+        (LEAST_WINDOW, 1.125 * WINDOW_S, LEAST_WINDOW),
+    ],
+)
+def test_the_window_follows_the_rate_at_most_doubles_and_shrinks_only_if_late(
+    window, took_s, after
+):
+    flow = Flow(window=window)
+    flow.send(chunk("a", 0, 75_000, asks=True), 0.0)
+    flow.credit(credit("a", 75_000), took_s)
+    assert flow.window == after
+
+
+def test_a_late_credit_for_written_off_bytes_takes_no_room_back():
+    flow = Flow(window=LEAST_WINDOW)
+    for end in (LEAST_WINDOW // 2, LEAST_WINDOW):
+        flow.send(chunk("a", end - LEAST_WINDOW // 2, end, asks=True), 0.0)
+    assert [flow.has_room(1, now) for now in (1.0, PATIENCE_S)] == [False, True]
+    flow.credit(credit("a", LEAST_WINDOW // 2), PATIENCE_S)
+    assert (flow.on_the_way, flow.window) == (0, LEAST_WINDOW)

@@ -182,3 +182,23 @@ def test_without_any_word_it_goes_on_after_a_while() -> None:
     assert outbox.resumes_s == 1.0 + PATIENCE_S
     assert drained(outbox, outbox.resumes_s - 0.1) == []
     assert drained(outbox, outbox.resumes_s) == ["a4", "a5"], "half as much"
+
+
+def test_a_full_queue_drops_new_messages_and_vectors_take_none_of_its_places(monkeypatch):
+    monkeypatch.setattr("p2pgan.node.wire.CONTROL_QUEUE_MAX", 2)
+    outbox = Outbox()
+    outbox.push_vector(vector("a", 1))
+    for message in (b"x", b"y", b"z"):
+        outbox.push([message])
+    assert drained(outbox) == ["a0", "x", "y"]
+
+
+def test_messages_never_wait_for_the_window():
+    outbox = Outbox()
+    outbox.push_talk([b"ping"])
+    assert outbox.has_items
+    outbox.push_vector(large("a"))
+    assert outbox.resumes_s is None
+    outbox = Outbox()
+    outbox.push([b"leave"])
+    assert outbox.resumes_s is None
