@@ -114,3 +114,18 @@ def test_a_neighbor_that_has_failed_and_come_back_does_not_spoil_the_result():
     assert found.spoil_result
     found.add(PeerJoined(peer="b"))
     assert not found.spoil_result
+
+
+@pytest.mark.parametrize(
+    ("reason", "rounds", "is_warned"),
+    [("left", 5, False), ("left", 6, True), ("detached", 6, False)],
+)
+def test_five_rounds_without_a_neighbor_and_a_detached_one_are_no_absence(
+    reason, rounds, is_warned
+):
+    found = Absences(["b"])
+    found.add(PeerJoined(peer="b"))
+    found.add(PeerLost(peer="b", reason=reason))
+    for number in range(1, rounds + 1):
+        found.add(RoundFinished(round=number, iterations=number))
+    assert bool(found.warnings()) == found.spoil_result == is_warned

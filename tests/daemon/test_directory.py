@@ -11,10 +11,12 @@ import pytest
 
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import to_toml
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.daemon._lock import is_locked
 from p2pgan.daemon.directory import (
     find_run,
+    join_directory,
     name_of,
     node_lock,
     resumed_config,
@@ -24,6 +26,7 @@ from p2pgan.daemon.directory import (
 from p2pgan.daemon.up.forks import warm_up
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.overlay import files as overlay_files
+from p2pgan.record._withdrawn import note_withdrawal
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted
 from p2pgan.record.writer import RecordWriter
@@ -286,3 +289,60 @@ def test_where_nothing_can_be_locked_nothing_is_held(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with node_lock(RunDirectory(tmp_path / "file"), "0"):
         pass
+
+
+def stored(path, **settings):
+    """The directory of a run with these settings, and an empty log of node `0`."""
+    directory = RunDirectory(path)
+    directory.node_events("0").parent.mkdir(parents=True)
+    directory.node_events("0").touch()
+    directory.run_toml.write_text(to_toml(RunConfig(**settings)))
+    return directory
+
+
+@pytest.mark.parametrize(
+    ("was", "given", "words"),
+    [
+        ({"iterations": 20}, {"minutes": 1.0}, "not by time"),
+        ({"minutes": 2.0}, {"minutes": 1.0}, "limited by time"),
+        ({"minutes": 2.0}, {"iterations": 10**6}, "limited by time"),
+        ({"iterations": 20}, {"iterations": 19}, "at least 20"),
+        ({}, {"overlay": "star"}, "change `overlay`"),
+        ({}, {"start_from": "other"}, "change `start_from`"),
+    ],
+)
+def test_a_whole_run_resumes_no_shorter_and_with_its_limit_overlay_and_start(
+    tmp_path, was, given, words
+):
+    with pytest.raises(ConfigError, match=words):
+        resumed_config(stored(tmp_path, **was), given, has_its_overlay=True)
+
+
+def test_a_time_limit_may_stay_or_grow_on_a_resume(tmp_path):
+    directory = stored(tmp_path, minutes=2.0)
+    found = [resumed_config(directory, given).minutes for given in ({}, {"minutes": 3.0})]
+    assert found == [2.0, 3.0]
+
+
+def test_a_run_from_which_a_site_has_withdrawn_cannot_resume(tmp_path):
+    directory = stored(tmp_path)
+    note_withdrawal(directory, "0", is_finished=True)
+    with pytest.raises(ConfigError, match="has withdrawn"):
+        resumed_config(directory, {})
+
+
+def test_a_run_of_the_requested_length_is_resumed_rather_than_a_shorter_one_extended(tmp_path):
+    for iterations in (20, 40):
+        stored(tmp_path / str(iterations), iterations=iterations)
+    assert find_run(tmp_path, "0", {"iterations": 40}).path.name == "40"
+
+
+def test_a_newcomer_takes_neither_another_run_s_directory_nor_an_earlier_log(tmp_path):
+    experiment, directory = experiment_of(tmp_path), RunDirectory(tmp_path)
+    assert name_of(join_directory(experiment, directory, "ours", "x", resume=False)) == "ours"
+    with pytest.raises(RecordError, match="belongs to run `ours`"):
+        join_directory(experiment, directory, "theirs", "y", resume=False)
+    directory.node_events("x").parent.mkdir(parents=True)
+    directory.node_events("x").touch()
+    with pytest.raises(RecordError, match="already holds a log"):
+        join_directory(experiment, directory, "ours", "x", resume=False)

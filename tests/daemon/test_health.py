@@ -1,5 +1,7 @@
 """What a loop tells of its node."""
 
+import math
+
 import pytest
 
 from p2pgan.daemon.health import LOOP_SILENCE_S, NO_WAY_S, ONE_WAY_S, Gap, Observed, Reach
@@ -76,3 +78,47 @@ def test_a_peer_without_any_way_is_given_time_to_start():
     told = [len(reach.look(link("none", "none"), now)) for now in (0, ONE_WAY_S, NO_WAY_S)]
     assert told == [0, 0, 1]
     assert [gap.is_one_way for gap in reach.gaps] == [False]
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "verdict"),
+    [
+        ("round_finished", {"loss_g": math.inf}, True),
+        ("round_finished", {"loss_g": 1.0}, False),
+        ("scores", {"samples": 9, "fid": math.nan}, True),
+        ("scores", {"samples": 9}, True),
+        ("scores", {"samples": 9, "fid": 5.0}, False),
+        ("scores", {"samples": 0}, None),
+    ],
+)
+def test_the_latest_loss_or_score_says_whether_training_has_diverged(kind, fields, verdict):
+    for before in (False, True):
+        observed = Observed(is_diverged=before)
+        observed.note(Record(kind=kind, fields=fields, clock=1), 0.0)
+        health = observed.health(STATISTICS, now=0.0, begun_s=0.0)
+        assert ("diverged" in health.problem(0.0)) == (before if verdict is None else verdict)
+
+
+def test_the_cause_of_a_refusal_is_shown_until_that_node_joins():
+    observed = Observed()
+    for kind, peer, detail in (
+        ("peer_refused", "b", "seed"),
+        ("peer_refused", "c", "model"),
+        ("peer_refused", "c", None),
+        ("peer_joined", "b", None),
+    ):
+        observed.note(Record(kind=kind, fields={"peer": peer, "detail": detail}, clock=1), 0.0)
+    assert observed.refused == {"c": "model"}
+
+
+def test_the_time_of_an_outage_starts_anew_when_the_link_changes_or_the_peer_returns():
+    for between in ({}, link("direct", "direct")):
+        reach = Reach()
+        for now, links in enumerate([link("none", "none"), between, link("none", "none")]):
+            reach.look(links, now * NO_WAY_S)
+        assert reach.gaps == []
+
+
+def test_a_change_of_the_relay_is_logged():
+    reach, links = Reach(), [link("relayed", "relayed", relay=relay) for relay in "ccd"]
+    assert [len(reach.look(one, 0)) for one in links] == [1, 0, 1]

@@ -17,7 +17,8 @@ from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.daemon.up.supervisor import UpOptions, gathered, reserve_ports
-from p2pgan.errors import ConfigError, OverlayError, TransportError
+from p2pgan.data.datasets import OWN
+from p2pgan.errors import ConfigError, OverlayError, P2PGanError, TransportError
 from p2pgan.gan.models import model
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.formats import nodelink
@@ -258,3 +259,36 @@ def test_a_newcomer_never_takes_or_moves_the_slot_of_an_earlier_node(tmp_path, s
         assert len({*slots.values()}) == len(slots)
         rows.append(Member(node=new.node, address=address(10 + since), since=since))
         before = slots
+
+
+def test_an_address_goes_to_the_live_member_that_has_claimed_it_last():
+    rows = (
+        Member(node="x", since=1, address="tcp://10.0.1.1:1", incarnation=1),
+        Member(node="y", since=2, address="tcp://10.0.1.1:1", incarnation=2),
+        Member(node="z", since=3, address="tcp://10.0.1.1:1", incarnation=3, state="left"),
+        Member(node="w", since=4, address="no address"),
+    )
+    overlay = joining.grown(joining.newcomer(charter(*rows), "new"))
+    assert [overlay.address(node) for node in "xyzw"] == [None, "tcp://10.0.1.1:1", None, None]
+
+
+def told_of(config):
+    return joining.settings_of(Charter(run="run", config=config, overlay="", members=()))
+
+
+def test_nobody_joins_a_generator_with_a_part_for_each_first_node():
+    with pytest.raises(ConfigError, match="none for a node that joins"):
+        told_of('model = "parts-8-gray-x3"')
+
+
+def test_a_newcomer_with_its_own_images_takes_the_run_s_scorer_but_not_its_other_scoring():
+    config = f'dataset = "{OWN}"\n[score]\nscorer = "theirs"\nall_sites = true\nsamples = 9'
+    assert told_of(config)["score"] == {"scorer": "theirs", "all_sites": True}
+
+
+def test_a_run_s_name_cannot_lead_a_newcomer_out_of_the_folder_of_runs():
+    usual, odd = (Charter(run=run, config="", overlay="", members=()) for run in ("run", "../up"))
+    assert joining.own_folder(None, usual).path == Path("runs/run")
+    assert joining.own_folder(Path("out"), odd).path == Path("out")
+    with pytest.raises(P2PGanError, match="--out"):
+        joining.own_folder(None, odd)

@@ -5,7 +5,10 @@ import random
 import networkx as nx
 import pytest
 
-from p2pgan.daemon._local import keep_local
+from p2pgan.config.daemon import DaemonConfig
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import to_toml
+from p2pgan.daemon._local import Local, keep_local, local_of, node_settings, unshared
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
@@ -60,3 +63,17 @@ def test_a_damaged_file_is_named_and_an_older_run_needs_none(start, tmp_path):
         start("0", resume=True)
     stored.unlink()
     assert start("0", resume=True) == began
+
+
+def test_a_node_stores_only_its_own_local_settings_and_gets_them_back(tmp_path):
+    directory = RunDirectory(tmp_path)
+    directory.run_toml.write_text(to_toml(RunConfig(daemon=DaemonConfig(wait_s=7.0))))
+    own = RunConfig(seed=5, overlay="ring", daemon=DaemonConfig(wait_s=9.0))
+    local = Local(unshared(own, directory), address="ipc://own")
+    assert local.settings == {"daemon.wait_s": 9.0}
+    keep_local(directory, "0", local, pytest.fail)
+    assert (local_of(directory, "0"), local_of(directory, "1")) == (local, None)
+    assert [node_settings(directory, node)["daemon"]["wait_s"] for node in "01"] == [9.0, 7.0]
+    (tmp_path / "nodes/0/local.json").write_text("{")
+    with pytest.raises(RecordError, match="own settings"):
+        local_of(directory, "0")

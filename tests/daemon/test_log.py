@@ -125,3 +125,36 @@ def test_only_a_peer_that_was_connected_all_the_time_counts(story, times):
     slow = SlowLinks()
     said = [slow.advice(body) for body in [JOINED, *story]]
     assert "".join(said).count("membership.preset=wan") == times
+
+
+@pytest.mark.parametrize(
+    ("node", "images", "reason", "is_warned"),
+    [
+        ("0", "own", "finished", True),
+        ("0", "own", "interrupted", False),
+        ("0", "", "finished", False),
+        ("coordinator", "own", "finished", False),
+    ],
+)
+def test_only_a_finished_site_adds_absent_neighbors_to_its_warnings(
+    log, node, images, reason, is_warned
+):
+    writer = Written()
+    write, _ = log(writer)
+    write.expect(["b"], Mock(node=node, resume=False), Mock(images_told=images))
+    write(Record.of(schema.NodeStopped(reason=reason, iterations=1, rounds=1, warnings=["own"]), 1))
+    assert write.warnings == writer.bodies[0][0].warnings
+    assert [line[:9] for line in write.warnings] == ["own", "`b` never"][: 1 + is_warned]
+
+
+def test_a_resumed_site_remembers_the_neighbors_in_its_earlier_log(log, monkeypatch):
+    monkeypatch.setattr("p2pgan.daemon.log.earlier_records", lambda _: [Mock(body=JOINED)])
+    write, _ = log(Written())
+    write.expect(["b"], Mock(node="0"), Mock(images_told="own"))
+    assert not write.absences.spoil_result
+
+
+def test_a_flush_that_fails_is_a_warning(log):
+    write, said = log(Mock(**{"flush.side_effect": RecordError(message="no room", at="disk")}))
+    write.settle()
+    assert said[0].startswith("warning: no room")

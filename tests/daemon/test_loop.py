@@ -3,27 +3,37 @@
 import math
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
+import msgspec
 import pytest
 import zmq
 
 from p2pgan.daemon import control
 from p2pgan.daemon.control_socket import ask
-from p2pgan.daemon.health import Health
-from p2pgan.daemon.loop import NodeLoop
+from p2pgan.daemon.health import NO_WAY_S, OPEN, Health
+from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop
 from p2pgan.daemon.network.intake import RUBBISH_MAX
-from p2pgan.daemon.network.transport import Transport
+from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.mixing.last_step import Voter
 from p2pgan.mixing.weights import SumWeights
 from p2pgan.node.host import Ended
+from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev
+from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.links.handshake import Identity
+from p2pgan.protocol.messages import ReadLog
+from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.settings import LastStepSettings, PeerSettings
+from p2pgan.record.schema import LinkChanged, PeerRefused, RoundFinished
+from tests.daemon.statistics import STATISTICS
 
 Until = Callable[[Callable[[], Any]], Any]
 
@@ -387,3 +397,175 @@ def test_traffic_is_written_after_rounds_and_before_the_last_word(
         assert 0 < messages <= len(node.kinds("vector_sent"))
         assert sum(tally.payload_bytes for tally in mixes) == messages * 14_000
         assert "hello" in node.kinds("traffic")[0]["sent"]
+
+
+class Bench:
+    """A loop in virtual time, around a machine that gives `orders` at its start."""
+
+    def __init__(self, *orders: do.Instruction) -> None:
+        self.now, self.orders = 0.0, list(orders)
+        self.heard, self.log, self.told, self.turns = [], [], [], []
+        self.machine = SimpleNamespace(
+            handle=self.handle,
+            phase=Phase.TRAINING,
+            position=SimpleNamespace(round=1),
+            waiting_for=(),
+            awaits=lambda peer: peer != "gone",
+            objection=lambda event: "",
+            statistics=lambda now: replace(STATISTICS, phase=self.machine.phase.value),
+        )
+        self.transport = Mock(
+            poll=self.poll, ways=dict, entrance=OPEN, relayed=(0, 0), tallies=Tallies(), address=""
+        )
+        self.trainer = Mock(outcomes=list, is_stalled=lambda: False)
+        parts = self.machine, self.transport, self.trainer, self.log.append
+        self.loop = NodeLoop(*parts, chunk_bytes=4, clock=lambda: self.now)
+        self.loop.watch(self.told.append)
+
+    def handle(self, event, now):
+        if isinstance(event, ev.Abort):
+            return [do.Close(reason="finished")]
+        if not isinstance(event, ev.Started):
+            self.heard.append((now, event))
+        orders, self.orders = self.orders, []
+        return orders
+
+    def poll(self, timeout_s):
+        """Returns the next turn's input at once, or else waits as long as it may."""
+        assert self.now < 100, "the loop does not end"
+        if self.turns:
+            return self.turns.pop(0)
+        self.now += timeout_s
+        return [ev.Abort()] if self.now >= self.end_s else []
+
+    def run(self, *turns, end_s=1.0):
+        self.turns, self.end_s = list(turns), end_s
+        self.loop.run(pid=1)
+
+    def answers(self):
+        calls = self.transport.answer_control.call_args_list
+        return [msgspec.json.decode(one.args[0], type=control.Answer) for one in calls]
+
+
+def test_each_timer_wakes_the_loop_and_fires_once_at_its_time():
+    bench = Bench(do.SetTimer(name="late", at_s=2.5), do.SetTimer(name="soon", at_s=0.25))
+    bench.run(end_s=5)
+    assert [(now, event.name) for now, event in bench.heard] == [(0.25, "soon"), (2.5, "late")]
+
+
+def test_a_wish_wakes_the_loop_and_wishes_keep_their_order():
+    bench, wishes = Bench(), [ev.PauseRequested(), ev.ResumeRequested()]
+    for wish in wishes:
+        bench.loop.wish(wish)
+    assert bench.transport.wake.call_count == 2
+    bench.run([])
+    assert [event for _, event in bench.heard] == wishes
+
+
+def test_the_machine_hears_once_of_a_stall_and_once_of_its_end():
+    bench = Bench()
+    bench.trainer.is_stalled = lambda: 2 <= bench.now < 4
+    bench.run(end_s=6)
+    assert [(now, event.is_stalled) for now, event in bench.heard] == [(2, True), (4, False)]
+
+
+@pytest.mark.parametrize(
+    ("question", "objection", "answer", "event"),
+    [
+        (control.CheckpointRequest(), "", control.Granted, ev.CheckpointRequested()),
+        (control.CheckpointRequest(), "busy", control.Declined, None),
+        (control.StopRequest(), "busy", control.Granted, ev.StopRequested(reason="stopped")),
+        (control.ScoresRequest(), "busy", control.ScoresAnswer, None),
+        (control.ScoresRequest(now=True), "", control.ScoresAnswer, ev.ScoresRequested()),
+        (control.ScoresRequest(now=True), "busy", control.Declined, None),
+    ],
+)
+def test_a_declined_request_is_not_carried_out_and_a_stop_is_never_declined(
+    question, objection, answer, event
+):
+    bench = Bench()
+    bench.machine.objection = lambda _: objection
+    bench.run([ControlRequest(body=control.encode(question))])
+    assert [type(one) for one in bench.answers()] == [answer]
+    assert [heard for _, heard in bench.heard] == ([event] if event else [])
+
+
+def test_a_status_has_the_lost_records_the_relayed_traffic_the_waits_and_the_refusals():
+    refusal = PeerRefused(peer="c", reason="run", by="us", detail="seed")
+    bench = Bench(Record.of(refusal, 1))
+    bench.loop.count_lost(lambda: 7)
+    bench.transport.relayed, bench.machine.waiting_for = (2, 300), ("b",)
+    bench.run([], [ControlRequest(body=control.encode(control.StatusRequest()))])
+    (status,) = bench.answers()
+    assert (status.records_lost, status.relayed, status.relayed_bytes) == (7, 2, 300)
+    assert (status.waits.peers, status.refused) == (("b",), {"c": "seed"})
+
+
+@pytest.mark.parametrize(
+    ("reason", "by", "has_hung_up", "is_logged"),
+    [
+        ("identity_taken", "us", True, False),
+        ("identity_taken", "us", False, True),
+        ("identity_taken", "them", True, True),
+        ("run", "us", True, True),
+    ],
+)
+def test_only_the_refusal_of_a_peer_s_former_process_is_left_out_of_the_log(
+    reason, by, has_hung_up, is_logged
+):
+    bench = Bench(Record.of(PeerRefused(peer="b", reason=reason, by=by), 1))
+    bench.transport.has_hung_up.return_value = has_hung_up
+    bench.run()
+    assert bool(bench.log) == is_logged
+
+
+@pytest.mark.parametrize(("phase", "peers"), [(Phase.TRAINING, ["b"]), (Phase.LEAVING, [])])
+def test_a_missing_link_is_reported_only_for_an_awaited_peer_and_before_the_end(phase, peers):
+    bench = Bench()
+    ways = {peer: LinkChanged(peer=peer, outward="none", inward="none") for peer in ("b", "gone")}
+    bench.transport.ways, bench.machine.phase = lambda: ways, phase
+    bench.run(end_s=NO_WAY_S + 3)
+    assert [record.body.peer for record in bench.log] == peers
+    assert len(bench.told[-1].gaps) == len(peers)
+
+
+def test_health_is_published_at_intervals_but_a_divergence_at_once():
+    bench = Bench()
+    bench.turns, bench.end_s = [[], [ev.LinkUp(peer="b")], []], HEALTH_S
+    diverged = Record.of(RoundFinished(round=1, iterations=1, loss_g=math.inf), 1)
+    bench.loop.watch(lambda _: bench.orders.append(diverged))
+    bench.loop.run(pid=1)
+    told = [(health.at_s, health.is_diverged) for health in bench.told]
+    assert told == [(0, False), (0, True), (POLL_MAX_S, True)]
+
+
+def test_a_request_for_the_log_goes_to_its_server_and_never_to_the_machine():
+    bench, server = Bench(), Mock(answers=Mock(side_effect=[[(b"r", "part")], []]))
+    request = ev.Received(route=b"r", message=ReadLog(clock=0, begin=0), caller="reader")
+    bench.loop.lend(server)
+    bench.run([request])
+    server.ask.assert_called_once_with(b"r", "reader", request.message)
+    bench.transport.reply.assert_called_once_with(b"r", "part")
+    assert bench.heard == []
+
+
+@pytest.mark.parametrize(
+    ("needed_s", "stop_s", "stays_s"), [(0, 99, 0), (3, 99, 3), (99, 99, 5), (99, 2, 2)]
+)
+def test_a_finished_node_relays_until_nobody_needs_it_the_time_is_up_or_it_is_stopped(
+    needed_s, stop_s, stays_s
+):
+    bench, said = Bench(do.SetTimer(name="left over", at_s=0.5)), []
+    bench.run([ev.Abort()])
+
+    def poll(timeout_s):
+        assert timeout_s == POLL_MAX_S, "an old timer must not make the loop spin"
+        bench.now += timeout_s
+        bench.transport.relayed = int(bench.now < needed_s), 0
+        if bench.now >= stop_s:
+            bench.loop.wish(ev.Abort())
+        return []
+
+    bench.transport.poll, bench.transport.relayed = poll, (needed_s, 0)
+    bench.loop.relay_on(5, said.append)
+    assert (bench.now, bool(said)) == (stays_s, bool(stays_s))

@@ -12,7 +12,9 @@ import urllib.error
 import urllib.request
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -23,13 +25,24 @@ from p2pgan.config.training import PrivacyConfig, ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.errors import CheckpointError, P2PGanError, RecordError, TransportError
+from p2pgan.errors import (
+    CheckpointError,
+    P2PGanError,
+    RecordError,
+    RemoteProtocolError,
+    TransportError,
+)
 from p2pgan.node import roles
+from p2pgan.node.host import Ended
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.overlay import files as overlay_files
+from p2pgan.protocol import events as ev
+from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import PeerJoined
 from p2pgan.run.prepare import prepare
 from tests.daemon.plans import CONFIG, addressed, experiment_of, plan_of
+from tests.daemon.statistics import health_of
 
 
 def logged(tmp_path: Path) -> list[dict[str, Any]]:
@@ -330,3 +343,89 @@ def test_a_node_that_never_met_a_neighbor_says_so_however_often_it_starts(tmp_pa
         plan = plan_of(addressed(tmp_path), tmp_path, resume=resume)
         assert process.run_node(plan, said.append) == process.EXIT_ALONE
         assert "no neighbor" in said[-1]
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory):
+    return addressed(tmp_path_factory.mktemp("pair"))
+
+
+@pytest.fixture
+def shell(pair, tmp_path, monkeypatch):
+    """Runs a node that has met its neighbor, with stand-ins for its loop, sockets and training."""
+    loop, transport, trainer, said = Mock(), Mock(), Mock(), []
+
+    def loop_of(machine, transport, trainer, log, chunk_bytes):
+        log(Record.of(PeerJoined(peer="1"), 1))
+        return loop
+
+    def run(ended, meanwhile=lambda: None):
+        loop.run = lambda pid: (meanwhile(), ended)[1]
+        return process.run_node(plan_of(pair, tmp_path), said.append, pair)
+
+    monkeypatch.setattr(process, "NodeLoop", loop_of)
+    monkeypatch.setattr(process, "Trainer", lambda *_: trainer)
+    monkeypatch.setattr(process, "open_transport", lambda *_: transport)
+    return SimpleNamespace(run=run, loop=loop, transport=transport, trainer=trainer, said=said)
+
+
+@pytest.mark.parametrize(
+    ("reason", "status"), [("finished", 0), ("stopped", 0), ("terminated", 0), ("aborted", 130)]
+)
+def test_the_reason_of_an_end_decides_the_status_the_advice_and_the_farewell(shell, reason, status):
+    assert shell.run(Ended(reason=reason)) == status
+    assert ("`--resume`" in shell.said[-1]) == (reason == "terminated")
+    assert shell.loop.relay_on.called == (reason == "finished")
+    is_abrupt = reason == "aborted"
+    shell.trainer.close.assert_called_once_with(0 if is_abrupt else process.TRAINER_CLOSE_S)
+    shell.transport.close.assert_called_once_with(**({"linger_ms": 0} if is_abrupt else {}))
+
+
+@pytest.mark.parametrize(
+    ("ended", "error", "words"),
+    [
+        (Ended(reason="refused", failure="taken", hint="rename"), RemoteProtocolError, "rename"),
+        (Ended(reason="finished", failure="all gone", hint="restart"), TransportError, "all gone"),
+        (Ended(reason="diverged"), P2PGanError, "has diverged"),
+    ],
+)
+def test_a_refusal_lost_peers_and_a_divergence_are_errors(shell, ended, error, words):
+    with pytest.raises(error, match=words):
+        shell.run(ended)
+
+
+def test_a_node_is_stopped_when_it_diverges_unless_it_is_ending_already(shell):
+    def report():
+        for phase, is_diverged in (("training", False), ("saving", True), ("training", True)):
+            assert not shell.loop.wish.called
+            for watched in shell.loop.watch.call_args_list:
+                watched.args[0](
+                    dataclasses.replace(health_of(phase=phase), is_diverged=is_diverged)
+                )
+
+    shell.run(Ended(reason="stopped"), report)
+    shell.loop.wish.assert_called_once_with(ev.StopRequested(reason="diverged"))
+
+
+@pytest.mark.parametrize(
+    ("numbers", "wishes"),
+    [
+        ([signal.SIGTERM] * 2, [ev.StopRequested(reason="terminated")]),
+        ([signal.SIGINT] * 2, [ev.StopRequested(reason="interrupted"), ev.Abort(reason="aborted")]),
+    ],
+)
+def test_only_a_second_interrupt_aborts(shell, numbers, wishes):
+    shell.run(Ended(reason="stopped"), lambda: [signal.getsignal(n)(n, None) for n in numbers])
+    assert [wish.args[0] for wish in shell.loop.wish.call_args_list] == wishes
+
+
+@pytest.mark.parametrize(
+    ("is_site", "is_spoiled", "status"), [(True, True, 3), (True, False, 0), (False, True, 0)]
+)
+def test_an_absent_neighbor_fails_the_node_only_if_its_images_are_needed(
+    shell, monkeypatch, is_site, is_spoiled, status
+):
+    log = Mock(is_site=is_site, warnings=["absent"], absences=Mock(spoil_result=is_spoiled))
+    monkeypatch.setattr(process, "Log", lambda *_: log)
+    assert shell.run(Ended(reason="finished")) == status
+    assert "warning: absent" in shell.said

@@ -3,6 +3,7 @@
 import dataclasses
 import pickle
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,6 +11,7 @@ from p2pgan.daemon import process, startup
 from p2pgan.errors import ConfigError
 from p2pgan.node import roles
 from p2pgan.overlay import files as overlay_files
+from p2pgan.protocol.messages import Member
 from tests.daemon.plans import addressed, experiment_of, plan_of
 
 
@@ -64,3 +66,35 @@ def test_only_an_address_that_has_changed_is_announced(tmp_path, monkeypatch, ad
     process.run_node(plan_of(experiment, tmp_path, address="ipc://inner"), lambda line: None)
     plan = plan_of(experiment, tmp_path, address=address, resume=True)
     assert startup.known_members(plan, experiment, experiment.overlay).address == told
+
+
+@pytest.mark.parametrize(
+    ("contact", "resume", "anchors"), [("ipc://c", False, ("c",)), ("ipc://d", True, ("b", "a"))]
+)
+def test_a_newcomer_holds_on_to_its_contact_or_else_to_the_oldest_live_members(
+    tmp_path, monkeypatch, contact, resume, anchors
+):
+    monkeypatch.setattr(startup, "CONTACTS", 2)
+    rows = [
+        Member(
+            node=node,
+            address=f"ipc://{node}",
+            since=since,
+            state="dead" if node == "d" else "alive",
+        )
+        for node, since in (("0", 0), ("d", 0), ("a", 2), ("b", 1), ("c", 3))
+    ]
+    experiment, new = experiment_of(tmp_path), Mock(charter=Mock(members=rows), since=4)
+    plan = plan_of(experiment, tmp_path, newcomer=new, contact=contact, resume=resume)
+    known = startup.known_members(plan, experiment, experiment.overlay)
+    assert (known.anchors, known.is_new, known.since) == (anchors, not resume, 4)
+
+
+@pytest.mark.parametrize(("newcomer", "trusted"), [(None, {"1": "key"}), ("new", {})])
+def test_a_newcomer_trusts_no_key_in_the_overlay_that_it_was_sent(
+    tmp_path, monkeypatch, newcomer, trusted
+):
+    monkeypatch.setattr(startup, "folder_of", lambda *_: tmp_path)
+    monkeypatch.setattr(startup, "Keyring", lambda folder, node, keys, say: keys)
+    plan = Mock(directory=tmp_path, newcomer=newcomer)
+    assert startup.keyring_of(plan, Mock(public_keys={"1": "key"}), print) == trusted

@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from p2pgan.daemon.trainer import OTHER_WORK, SLICE_S, Trainer
+from p2pgan.daemon.trainer import FIRST_SLICE, OTHER_WORK, SLICE_S, Trainer
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -262,3 +262,16 @@ def test_a_slice_fills_both_lanes_of_a_site_model(work: Any, took_s: float) -> N
     for count in range(1, 9):
         trainer._resize(count, took_s)
         assert trainer._slice in range(2, 1000, 2)
+
+
+def test_a_round_of_its_own_length_is_announced_and_its_losses_are_means_over_iterations(work):
+    announced, done = [], threading.Event()
+    work.begin_round, work.is_news = announced.append, lambda: False
+    work.train = lambda count: (1.0, 10.0) if count > 1 else (6.0, 0.0)
+    trainer = Trainer(lambda: work, done.set)
+    trainer.give(do.TrainRound(iterations=FIRST_SLICE + 1))
+    assert done.wait(30.0)
+    trainer.close(30.0)
+    event, total = trainer.outcomes()[0].event, FIRST_SLICE + 1
+    assert (announced, event.iterations, event.is_news) == ([total], total, False)
+    assert (event.loss_g, event.loss_d) == ((FIRST_SLICE + 6) / total, 10 * FIRST_SLICE / total)

@@ -67,3 +67,51 @@ def test_workers_that_answer_in_any_order_do_not_fill_the_console(monkeypatch):
             log.tell_lasting(Waits(peers=tuple(sorted(order[done:])), duration_s=9.0))
         log.tell_lasting(Waits())
     assert len(said) == 1 + 8
+
+
+def play_rounds(meter, rounds, round_s, phase=Phase.SWAPPING, peers=("b",)):
+    """Waits for `peers` in the second half of each round, and returns the shares."""
+    for number in rounds:
+        meter.observe(Phase.TRAINING, number, (), number * round_s)
+        meter.observe(phase, number, peers, (number + 0.5) * round_s)
+    return meter.waits(0.0).shares
+
+
+@pytest.mark.parametrize(
+    ("rounds", "round_s", "phase", "peers", "shares"),
+    [
+        (4, 2.5, Phase.SWAPPING, ("b",), {"b": 0.5}),
+        (4, 2.5, Phase.COLLECTING, ("b",), {"b": 0.5}),
+        (3, 9.0, Phase.SWAPPING, ("b",), {}),
+        (8, 1.0, Phase.SWAPPING, ("b",), {}),
+        (4, 2.5, Phase.SWAPPING, ("b", "c"), {}),
+        (4, 2.5, Phase.SETTLING, ("b",), {}),
+    ],
+)
+def test_a_share_counts_waits_for_one_peer_alone_over_ten_seconds_and_four_rounds(
+    rounds, round_s, phase, peers, shares
+):
+    assert play_rounds(WaitMeter(0.0), range(rounds + 1), round_s, phase, peers) == shares
+
+
+def test_shares_forget_earlier_rounds_and_leave_out_a_pause():
+    meter = WaitMeter(0.0)
+    play_rounds(meter, range(4), 2.5)
+    assert play_rounds(meter, range(4, 9), 2.5, peers=("c",)) == {"c": 0.5}
+    meter.observe(Phase.PAUSED, 8, (), 22.0)
+    assert play_rounds(meter, range(100, 105), 2.5, peers=("d",)) == {"d": 0.5}
+
+
+@pytest.mark.parametrize(
+    ("phase", "round_", "peer"),
+    [(Phase.SWAPPING, 2, "b"), (Phase.SETTLING, 1, "b"), (Phase.SWAPPING, 1, "c")],
+)
+def test_a_wait_begins_anew_with_another_round_phase_or_peer(phase, round_, peer):
+    meter = WaitMeter(0.0)
+    meter.observe(Phase.SWAPPING, 1, ("b",), 1.0)
+    meter.observe(phase, round_, (peer,), 5.0)
+    assert meter.waits(7.0).duration_s == 2.0
+
+
+def test_the_slowest_peer_is_named_from_a_quarter_of_the_time_on():
+    assert [Waits(shares={"a": 0.1, "b": share}).slowest for share in (0.24, 0.25)] == ["", "b"]
