@@ -23,7 +23,7 @@ from p2pgan.run.results._gaps import shortness
 from p2pgan.run.results.saved import Run
 from p2pgan.study import _classes, _pace
 from p2pgan.study._families import first_contribution, study_family
-from p2pgan.study.replica import Replica
+from p2pgan.study.replica import Letter, Replica, Status
 from p2pgan.study.training import Means, SiteTrainer, codec_of
 from tests.daemon.forked import Forked
 from tests.docs import terminal
@@ -312,3 +312,25 @@ def test_a_class_that_comes_too_late_for_a_part_is_reported(tmp_path, monkeypatc
 def test_a_study_that_earlier_releases_can_join_counts_its_age_as_they_do(tmp_path, revision, age):
     write_shaded(tmp_path / "a", "dark", side=17)
     assert study_family(plan_of(f"sites:{tmp_path}", revision=revision)).first_age() == age
+
+
+def test_a_round_follows_the_slowest_link_of_the_training_sites_for_at_most_a_minute():
+    a = Site("a", founded("ab")).replica
+    a.present, lengths_s = lambda now_s: ["a", "b"], []
+    for asked_s, is_done in ((7, False), (1000, False), (7, True)):
+        a.statuses["b"] = Status(round_s=asked_s, is_done=is_done)
+        lengths_s.append(_pace.Pace(a).round_s(0))
+    assert lengths_s == [7, 60, 0]
+
+
+def test_a_site_asks_for_rounds_that_fit_all_changes_that_come_through_one_link():
+    a, b, c = (Site(name, founded()).replica for name in "abc")
+    a.present = lambda now_s: [*"abc"]
+    a.statuses |= dict.fromkeys("bc", Status())
+    for other, asked_s in ((b, 0), (c, 4)):
+        other.contribute(torch.ones(VALUES), 1)
+        held = other.contributions[other.name]
+        a.answer("b", Letter(rounds={other.name: 0}), asked_s)
+        a.read("b", Letter(parcel=held.parcel()), asked_s + 4)
+    each_s = 4 / max(1, 4 * VALUES / CODEC.bytes)
+    assert _pace.Pace(a).round_s(8) == a.status.round_s == pytest.approx(1.25 * 2 * each_s)

@@ -6,10 +6,12 @@ import msgspec
 import pytest
 import torch
 
-from p2pgan.errors import ConfigError, RemoteProtocolError
+from p2pgan.compression.formats import words
+from p2pgan.errors import ConfigError, RecordError, RemoteProtocolError
 from p2pgan.study import _decisions
-from p2pgan.study.replica import PRESENT_S, Letter
-from p2pgan.study.signing import decoded
+from p2pgan.study.agreement import Vote
+from p2pgan.study.replica import PRESENT_S, Letter, Replica, Result, Status
+from p2pgan.study.signing import decoded, digest_of
 from tests.study.world import CODEC, VALUES, Site, call, founded, signer
 
 
@@ -180,3 +182,87 @@ def test_a_restored_site_does_not_train_its_time_again():
     call(b, a)
     call(backup, a)
     assert backup.replica.is_out_of_time
+
+
+@pytest.fixture
+def founder():
+    return Site("a", founded()).replica
+
+
+def test_a_change_that_cannot_be_saved_is_neither_kept_nor_signed():
+    def save():
+        if replica.round_of("a") > 0:
+            raise RecordError(message="no room", at="disk")
+
+    replica = Replica(founded("ab"), signer("a"), CODEC, save, print)
+    replica.contribute(torch.ones(VALUES), 1, is_exact=True)
+    before = replica.status, replica.signed["a"], replica.contributions["a"]
+    with pytest.raises(RecordError):
+        replica.contribute(torch.ones(VALUES), 1)
+    assert (replica.status, replica.signed["a"], replica.contributions["a"]) == before
+
+
+def test_weights_are_asked_of_one_site_at_a_time_until_it_hangs_up_or_is_overdue(founder):
+    for peer in "bc":
+        founder.read(peer, Letter(rounds={"b": 1, "c": 5}), 0)
+    assert [founder.letter(peer, 0).wants for peer in "bcc"] == [{"c": -1}, {"b": -1}, {}]
+    founder.hang_up("b")
+    assert [founder.letter("c", 1).wants for _ in range(2)] == [{"c": -1}, {}]
+    assert [founder.letter("b", now_s).wants for now_s in (59, 60)] == [{}, {"b": -1}]
+
+
+@pytest.mark.parametrize(
+    ("rounds", "now_s", "is_behind"),
+    [
+        ({"b": 2}, 0, False),
+        ({"b": 3}, 0, True),
+        ({"b": 3}, PRESENT_S, False),
+        ({"a": 1}, 0, True),
+        ({"c": 0}, 0, True),
+        ({"stranger": 9}, 0, False),
+    ],
+)
+def test_a_site_may_lag_two_rounds_but_not_behind_itself_or_a_first_change(
+    founder, rounds, now_s, is_behind
+):
+    founder.contributions["b"] = founder.contributions["a"]
+    founder.read("b", Letter(rounds=rounds), 0)
+    assert founder.is_behind(now_s) == is_behind
+
+
+def test_a_site_that_never_delivers_its_offer_holds_nobody_up_after_three_requests(founder):
+    behind = []
+    for _ in range(4):
+        founder.answer("b", Letter(rounds={"b": 5}), 0)
+        behind.append(founder.is_behind(0))
+    assert behind == [True, True, True, False]
+
+
+def test_an_older_or_repeated_status_is_no_sign_of_life(founder):
+    old, new = (signer("b").sign(Status(version=(1, n)), founder.members.study) for n in (1, 2))
+    founder.take_status(new, 0)
+    for signed in (old, new):
+        founder.take_status(signed, 10)
+    assert founder.statuses["b"].version == (1, 2)
+    assert [founder.present(now_s) for now_s in (PRESENT_S - 1, PRESENT_S)] == [["a", "b"], ["a"]]
+
+
+def test_only_a_result_that_was_voted_for_and_has_sound_weights_is_kept(founder):
+    for values, is_voted, refusal in (
+        (torch.ones(VALUES), False, ""),
+        (torch.ones(VALUES - 1), True, "wrong size"),
+        (torch.full((VALUES,), torch.nan), True, "bad values"),
+        (torch.ones(VALUES), True, ""),
+    ):
+        data = msgspec.msgpack.encode(Result(words(values), {}))
+        founder.statuses["b"] = Status(vote=Vote(value=digest_of(data) if is_voted else ""))
+        assert refusal in founder.read("b", Letter(result=data), 0)
+        assert (digest_of(data) in founder.results) == (is_voted and not refusal)
+
+
+def test_a_site_that_is_done_is_awaited_until_its_last_change_has_come(founder):
+    founder.contributions["b"], training = founder.contributions["a"], []
+    for is_done, round_ in ((False, 0), (True, 1), (True, 0)):
+        founder.statuses["b"] = Status(is_done=is_done, round=round_)
+        training.append(founder.is_training("b"))
+    assert training == [True, True, False]

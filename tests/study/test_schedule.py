@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from p2pgan.study._schedule import Schedule
 from p2pgan.study.replica import Result, Status
+from p2pgan.text.wording import duration_text
 from tests.study.world import VALUES, Site, founded
 
 EVERY, GOAL, LIMIT_S = 4, 120, 200
@@ -132,3 +133,21 @@ def test_the_result_names_a_site_that_has_trained_far_less():
     replica.statuses = dict.fromkeys("abc", Status(is_done=True, round=1))
     (line,) = schedule.shortfalls(Result(b"", {"a": 200, "b": 40, "c": 100}))
     assert line.startswith("`b` has contributed only 40 iterations and `a` 200")
+
+
+def test_the_time_spent_waiting_is_charged_to_the_site_that_lags_most_and_told_once():
+    (a, schedule), (b, _) = (scheduled(name) for name in "ab")
+    a.statuses |= dict.fromkeys("bc", Status())
+    a.present, b.contributions = lambda now_s: "abc", a.contributions
+    assert schedule.awaited(EVERY, 0) == ""
+    a.contribute(torch.zeros(VALUES), 3 * EVERY)
+    b.contribute(torch.zeros(VALUES), EVERY)
+    assert [schedule.awaited(EVERY, now_s) for now_s in (1, 3, 6)] == ["c"] * 3
+    assert [schedule.take_waits_s() for _ in range(2)] == [{"c": 5}, {}]
+
+
+def test_progress_under_a_time_limit_never_shows_more_than_the_limit():
+    replica, schedule = scheduled("a", limit_s=LIMIT_S)
+    replica.contribute(torch.zeros(VALUES), GOAL + 1, spent_s=2 * LIMIT_S)
+    whole = duration_text(LIMIT_S)
+    assert f"after {whole} of {whole}: `a` {GOAL + 1}, `b` 0" in schedule.progress_line()

@@ -1,7 +1,9 @@
 """When a site trains, scores and stops, what it averages, and what it reports."""
 
 import threading
+from functools import partial
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -13,11 +15,14 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.models import model
 from p2pgan.gan.sites._family import Family
+from p2pgan.record import schema
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.study import site as site_module
 from p2pgan.study._warnings import status_warnings
 from p2pgan.study.agreement import Vote
-from p2pgan.study.replica import Replica, Result, Status
+from p2pgan.study.folder import StudyFolder
+from p2pgan.study.replica import PRESENT_S, Replica, Result, Status
 from p2pgan.study.report import site_report
 from p2pgan.study.signing import digest_of
 from p2pgan.study.training import Means, SiteTrainer
@@ -313,3 +318,207 @@ def test_a_study_with_one_open_site_reports_no_privacy_and_no_confirmation_befor
     report = site_report(a, 30, "training", [])
     assert (report["guarantee"], report["results"], status_warnings(report)) == (None, 0, [])
     assert not any(row["confirmed"] for row in report["members"])
+
+
+@pytest.fixture
+def alone(tmp_path, monkeypatch):
+    """A founder's process with a folder, whose clock advances by a second at each wait."""
+    site, clock = object.__new__(site_module._Site), SimpleNamespace(now_s=0.0)
+    monkeypatch.setattr(site_module, "time", SimpleNamespace(monotonic=lambda: clock.now_s))
+
+    def wait(_):
+        clock.now_s += 1
+        assert clock.now_s < 100, "the site never leaves"
+
+    said, logged = [], []
+    vars(site).update(
+        clock=clock,
+        stop=SimpleNamespace(wait=wait, is_set=lambda: False),
+        said=said,
+        logged=logged,
+        _replica=Site("a", founded()).replica,
+        _name="a",
+        _plan=plan_of(),
+        _lock=threading.RLock(),
+        _links=Mock(failure=None, relay_of=lambda _: None),
+        _folder=StudyFolder(tmp_path),
+        _place=SimpleNamespace(checkpoint=tmp_path / "checkpoint.safetensors"),
+        _present={"a"},
+        _state="",
+        _report={},
+        _advice=[],
+        _heard={},
+        _relays={},
+        _start_s=0.0,
+        _finished=1,
+        _candidate=None,
+        _warned=set(),
+        _tell=said.append,
+        _record=logged.append,
+    )
+    site._plan.model.objective = None
+    return site
+
+
+def confirm(replica, stage=0):
+    data = msgspec.msgpack.encode(Result(words(ONES), {}))
+    replica.results[digest_of(data)] = data
+    replica.statuses["a"] = Status(vote=Vote(confirmed=digest_of(data), epoch=(stage, 0)))
+
+
+@pytest.mark.parametrize(
+    ("confirmed", "is_forced", "stays_s"), [("bc", False, 4), ("b", False, 11), ("b", True, 4)]
+)
+def test_a_finished_site_stays_for_the_others_until_they_confirm_or_the_wait_is_over(
+    alone, confirmed, is_forced, stays_s
+):
+    replica = alone._replica
+    confirm(replica)
+    replica.statuses |= dict.fromkeys(confirmed, replica.status)
+    replica.decisions.forced_by = (signer("a").key,) * is_forced
+    alone._stay(alone.stop, 10)
+    assert alone.clock.now_s == stays_s
+    assert any("offering the result to `c`" in line for line in alone.said) == (stays_s > 10)
+
+
+def test_an_earlier_result_is_kept_aside_when_the_study_goes_on(alone, tmp_path):
+    summary = RunDirectory(tmp_path).summary
+    confirm(alone._replica)
+    assert not alone._is_over()
+    summary.touch()
+    alone._place.checkpoint.write_bytes(b"first result")
+    assert (alone._is_over(), summary.exists()) == (True, True)
+    confirm(alone._replica, stage=1)
+    assert (alone._is_over(), summary.exists()) == (False, False)
+    assert (tmp_path / "result-1.safetensors").read_bytes() == b"first result"
+
+
+def test_an_end_is_ordered_only_once_the_site_knows_who_is_online(alone):
+    alone._folder.signer, ordered = signer("a"), []
+    alone._order_end(2 * PRESENT_S)
+    alone._folder.write("end.json", True)
+    for now_s in (PRESENT_S, PRESENT_S + 1):
+        alone._order_end(now_s)
+        ordered.append((alone._replica.is_ending, alone._folder.read("end.json", bool, False)))
+    assert ordered == [(False, True), (True, False)]
+
+
+def test_a_site_that_goes_is_logged_as_silent_unless_it_has_the_result(alone):
+    alone._replica.statuses |= {"b": Status(), "c": Status(vote=Vote(confirmed="1" * 64))}
+    for present in ("abc", "abc", "a"):
+        alone._note_presence({*present})
+    assert alone.logged == [
+        *(schema.PeerJoined(peer=peer) for peer in "bc"),
+        schema.PeerLost(peer="b", reason="silent"),
+        schema.PeerLost(peer="c", reason="left"),
+    ]
+    assert alone._folder.read("heard.json", dict).keys() == {*"abc"}
+
+
+def test_a_warning_is_printed_once_and_other_lines_every_time(alone):
+    for line in ["warning: slow", "training"] * 2:
+        alone._say(line)
+    assert alone.said == ["warning: slow", "training", "training"]
+
+
+def test_the_failure_of_a_link_s_thread_ends_the_site(alone):
+    alone._links.failure = OSError("broken")
+    with pytest.raises(OSError, match="broken"):
+        alone._step()
+
+
+@pytest.mark.parametrize(
+    ("outcome", "state", "steps"),
+    [
+        ("result", "finished", ["finish 1", "sum up", "others"]),
+        ("stop", "interrupted", ["save", "interrupted", "others"]),
+        ("extension", "extended", ["save", "interrupted", "others"]),
+        ("later result", "extended", ["finish 1", "sum up", "others", "put aside"]),
+        ("error", None, ["failed"]),
+    ],
+)
+def test_a_site_saves_closes_and_reports_according_to_how_its_work_ends(
+    alone, outcome, state, steps
+):
+    replica, done = alone._replica, []
+
+    def step():
+        if outcome == "error":
+            raise OSError("broken")
+        if outcome == "extension":
+            replica.members.order(signer("a"), "extend", 1, iterations=20)
+        elif outcome == "stop":
+            alone.stop.is_set = lambda: True
+        else:
+            confirm(replica)
+
+    alone._folder.site = Mock(tells_scores=lambda _: False)
+    alone._links.listen = str
+    vars(alone).update(
+        dict.fromkeys(("_advance", "_begin", "_record_traffic"), Mock()),
+        _step=step,
+        _stay=lambda *_: outcome == "later result" and confirm(replica, stage=1),
+        _finish=lambda result, number: done.append(f"finish {number}"),
+        _stopped=done.append,
+        _sum_up=lambda _: done.append("sum up"),
+        _save=partial(done.append, "save"),
+        _save_others=partial(done.append, "others"),
+        _put_result_aside=partial(done.append, "put aside"),
+    )
+    if state is None:
+        with pytest.raises(OSError, match="broken"):
+            alone.run(alone.stop)
+    else:
+        assert alone.run(alone.stop)["state"] == state
+        assert alone._folder.read("status.json", dict)["state"] == state
+    assert (done, alone._links.close.call_count) == (steps, 1)
+
+
+def test_a_result_is_saved_before_it_is_noted_and_its_shortfalls_are_logged(alone):
+    def save(generator_P):
+        assert (generator_P.equal(ONES), alone._finished) == (True, 1)
+        alone.logged.append("saved")
+
+    alone._replica.contribute(ONES, 9)
+    vars(alone).update(
+        dict.fromkeys(("_record_traffic", "_sum_up"), Mock()),
+        _withdrawn=set(),
+        _score=lambda *_: (None, None),
+        _save=save,
+        _gaps=lambda _: [],
+    )
+    alone._finish(Result(words(ONES), {"a": 10, "b": 10, "c": 4}), 2)
+    assert alone._finished == alone._folder.read("finished.json", int) == 2
+    warnings = ["`c` has contributed only 4 of 10 iterations"]
+    stopped = schema.NodeStopped(reason="finished", iterations=9, rounds=3, warnings=warnings)
+    assert alone.logged == ["saved", stopped]
+
+
+def test_a_round_is_contributed_with_its_time_and_logged_and_saved_when_due(alone):
+    def train(*_):
+        alone.clock.now_s += 6
+        return ONES, (1.0, 2.0)
+
+    replica = alone._replica
+    vars(alone).update(
+        _trainer=Mock(train=train, active=lambda *_: {"a"}, work=Mock(step_metrics=lambda: None)),
+        _means=Mock(_start=lambda *_: (ONES, [])),
+        _saves=Mock(is_due=lambda now_s: now_s > 6),
+        _save=partial(alone.logged.append, "saved"),
+        _told_s=0.0,
+    )
+    alone._schedule.keep_time(0, is_held_up=False)
+    for iterations in (4, 2):
+        alone._train(iterations)
+    assert (replica.iterations(), replica.status.trained_s) == ({"a": 6}, 12)
+    assert replica.networks().tolist() == pytest.approx([3] * VALUES)
+    figures = {"loss_g": 1.0, "loss_d": 2.0, "train_s": 6}
+    rounds = [schema.RoundFinished(round=n, iterations=2 + 2 * n, **figures) for n in (1, 2)]
+    assert alone.logged == [*rounds, "saved"]
+
+
+def test_a_removed_site_that_others_have_not_erased_is_warned_of_after_the_end():
+    report = {"digest": "1", "members": [], "unaware": ["b"]}
+    (line,) = status_warnings(report)
+    assert "`b` may still make the images of a removed site" in line
+    assert status_warnings(report | {"digest": None}) == []
