@@ -9,6 +9,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Set
 from fnmatch import fnmatchcase
+from functools import cache
 from typing import Final, NamedTuple
 
 from p2pgan.config._model_kind import TRAITS as MODEL_TRAITS
@@ -194,6 +195,7 @@ def _other_algorithms(config: RunConfig, clock: Clock | None, key: str, others: 
     return f"these settings work with {', '.join(names)}" if names else ""
 
 
+@cache
 def key_of(term: str) -> str:
     """Returns the configuration key that a test refers to: `final` for `final=agree`."""
     return re.split("[!=>]", term)[0]
