@@ -4,6 +4,7 @@ The marker that is nearest to a test decides, so a function overrules its file.
 """
 
 import random
+import re
 from collections import defaultdict
 
 from hypothesis import settings
@@ -25,6 +26,15 @@ def pytest_collection(session):
     if session.config.option.quick:
         settings.register_profile("quick", settings(), max_examples=EXAMPLES)
         settings.load_profile("quick")
+
+
+def pytest_ignore_collect(collection_path, config):
+    """A quick run does not even import a file whose tests are all slow."""
+    if not config.option.quick or not collection_path.match("test_*.py"):
+        return None
+    text = collection_path.read_text("utf-8")
+    is_slow = re.search(r"^pytestmark = .*mark\.slow", text, re.MULTILINE)
+    return True if is_slow and not re.search(r"mark\.(always|sampled)", text) else None
 
 
 def examples(count):
