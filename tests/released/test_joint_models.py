@@ -1,6 +1,5 @@
-"""A run and a study of a `joint-` model that version 0.4.0 wrote open, sample and train on."""
+"""A run and a study of a `joint-` model that released versions wrote open, sample and train on."""
 
-import tarfile
 from pathlib import Path
 
 import numpy as np
@@ -10,13 +9,13 @@ from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.library import study
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done
+from tests.released.archives import unpack
 from tests.study.processes import run_stored, status
 
 
-@pytest.fixture(autouse=True)
-def _stored(tmp_path, monkeypatch):
-    with tarfile.open(Path(__file__).with_name("0.4.0-sites.tar.xz")) as archive:
-        archive.extractall(tmp_path, filter="data")
+@pytest.fixture(autouse=True, params=["0.4.0", "0.5.0"])
+def _stored(request, tmp_path, monkeypatch):
+    unpack(f"{request.param}-sites", tmp_path)
     monkeypatch.chdir(tmp_path)
 
 

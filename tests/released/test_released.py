@@ -40,6 +40,8 @@ RELEASED: dict[str, Any] = {
     version: json.loads((HERE / f"{version}.json").read_text("utf-8")) for version in VERSIONS
 }
 LATER = [version for version in VERSIONS if version != "0.1.0"]
+REVISIONS = {"0.4.0": 6, "0.5.0": 7}
+"""The revision with which a node pairs with one of each version. Earlier versions need 5."""
 
 
 def unpacked(version: str, folder: Path) -> Path:
@@ -243,7 +245,7 @@ def node_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("version", LATER)
 def test_a_new_node_pairs_with_an_old_one_of_the_same_options(version: str) -> None:
     """`--set revision` gives it the defaults of the old node."""
-    revision = f"revision={6 if version == '0.4.0' else 5}"
+    revision = f"revision={REVISIONS.get(version, 5)}"
     nodes = {
         name: make_released.node_handshake(given | {"set": [*given.get("set", ()), revision]})
         for name, given in RELEASED[version]["node_options"].items()
