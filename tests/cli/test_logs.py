@@ -4,16 +4,20 @@ import json
 import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from typer.testing import CliRunner, Result
 
+from p2pgan.cli import logs
 from p2pgan.cli.logs import app
 from p2pgan.errors import RecordError
+from p2pgan.node import replay
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     NodeStarted,
+    PeerSuspected,
     RoundFinished,
     RunStarted,
     Tally,
@@ -356,3 +360,115 @@ def test_too_many_nodes_get_edges_and_no_matrix(
     document = json.loads(output("exchanges", run.path, "--json"))
     assert (document["matrix"], len(document["edges"])) == (None, 1)
     assert "at most 1 nodes" in str(invoke("exchanges", run.path, "--by", "matrix").exception)
+
+
+def write_log(path: Path, *records: tuple[str, Any]) -> None:
+    wall = datetime(2031, 1, 1, tzinfo=UTC)
+    with RecordWriter(path, "trial", "", wall=lambda: wall, time_s=lambda: 0.0) as writer:
+        for node, body in records:
+            writer.write(body, node=node)
+
+
+@pytest.fixture
+def sites(tmp_path: Path) -> Path:
+    """A run of daemons, in which `north` and `south` both suspect `west`."""
+    directory = RunDirectory.create(tmp_path / "sites", name="")
+    directory.run_toml.write_text('[run.sites]\n0 = "north"\n1 = "south"\n2 = "west"\n')
+    for node in "01":
+        records = (node, NodeStarted(pid=1)), (node, PeerSuspected(peer="2"))
+        write_log(directory.node_events(node), *records)
+    write_log(directory.node_events("2"), ("2", NodeStarted(pid=1)))
+    return directory.path
+
+
+@pytest.mark.parametrize(
+    ("options", "reports"),
+    [
+        ({}, 1),
+        ({"peer": ["west"]}, 2),
+        ({"peer": ["2"]}, 2),
+        ({"kind": ["peer_suspected"]}, 2),
+        ({"node": ["north", "1"]}, 2),
+        ({"plain": True}, 2),
+    ],
+)
+def test_tail_merges_the_reports_of_neighbors_only_without_a_filter(
+    sites, capsys, options, reports
+):
+    logs.tail(sites, **options)
+    assert sum("started" not in line for line in capsys.readouterr().out.splitlines()) == reports
+
+
+def test_tail_names_sites_in_sentences_and_keeps_ids_for_programs(sites, capsys):
+    logs.tail(sites, peer=["west"])
+    assert [line.split()[1] for line in capsys.readouterr().out.splitlines()] == ["north", "south"]
+    logs.tail(sites, peer=["west"], plain=True)
+    assert [line.split()[1] for line in capsys.readouterr().out.splitlines()] == ["0", "1"]
+    logs.tail(sites, as_json=True)
+    records = json.loads(capsys.readouterr().out)
+    assert [(one["node"], one["peer"]) for one in records if "peer" in one] == [
+        ("0", "2"),
+        ("1", "2"),
+    ]
+
+
+def test_a_story_takes_a_name_or_an_id_and_keeps_the_id_for_programs(sites, capsys):
+    logs.node(sites, "1")
+    assert capsys.readouterr().out.startswith("node south ")
+    logs.node(sites, "south", as_json=True)
+    assert json.loads(capsys.readouterr().out)["node"]["node"] == "1"
+
+
+def test_tracking_gets_the_daemon_that_is_named_and_whether_to_follow(sites, monkeypatch):
+    sent = []
+    monkeypatch.setattr("p2pgan.inspect.exports.trackers.targets_of", lambda to, at: to)
+    monkeypatch.setattr(
+        "p2pgan.inspect.exports.live.send",
+        lambda source, to, _, follow: sent.append((source.folder, source.node, to, follow)),
+    )
+    logs.track(sites, ["board"], follow=True, node="south")
+    logs.track(sites / "nodes/0/events.jsonl", ["board"])
+    assert sent == [(sites, "1", ["board"], True), (sites / "nodes/0", "", ["board"], False)]
+
+
+def test_a_replay_plays_the_daemon_that_is_named(sites, monkeypatch, capsys):
+    def play_run(directory, node):
+        yield SimpleNamespace(to_dict=lambda: {"node": node})
+
+    monkeypatch.setattr(replay, "play_run", play_run)
+    logs.replay(sites, node="south", as_json=True)
+    assert json.loads(capsys.readouterr().out) == {"tapes": [{"node": "1"}]}
+
+
+def test_a_run_in_virtual_time_is_replayed_without_tapes(run, monkeypatch, capsys):
+    run.run_toml.write_text('[run]\nclock = "virtual"\n')
+    monkeypatch.setattr("p2pgan.cli.virtual.check_replay", lambda _, node: {"n1": 1234}[node])
+    logs.replay(run.path, node="n1")
+    assert "the same 1,234 records" in capsys.readouterr().out
+
+
+def test_a_study_has_neither_mixing_nor_predicted_traffic_nor_a_replay(run, capsys):
+    run.study_status.parent.mkdir(exist_ok=True)
+    run.study_status.write_text("{}")
+    logs.mixing(run.path, as_json=True)
+    assert json.loads(capsys.readouterr().out) == []
+    logs.traffic(run.path, as_json=True)
+    out, err = capsys.readouterr()
+    assert (json.loads(out)["communication"], err[:5]) == ({}, "note:")
+    with pytest.raises(RecordError, match="a study cannot be replayed"):
+        logs.replay(run.path)
+
+
+def test_a_difference_keeps_the_order_of_its_runs(run, mixed, capsys):
+    logs.diff(run.path, mixed, as_json=True)
+    assert json.loads(capsys.readouterr().out)["results"]["sent"] == [1, 3]
+
+
+def test_the_summary_lists_every_node_only_on_request(run, monkeypatch, capsys):
+    monkeypatch.setattr(
+        "p2pgan.inspect.terminal.overview.summary_text",
+        lambda _, every_node, reasons: f"{every_node}",
+    )
+    logs.summary(run.path)
+    logs.summary(run.path, every_node=True)
+    assert capsys.readouterr().out.split() == ["False", "True"]

@@ -7,19 +7,26 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import MagicMock
 
+import msgspec
 import pytest
+import typer
 from typer.testing import CliRunner
 
+from p2pgan.cli import node as commands
 from p2pgan.cli.app import app
 from p2pgan.cli.node import _tell_faults
 from p2pgan.daemon import control
+from p2pgan.daemon._waits import Waits
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.summary import unaccounted
+from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped
 from p2pgan.record.writer import RecordWriter
@@ -431,3 +438,152 @@ def test_only_a_scorer_with_classes_gets_a_column_for_ms(
     words = ("scores", "--run", str(run_of_dead_nodes))
     assert ("ms" in p2pgan(*words).stdout.split()) == has_classes
     assert json.loads(p2pgan(*words, "--json").stdout)["nodes"][0]["ms"] == 1
+
+
+def test_every_option_of_a_start_reaches_the_nodes_plan(monkeypatch):
+    planned, left, tracking = [], [], MagicMock()
+    plan = SimpleNamespace(directory=Path("there"), node="7")
+    monkeypatch.setattr(
+        "p2pgan.library.node_plan.plan_node", lambda *given: planned.append(given) or (plan, None)
+    )
+    monkeypatch.setattr("p2pgan.library.tracking.Tracking", tracking)
+    monkeypatch.setattr("p2pgan.daemon.process.run_node", lambda *_: 5)
+    monkeypatch.setattr("p2pgan.daemon.process.leave_process", left.append)
+    own, seen, member = (f"tcp://127.0.0.1:{port}" for port in (1, 2, 3))
+    words = (
+        f"start --id A --role worker --address {own} --advertise {seen} --join {member} "
+        "--run name --out folder --resume --http 4 --data scans --track board"
+    )
+    CliRunner().invoke(commands.app, words.split())
+    wanted = NodeOptions(
+        id="A",
+        role=Role.worker,
+        address=own,
+        advertised=seen,
+        run="name",
+        out=Path("folder"),
+        resume=True,
+        http="4",
+        insecure=False,
+        data="scans",
+    )
+    assert (planned[0][1:3], left) == ((wanted, member), [5])
+    assert tracking.call_args.args[0] == ["board"]
+    tracking().of_node.assert_called_once_with(Path("there"), "7")
+
+
+def answering(monkeypatch, answer):
+    """Lets every node give this answer, and returns the list of their questions."""
+    asked = []
+    monkeypatch.setattr(control, "request", lambda _, question: asked.append(question) or answer)
+    return asked
+
+
+def filled(kind, **fields):
+    """An answer whose other required fields are empty."""
+    required = (one for one in msgspec.structs.fields(kind) if one.required)
+    return kind(**{one.name: one.type() for one in required} | fields)
+
+
+def rows_of(text):
+    return [" ".join(line.split()) for line in text.splitlines()[1:]]
+
+
+@pytest.mark.parametrize(
+    ("command", "question", "told"),
+    [
+        (commands.pause, control.PauseRequest(), "pauses"),
+        (commands.resume, control.ResumeRequest(), "goes on"),
+        (commands.checkpoint, control.CheckpointRequest(), "saves soon"),
+        (commands.stop, control.StopRequest(), "stops"),
+    ],
+)
+def test_each_command_sends_its_own_request(monkeypatch, capsys, command, question, told):
+    asked = answering(monkeypatch, control.Granted(node="B", phase="training"))
+    command(control="unused")
+    assert (asked, rows_of(capsys.readouterr().out)) == ([question], [f"B {told}"])
+
+
+def test_a_declined_request_fails_with_its_reason(monkeypatch, capsys):
+    answering(monkeypatch, control.Declined(node="B", reason="it is stopping"))
+    with pytest.raises(typer.Exit):
+        commands.pause(control="unused")
+    out, err = capsys.readouterr()
+    assert (rows_of(out), err) == (["B declined"], "p2pgan: node `B` declined: it is stopping\n")
+
+
+@pytest.mark.parametrize("now", [False, True])
+def test_scores_are_taken_anew_only_on_request(monkeypatch, capsys, now):
+    scores = {"fid": 3.0, "fid_all": 4.0, "nodes_all": 5, "ms": 6.0, "samples": 7}
+    answer = control.ScoresAnswer(node="B", round=1, iterations=2, scorer="digits", **scores)
+    asked = answering(monkeypatch, answer)
+    commands.scores(control="unused", now=now)
+    out, err = capsys.readouterr()
+    assert (asked, "ask again" in err) == ([control.ScoresRequest(now=now)], now)
+    assert rows_of(out) == ["B 1 2 3.00 4.00 5 6.00 7"]
+
+
+def test_a_status_shows_each_count_in_its_column(monkeypatch, capsys):
+    counts = {"round": 1, "iterations": 2, "sent": 7, "received": 8, "dropped": 9, "left_s": 30.0}
+    peers = {"peers_ready": 3, "peers": 4, "alive": 5, "suspects": 1, "dead": 10}
+    answering(
+        monkeypatch, filled(control.StatusAnswer, node="B", phase="mixing", **counts, **peers)
+    )
+    commands.status(control="unused")
+    out, err = capsys.readouterr()
+    assert (rows_of(out), err) == (["B mixing 1 2 30 s 3/4 5/16 7 8 9 no"], "")
+
+
+def test_a_status_tells_what_troubles_a_node(monkeypatch, capsys):
+    troubles = {
+        "save_problem": "disk full",
+        "records_lost": 3,
+        "turned_away": 4,
+        "gaps": ("a gap",),
+    }
+    waits = Waits(peers=("C",), purpose="to connect", duration_s=9.0, shares={"D": 0.5})
+    troubles |= {"waits": waits, "refused": {"E": "another seed"}, "is_degraded": True}
+    answering(monkeypatch, filled(control.StatusAnswer, node="B", **troubles))
+    commands.status(control="unused")
+    out, err = capsys.readouterr()
+    assert "degraded" in out
+    for words in (
+        "for `C` to connect",
+        "50 % of its time waiting for `D`",
+        "with `E`: another seed",
+        "cannot save: disk full",
+        "lost 3 records",
+        "`B`: a gap",
+        "unknown key 4 times",
+    ):
+        assert words in err
+
+
+def test_peers_tell_in_which_direction_a_link_works(monkeypatch, capsys):
+    routes = {
+        "direct": ("direct", "direct", None),
+        "in only": ("none", "direct", None),
+        "out only": ("direct", "none", None),
+        "via R": ("relayed", "relayed", "R"),
+    }
+    common = {"peer": "C", "state": "ready", "is_encrypted": True}
+    common |= {"sent": 1, "received": 2, "mixed": 3, "dropped": 4, "faults": 5}
+    rows = [
+        filled(control.PeerRow, outward=outward, inward=inward, relay=relay, **common)
+        for outward, inward, relay in routes.values()
+    ]
+    answering(monkeypatch, control.PeersAnswer(node="B", peers=rows))
+    commands.peers(control="unused")
+    assert rows_of(capsys.readouterr().out) == [
+        f"B C ready 1 2 3 4 5 yes {link}" for link in routes
+    ]
+
+
+def test_peers_have_the_names_of_their_sites_except_in_json(monkeypatch, capsys, run_of_dead_nodes):
+    RunDirectory(run_of_dead_nodes).run_toml.write_text('[run.sites]\nB = "north"\nC = "south"\n')
+    answering(monkeypatch, control.PeersAnswer(node="B", peers=[filled(control.PeerRow, peer="C")]))
+    commands.peers(run=run_of_dead_nodes)
+    assert rows_of(capsys.readouterr().out)[0].startswith("north south ")
+    commands.peers(run=run_of_dead_nodes, json=True)
+    answer = json.loads(capsys.readouterr().out)["nodes"][0]
+    assert (answer["node"], answer["peers"][0]["peer"]) == ("B", "C")

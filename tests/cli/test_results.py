@@ -3,12 +3,16 @@
 import json
 import re
 import shutil
+from contextlib import nullcontext
 from pathlib import Path
+from unittest.mock import ANY, MagicMock
 
 import numpy as np
 import pytest
+import typer
 from PIL import Image
 
+from p2pgan.cli import results
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
@@ -257,3 +261,103 @@ def test_nodes_without_networks_are_named(run: Path, tmp_path: Path, options: li
 def test_the_device_of_scores_can_be_named(run: Path) -> None:
     assert output("score", run, "--device", "cpu") == output("score", run)
     assert "`tpu`" in str(invoke("score", run, "--device", "tpu").exception)
+
+
+# -- the way of each option to the library ---------------------------------------------------------
+
+
+@pytest.fixture
+def library(monkeypatch):
+    """Stands in for the functions that the commands call, and notes their arguments."""
+    library = MagicMock()
+    library.open_run.return_value.unsaved_nodes = []
+    library.quality_document.return_value = {"quality": 1}
+    library.write_export.return_value = ""
+    for module, names in {
+        "cli.results": ["open_run"],
+        "cli.show": ["print_document", "print_personal"],
+        "library.audit": ["audit"],
+        "library.evaluation": ["Evaluation", "quality_document"],
+        "library.generators": ["choose", "write_export", "interpolation", "write_gif"],
+        "run.results.personal": ["personalise"],
+    }.items():
+        for name in names:
+            monkeypatch.setattr(f"p2pgan.{module}.{name}", getattr(library, name))
+    return library
+
+
+RUN = Path("run")
+
+
+def test_an_animation_gets_its_sizes_its_seed_and_its_truncation(library, tmp_path, capsys):
+    sizes = {"count": 2, "interpolate": 3, "frames": 5, "seed": 7, "truncation": 0.5}
+    results.sample(RUN, out=tmp_path / "a.gif", everybody=True, checkpoint="best", **sizes)
+    library.open_run.assert_called_once_with(RUN, None, "best")
+    library.choose.assert_called_once_with(ANY, None, everybody=True)
+    library.open_run()._user_sampler.assert_called_once_with(library.choose().nodes, 7, 0.5)
+    library.interpolation.assert_called_once_with(ANY, 2, 3, 5, None)
+    assert capsys.readouterr().out.startswith("15 frames of 2 images")
+
+
+@pytest.mark.parametrize("option", [{"frames": 2}, {"interpolate": 2}, {"source_units": True}])
+def test_a_grid_can_hold_neither_frames_nor_source_units(tmp_path, option):
+    with pytest.raises(ConfigError, match="at --out"):
+        results.sample(RUN, out=tmp_path / "a.png", **option)
+
+
+def test_a_picture_asks_for_copies_alone(library, tmp_path):
+    results.score(RUN, picture=tmp_path / "a.png", node="1", samples=9, data="scans", json=True)
+    library.choose.assert_called_once_with(ANY, "1", everybody=False)
+    library.Evaluation.assert_called_once_with(library.open_run(), library.choose(), 9, "scans")
+    library.Evaluation().copies.assert_called_once_with(tmp_path / "a.png")
+    assert library.print_document.call_args.args[0].keys() == {"run", "checkpoint", "copies"}
+
+
+def test_the_quality_can_be_measured_beside_the_utility(library):
+    results.score(RUN, utility=True, quality=True, samples=9, data="scans", checkpoint="best")
+    library.open_run.assert_called_once_with(RUN, None, "best")
+    library.quality_document.assert_called_once_with(library.open_run(), 9, "scans")
+    document = library.print_document.call_args.args[0]
+    assert document.keys() == {"run", "checkpoint", "utility", "quality"}
+
+
+@pytest.mark.parametrize("option", [{"node": "1"}, {"everybody": True}])
+def test_plain_scores_take_no_choice_of_generators(option):
+    with pytest.raises(ConfigError, match=f"at --{next(iter(option))}"):
+        results.score(RUN, **option)
+
+
+def test_an_export_gets_its_node_its_checkpoint_and_its_images(library, tmp_path):
+    out = tmp_path / "a.safetensors"
+    results.export(RUN, out=out, node="1", checkpoint="best", data=Path("scans"))
+    library.open_run.assert_called_once_with(RUN, None, "best")
+    library.write_export.assert_called_once_with(ANY, "1", out, Path("scans"), ANY)
+
+
+@pytest.mark.parametrize(
+    ("fail_on", "outcome", "fails"),
+    [
+        (None, "leak", False),
+        ("leak", "leak", True),
+        ("leak", "inconclusive", False),
+        ("inconclusive", "inconclusive", True),
+        ("inconclusive", "leak", True),
+    ],
+)
+def test_an_audit_fails_only_on_the_outcomes_that_are_named(
+    library, tmp_path, fail_on, outcome, fails
+):
+    library.audit.return_value = {"outcome": outcome}
+    out = tmp_path / "a.html"
+    with pytest.raises(typer.Exit) if fails else nullcontext():
+        results.audit(RUN, out=out, node="1", data="scans", fail_on=fail_on, json=True)
+    library.choose.assert_called_once_with(ANY, "1", everybody=False)
+    library.Evaluation.assert_called_once_with(ANY, ANY, None, "scans")
+    library.audit.assert_called_once_with(ANY, out, shows_real=False)
+
+
+def test_fine_tuning_starts_from_the_last_networks_with_the_given_steps(library):
+    results.personalise(RUN, iterations=3, learning_rate=0.5, data="scans", json=True)
+    library.open_run.assert_called_once_with(RUN, None, "last")
+    library.personalise.assert_called_once_with(ANY, ANY, 3, 0.5, "scans")
+    library.print_personal.assert_called_once_with(library.personalise(), as_json=True)

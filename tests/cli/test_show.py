@@ -1,6 +1,7 @@
 """What a run shows a person."""
 
 import io
+import json
 import math
 import re
 from pathlib import Path
@@ -338,3 +339,87 @@ def test_the_summary_prints_the_recorded_guarantee_beside_what_was_spent():
     record = {"epsilon": 8.0, "delta": 1e-5, "unit": "file"}
     (line,) = _privacy_lines({"privacy": privacy, "guarantee": record})
     assert "every file: ε 8 at δ 1e-05 (2.44 spent; " in line
+
+
+def spaced(text: str) -> list[str]:
+    return [" ".join(line.split()) for line in text.splitlines()]
+
+
+def test_uneven_iterations_are_listed_for_few_nodes_and_summed_up_for_many(
+    summary, tmp_path, capsys
+):
+    def line(counts):
+        made = {str(node): count for node, count in enumerate(counts)}
+        return printed(summary | {"node_iterations": made}, tmp_path, capsys).splitlines()[2]
+
+    assert line([5, 5]) == ""
+    assert line([1200, 7]) == "iterations by node: `0` 1,200, `1` 7"
+    assert line([90, *range(1, 17)]) == "iterations by node: 1 to 90, with a median of 9"
+
+
+def test_a_timed_run_tells_its_time_instead_of_rounds(summary, tmp_path, capsys):
+    summary["minutes"] = 0.5
+    assert "in a planned run of 30" in printed(summary, tmp_path, capsys)
+
+
+def test_a_virtual_run_tells_its_time_and_its_faults(summary, tmp_path, capsys):
+    counts = {"events": 2, "trainings": 3, "batched_calls": 4, "messages_lost": 5, "survivors": 6}
+    virtual = {"duration_s": 12.0, "faults": {"crash": 7}, **counts}
+    text = printed(
+        summary | {"virtual": virtual, "minutes": 1, "interrupted": False}, tmp_path, capsys
+    )
+    assert "in a run of 12" in text
+    assert "virtual time 12.0 s, 2 events, 3 trainings in 4 batched calls\n" in text
+    assert "outages: 7 crash; 5 messages lost; 6 nodes ended normally\n" in text
+
+
+def test_each_share_of_a_site_stands_under_its_heading(summary, tmp_path, capsys):
+    site = {"name": "north", "due": 0.1, "share": 0.2, "coverage": 0.3, "real_coverage": 0.4}
+    summary |= {"sites": [site], "warnings": ["too few"], "hostile": ["3"]}
+    lines = spaced(printed(summary, tmp_path, capsys))
+    place = lines.index("site of the images of the samples covered covered by real images")
+    assert lines[place + 1 : place + 3] == ["north 10% 20% 30% 40%", "warning: too few"]
+    assert "scores cover honest nodes only; hostile: `3`" in lines
+
+
+def test_scores_on_the_images_of_all_nodes_get_a_row_of_their_own(summary, tmp_path, capsys):
+    summary["scores"]["fid_all"] = ROW | {"mean": 7.0}
+    lines = spaced(printed(summary, tmp_path, capsys))
+    assert lines[4].startswith("FID, own test images 1.00 ")
+    assert lines[5].startswith("FID, those of all nodes 7.00 ")
+
+
+def test_personal_scores_go_from_before_to_after(capsys):
+    pairs = {"0": (8, 2), "1": (6, 4)}
+    nodes = {n: {"own": {"before": {"fid": a}, "after": {"fid": b}}} for n, (a, b) in pairs.items()}
+    document = {"scorer": "digits", "nodes": nodes, "iterations": 5}
+    show.print_personal(document, as_json=False)
+    rows = spaced(capsys.readouterr().out)[1:4]
+    assert rows == ["0 8.00 to 2.00", "1 6.00 to 4.00", "mean 7.00 to 3.00"]
+    show.print_personal(document, as_json=True)
+    assert json.loads(capsys.readouterr().out) == document
+
+
+def test_each_figure_on_copies_stands_in_its_place(capsys):
+    counts = {"images": 90, "near": 7, "training": 80, "tests": 20, "copied": 5, "many": False}
+    distances = {"threshold": 0.1, "median": 0.2, "tests_median": 0.3}
+    print_document({"copies": counts | distances}, "", as_json=False)
+    assert spaced(capsys.readouterr().out)[:5] == [
+        "images median distance to the nearest of 80 training images",
+        "generated 0.200",
+        "held out 0.300",
+        "7 of 90 generated images lie nearer than 0.100, as 1 % of 20 held-out ones do",
+        "training images with such a neighbor: 5",
+    ]
+
+
+def test_the_classifier_on_real_images_has_its_own_row(capsys):
+    generated = {"accuracy": 0.6, "balanced": 0.5, "by_class": (0.4, 0.6)}
+    real = {"accuracy": 0.9, "balanced": 0.8, "by_class": (0.9, 0.7)}
+    sizes = {"images": 200, "training": 90, "tests": 10, "commonest": 0.55}
+    found = {"generated": generated, "real": real, "classes": ("a", "b"), **sizes}
+    print_document({"utility": found}, "", as_json=False)
+    assert spaced(capsys.readouterr().out)[2:] == [
+        "90 real images 90.0 % 80.0 % 70.0 % (`b`)",
+        "tested on 10 real images, where guessing the commonest class gets 55.0 %",
+    ]

@@ -7,10 +7,14 @@ import sys
 import threading
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
+from typer.testing import CliRunner
 
+from p2pgan.cli import study as commands
+from p2pgan.config.toml import flat
 from p2pgan.errors import P2PGanError
 from p2pgan.library import study
 from p2pgan.library.sources import Sources
@@ -21,6 +25,7 @@ from p2pgan.study.folder import SiteFile, StudyFolder
 from p2pgan.study.signing import Ticket
 from tests.daemon.forked import Forked
 from tests.docs.terminal import done, p2pgan, wait_until
+from tests.library.studies import write_status, write_study
 from tests.sites import write_sites
 
 pytestmark = pytest.mark.slow
@@ -297,3 +302,160 @@ def test_the_founders_folder_names_the_slot_that_it_trains(found):
     stored = overlay_files.read(folder.directory.overlay_json)
     slot = folder.members().size_table(plan.model.sites).slot("a")
     assert stored.graph.nodes["a"]["slot"] == slot
+
+
+# -- the commands, without processes ---------------------------------------------------------------
+
+
+def invoke(words, answer=None):
+    return CliRunner().invoke(commands.app, words.split(), input=answer)
+
+
+@pytest.fixture
+def folder(tmp_path, monkeypatch):
+    """The folder `s` of a study of `a`, `b` and `c`."""
+    monkeypatch.chdir(tmp_path)
+    return write_study(Path("s"))
+
+
+@pytest.fixture
+def site(folder, monkeypatch):
+    """Stands in for the training: notes the changes of each start, and ends in `states`."""
+    site = SimpleNamespace(changes=[], states=["stopped"])
+
+    def resumed(path, sources, changes, say):
+        site.changes.append(changes)
+        return folder, SimpleNamespace(model=SimpleNamespace(objective=None))
+
+    def run_site(*_):
+        return {"state": site.states.pop(0), "digest": "d"}
+
+    monkeypatch.setattr(study, "resumed", resumed)
+    monkeypatch.setattr("p2pgan.study.site.run_site", run_site)
+    monkeypatch.setattr("p2pgan.daemon.process.leave_process", sys.exit)
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+    return site
+
+
+@pytest.mark.always
+def test_every_option_of_a_new_study_reaches_its_founding(monkeypatch):
+    calls = []
+    monkeypatch.setattr(study, "found", lambda *arguments: calls.append(arguments) or ["terms"])
+    result = invoke(
+        "new s --data scans --address none --name north --sites 3 --minutes 4 --wait 5 -i 6 "
+        "--size 16 --keep-scores"
+    )
+    ((path, sources, own, wanted, _),) = calls
+    assert own == SiteFile(name="north", data="scans", address="none", shares_scores=False)
+    assert (path, wanted) == (Path("s"), {"sites": 3, "minutes": 4, "wait_minutes": 5})
+    assert {"iterations": 6, "size": 16}.items() <= flat(sources.given()).items()
+    assert result.stdout.startswith("terms\n")
+
+
+@pytest.mark.always
+def test_an_invitation_prints_the_ticket_and_keeps_the_role(folder, capsys):
+    commands.invite(Path("s"), "north", days=2, steward=True)
+    out, err = capsys.readouterr()
+    assert Ticket.of(out.strip()).name == "north"
+    assert [one.is_steward for one in folder.invitations().values()] == [True]
+    assert "warning" not in err
+    assert "your own code" not in err
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(("option", "answer", "code"), [("--yes", "", 130), ("", "n\n", 1)])
+def test_a_site_trains_only_after_it_has_accepted_the_terms(
+    site, monkeypatch, option, answer, code
+):
+    asked = []
+
+    def join(path, ticket, sources, own, agrees, say):
+        asked.append(own)
+        return agrees(["the terms"])
+
+    monkeypatch.setattr(study, "join", join)
+    ticket = str(study.invite(Path("s"), "north", 1, is_steward=False))
+    result = invoke(
+        f"join s - --data scans --share-scores {option}", f"{ticket[:30]}\n{ticket[30:]}\n{answer}"
+    )
+    assert asked == [SiteFile(name="north", data="scans", shares_scores=True)]
+    assert (result.exit_code, "the terms" in result.stdout) == (code, True)
+    assert site.changes == ([{"data": "scans", "shares_scores": True}] if option else [])
+
+
+@pytest.mark.always
+def test_a_run_applies_its_changes_once_and_goes_on_through_an_extension(folder, site):
+    site.states = ["extended", "finished"]
+    folder.write("end.json", True)
+    folder.directory.write_summary({"unusable": {}, "warnings": []})
+    result = invoke("run s --data scans --address none --keep-scores")
+    assert site.changes == [{"data": "scans", "address": "none", "shares_scores": False}, {}]
+    assert (result.exit_code, "p2pgan sample s " in result.stdout) == (0, True)
+    assert not folder.read("end.json", bool, False)
+
+
+@pytest.mark.always
+@pytest.mark.parametrize("is_running", [False, True])
+def test_ending_keeps_its_request_and_starts_a_site_that_does_not_run(
+    folder, site, monkeypatch, is_running
+):
+    write_status(folder, {"a": 3})
+    monkeypatch.setattr(study, "is_locked", lambda *_: is_running)
+    assert invoke("end s").exit_code == (0 if is_running else 130)
+    assert site.changes == ([] if is_running else [{}])
+    assert folder.read("end.json", bool)
+
+
+@pytest.mark.always
+def test_an_extension_trains_on_the_new_images(folder, site):
+    write_status(folder, {"a": 1000}, digest="d")
+    assert "extended to 1,011 iterations" in invoke("extend s -i 11 --data more").stderr
+    assert site.changes == [{"data": "more"}]
+
+
+@pytest.mark.always
+def test_the_status_has_a_row_for_each_member_and_each_ticket(folder, monkeypatch, capsys):
+    rows = [
+        {"name": "a", "iterations": 30, "share": 0.75, "fid": 12.5, "is_online": True},
+        {"name": "b", "iterations": 10, "share": 0.25, "confirmed": True, "is_online": True},
+    ]
+    write_status(folder, {}, members=rows, advice=["be patient"])
+    study.remove(Path("s"), "c")
+    study.invite(Path("s"), "d", 1, is_steward=False)
+    study.invite(Path("s"), "e", 1e-15, is_steward=False)
+    commands.status(Path("s"))
+    assert "site `a`: not running\ndigest: no result yet\n" in capsys.readouterr().out
+    monkeypatch.setattr(study, "is_locked", lambda *_: True)
+    commands.status(Path("s"))
+    out = capsys.readouterr().out
+    assert "site `a`: training\n  be patient\n" in out
+    assert [" ".join(line.split()) for line in out.splitlines()[-5:]] == [
+        "a steward 30 75% 12.5 online",
+        "b member 10 25% - confirmed",
+        "c member 0 0% - removed",
+        "d - - - - invited",
+        "e - - - - ticket expired",
+    ]
+
+
+@pytest.mark.always
+def test_a_removal_tells_when_no_majority_is_left(folder, capsys):
+    write_status(folder, {"a": 3}, voters=["a", "b", "c"])
+    for name, is_told in (("b", False), ("c", True)):
+        commands.remove(Path("s"), name, yes=True)
+        err = capsys.readouterr().err
+        assert f"removed `{name}`" in err
+        assert "stays in them" in err
+        assert ("no majority" in err) == is_told
+
+
+@pytest.mark.always
+def test_withdrawing_a_ticket_tells_when_too_few_sites_are_left_to_begin(tmp_path, capsys):
+    write_study(tmp_path, "b")
+    for name in "cd":
+        study.invite(tmp_path, name, 1, is_steward=False)
+    for name, is_told in (("c", False), ("d", True)):
+        commands.remove(tmp_path, name)
+        err = capsys.readouterr().err
+        assert f"withdrew the ticket of `{name}`" in err
+        assert ("waits for 3 sites" in err) == is_told

@@ -2,15 +2,21 @@
 
 import json
 import sys
+from pathlib import Path
+from unittest.mock import ANY, Mock
 
 import msgspec
 import numpy as np
 import pytest
+import torch
 
 import p2pgan
 from p2pgan.data.images.cache import remember
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.library import evaluation
+from p2pgan.library.generators import Choice
 from p2pgan.record.rundir import to_json
+from p2pgan.run.results.saved import Run
 from tests.cli.results import complaint, output
 from tests.cli.saved_runs import CLASSES, initial, save_run
 from tests.library.given import QUICK
@@ -75,3 +81,18 @@ def test_an_unconditional_run_has_copies_and_no_utility():
     with pytest.raises(ConfigError, match=r"labels.*train.conditional=true"):
         run.utility()
     assert "`--utility` or `--copies`" in complaint(ConfigError, "score", run.path, "--everybody")
+
+
+@pytest.mark.always
+def test_a_check_for_copies_keeps_generated_and_held_out_distances_apart(tmp_path, monkeypatch):
+    measured = Mock(copied=4, copies=Mock(are_many=True))
+    measured.generated.distances = torch.tensor([1.0, 2.0, 9.0])
+    measured.tests.distances = torch.tensor([5.0, 7.0, 8.0])
+    stubs = Mock(**{"memorisation.return_value": measured, "asdict.return_value": {}})
+    for name in ("memorisation", "asdict", "training_images"):
+        monkeypatch.setattr(evaluation, name, getattr(stubs, name))
+    saved = Run.open(save_run(tmp_path / "run", CONFIG, {"1": {"G": initial(CONFIG)}}))
+    found = evaluation.Evaluation(saved, Choice(["1"], ""), 9, "scans").copies()
+    assert found == {"nodes": ["1"], "copied": 4, "many": True, "median": 2, "tests_median": 7}
+    assert stubs.training_images.call_args.args[1:3] == ("1", Path("scans"))
+    stubs.memorisation.assert_called_once_with(ANY, stubs.training_images(), 9, ANY)

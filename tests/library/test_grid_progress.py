@@ -1,11 +1,14 @@
 """A comparison tells how far it is."""
 
 import io
+from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from rich.console import Console
 
+from p2pgan.comparison.cluster.spread import Failure
 from p2pgan.comparison.grid import Grid, PlannedRun, plan
 from p2pgan.config.run import RunConfig
 from p2pgan.library.grid_progress import GOES_ON, GridProgress, grid_progress
@@ -77,3 +80,26 @@ def test_nothing_is_written_to_stdout(capsys: pytest.CaptureFixture[str]) -> Non
         progress.planned(RUNS, finished=0)
     told = capsys.readouterr()
     assert (told.out, told.err) == ("", "2 runs to train\n")
+
+
+def test_a_failed_job_is_counted_and_takes_no_more_time(progress, text):
+    failure = Failure(RUNS[1].cell.run, "17", "out_of_memory", Path("job.log"), "killed")
+    progress.planned(RUNS, 0)
+    progress.job_failed(failure)
+    progress.job_ended(RUNS[0], summary(), Path("run"))
+    lines = text.getvalue().splitlines()
+    assert progress.failures == [failure]
+    assert lines[1].startswith(f"[1/2] {failure.run}: job 17")
+    assert lines[-1].startswith(f"[2/2] {RUNS[0].cell.run}: ")
+    assert lines[-1].endswith("about 0:00:00 left")
+
+
+def test_trackers_follow_each_job_and_a_note_on_the_data_comes_once(text):
+    tracking = Mock()
+    progress = GridProgress(Console(file=text), tracking)
+    progress.planned(RUNS, 0)
+    for run in RUNS:
+        progress.job_ended(run, summary() | {"data_note": "resized"}, Path(run.cell.run))
+    followed = [call.args[0].name for call in tracking.follow.call_args_list]
+    assert followed == [run.cell.run for run in RUNS]
+    assert text.getvalue().count("data: resized") == 1

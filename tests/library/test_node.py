@@ -2,6 +2,9 @@
 
 import os
 import signal
+from dataclasses import make_dataclass
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import networkx as nx
 import numpy as np
@@ -9,10 +12,14 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.daemon import background
+from p2pgan.config.run import RunConfig
+from p2pgan.daemon import background, control
 from p2pgan.daemon.up.supervisor import reserve_ports
+from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.scoring.scores import Scores
+from p2pgan.library import node as nodes
+from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.run.experiment import Experiment
 from tests.library.given import QUICK, labelled, pair, pixels
 
@@ -121,3 +128,68 @@ def test_a_finished_node_is_trained_on_until_its_patience_ends(tmp_path, monkeyp
         node.wait()
     assert (node.status()["iterations"], node.run.settings["iterations"]) == (8, 100)
     assert about_of(tmp_path / "nodes/0/best.safetensors").iterations == 2
+
+
+@pytest.fixture
+def backstage(monkeypatch, tmp_path):
+    """Stands in for a node's plan and its daemon, which runs until a test says otherwise."""
+    backstage = Mock()
+    plan = make_dataclass("Plan", ["directory", "node"])(tmp_path, "7")
+    backstage.plan_node.return_value = plan, SimpleNamespace(config=RunConfig(model="mlp-digits"))
+    backstage.daemon = backstage.Background.return_value
+    backstage.daemon.error = None
+    backstage.daemon.ended.is_set.return_value = False
+    for name in ("plan_node", "Background", "Run", "saved"):
+        monkeypatch.setattr(nodes, name, getattr(backstage, name))
+    monkeypatch.setattr(control, "request", backstage.request)
+    return backstage
+
+
+@pytest.mark.always
+def test_every_argument_of_a_node_reaches_its_plan(backstage, tmp_path):
+    own, seen, member = (f"tcp://127.0.0.1:{port}" for port in (1, 2, 3))
+    same = {"address": own, "run": "name", "out": tmp_path, "resume": True}
+    node = p2pgan.Node(0, advertise=seen, join=member, nodes=3, minutes=2, seed=5, **same).start()
+    sources, options, joined, _ = backstage.plan_node.call_args.args
+    assert options == NodeOptions(
+        "0", Role.auto, advertised=seen, http=None, insecure=False, **same
+    )
+    assert {"nodes": 3, "minutes": 2, "seed": 5}.items() <= sources.given().items()
+    assert (joined, node.id, node.running) == (member, "7", True)
+
+
+@pytest.mark.always
+def test_each_method_sends_its_own_request_and_leaving_the_block_stops_the_node(backstage):
+    with p2pgan.Node() as node:
+        node.pause()
+        node.checkpoint()
+        node.resume()
+        backstage.daemon.stop.assert_not_called()
+    asked = [call.args[1] for call in backstage.request.call_args_list]
+    assert asked == [control.PauseRequest(), control.CheckpointRequest(), control.ResumeRequest()]
+    backstage.daemon.stop.assert_called_once_with()
+
+
+@pytest.mark.always
+def test_a_timeout_a_refusal_and_a_failure_reach_the_program(backstage):
+    node = p2pgan.Node().start()
+    backstage.daemon.ended.wait.return_value = False
+    with pytest.raises(TimeoutError):
+        node.wait(3)
+    backstage.daemon.ended.wait.assert_called_once_with(3)
+    backstage.request.return_value = control.Declined(node="7", reason="busy")
+    with pytest.raises(ConfigError, match="busy"):
+        node.pause()
+    backstage.daemon.error = KeyError()
+    with pytest.raises(KeyError):
+        node.stop()
+
+
+@pytest.mark.always
+@pytest.mark.parametrize("progress", [False, True])
+def test_a_node_without_progress_still_warns(backstage, capsys, progress):
+    p2pgan.Node(progress=progress).start()
+    say = backstage.Background.call_args.args[2]
+    say("round 1")
+    say("warning: slow")
+    assert capsys.readouterr().err == "[7] round 1\n" * progress + "[7] warning: slow\n"

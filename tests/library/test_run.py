@@ -2,15 +2,21 @@
 
 import gc
 import json
+from unittest.mock import ANY, Mock
 
 import numpy as np
 import pytest
 import torch
+from msgspec.structs import replace
 from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
+from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.models import OWN_MODELS
+from p2pgan.library import run as runs
+from p2pgan.library._run_warnings import with_warnings
+from tests.cli.saved_runs import CLASSES, initial, save_run
 from tests.library.given import QUICK, pair, pixels
 
 
@@ -90,3 +96,64 @@ def test_a_run_of_images_in_memory_is_scored_with_a_file_of_them(tmp_path):
     assert "--data" in str(CliRunner().invoke(app, f"score {path}").exception)
     np.save(tmp_path / "images.npy", images)
     assert "FID" in CliRunner().invoke(app, f"score {path} --data {tmp_path}/images.npy").stdout
+
+
+@pytest.fixture(scope="module")
+def untrained(tmp_path_factory):
+    """Two nodes with different generators of three classes."""
+    config = replace(CLASSES, model="mlp-digits", nodes=2, device="cpu")
+    networks = {str(node): {"G": initial(config, seed=node)} for node in range(2)}
+    return p2pgan.open(save_run(tmp_path_factory.mktemp("runs") / "run", config, networks))
+
+
+def test_every_option_of_a_sample_changes_it(untrained):
+    usual = {"node": 0, "label": "b"}
+    images = untrained.sample(2, **usual)
+    assert images.equal(untrained.sample(2, node="0", label=1))
+    for change in ({"node": 1}, {"label": "c"}, {"seed": 1}, {"truncation": 0.5}):
+        assert not images.equal(untrained.sample(2, **usual | change)), change
+    with pytest.raises(ConfigError, match="from 0 to 2"):
+        untrained.sample(2, node=0, label=3)
+
+
+def test_an_animation_gets_its_sizes_and_its_class(untrained, monkeypatch, tmp_path):
+    frames = Mock(return_value=[np.zeros(1)])
+    monkeypatch.setattr(runs.generators, "interpolation", frames)
+    monkeypatch.setattr(runs.generators, "write_gif", Mock())
+    untrained.interpolate(3, latents=4, frames=5, node=0, label="c")
+    untrained.animate(tmp_path / "a.gif", 3, latents=4, frames=5, node=0, label="c")
+    assert [call.args[1:] for call in frames.call_args_list] == [(3, 4, 5, 2)] * 2
+
+
+def test_an_evaluation_gets_its_generators_its_samples_and_its_picture(
+    untrained, monkeypatch, tmp_path
+):
+    monkeypatch.setattr(runs, "Evaluation", evaluation := Mock())
+    untrained.utility(5, node=1)
+    untrained.copies(6, everybody=True, picture=tmp_path / "a.png")
+    asked = [(call.args[1].nodes, call.args[2]) for call in evaluation.call_args_list]
+    assert asked == [(["1"], 5), (["0", "1"], 6)]
+    evaluation().utility.assert_called_once_with()
+    evaluation().copies.assert_called_once_with(tmp_path / "a.png")
+
+
+def test_scoring_and_fine_tuning_get_their_arguments(untrained, monkeypatch):
+    monkeypatch.setattr(runs, "scores_document", lambda _, samples, data: {"plain": samples})
+    monkeypatch.setattr(runs, "quality_document", lambda _, samples, data: {"quality": samples})
+    monkeypatch.setattr(runs, "personalise", personalise := Mock(return_value={}))
+    assert (untrained.score(5), untrained.score(6, quality=True)) == ({"plain": 5}, {"quality": 6})
+    untrained.personalise(3, learning_rate=0.5)
+    personalise.assert_called_once_with(ANY, ANY, 3, 0.5, None)
+
+
+def test_a_saved_copy_lives_in_its_own_folder(untrained, tmp_path):
+    copy = untrained.save(tmp_path / "copy")
+    assert (copy.path, copy.nodes) == (tmp_path / "copy", ["0", "1"])
+    with pytest.raises(RecordError, match="its own directory"):
+        copy.save(copy.path / "inner")
+
+
+def test_a_program_is_warned_of_an_interrupt():
+    ended = Mock(summary={"warnings": []}, interrupted=True, path="there")
+    with pytest.warns(UserWarning, match="interrupted; .* is in there"):
+        assert with_warnings(ended) is ended

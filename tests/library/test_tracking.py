@@ -1,5 +1,9 @@
 """Trackers in their processes, beside real runs."""
 
+import json
+from contextlib import suppress
+from unittest.mock import Mock
+
 import pytest
 
 import p2pgan
@@ -60,3 +64,41 @@ def test_no_file_names_a_tracker(tmp_path):
     (tmp_path / "run.toml").write_text('track = "tensorboard"')
     with pytest.raises(p2pgan.ConfigError, match="track"):
         p2pgan.simulate(config=tmp_path / "run.toml", **QUICK)
+
+
+@pytest.fixture
+def sender(monkeypatch):
+    """Stands in for the process of a tracker."""
+    sender = Mock()
+    monkeypatch.setattr(tracking, "targets_of", lambda track, at: [track])
+    monkeypatch.setattr(tracking, "_Sender", lambda target: sender)
+    return sender
+
+
+def orders(sender):
+    return [call.args[0] and json.loads(call.args[0]) for call in sender.order.call_args_list]
+
+
+@pytest.mark.always
+def test_a_tracker_hears_of_each_run_once_and_then_of_the_end(sender, tmp_path):
+    a, b, tracked = tmp_path / "a", tmp_path / "b", tracking.Tracking("board")
+    with tracked.of_node(a, "7"):
+        tracked.follow(a)
+        tracked.follow(b)
+    assert orders(sender) == [[str(a), str(a), "7"], [str(b), str(b), ""], ""]
+    assert [call[0] for call in sender.method_calls[-2:]] == ["wait", "end"]
+
+
+@pytest.mark.always
+def test_a_replayed_run_is_sent_under_the_directory_that_it_resumes(sender, tmp_path):
+    replayed, resumed = tmp_path / "replayed", tmp_path / "resumed"
+    with tracking.Tracking("board", resumed=resumed) as tracked:
+        tracked.follow(replayed)
+    assert orders(sender) == [[str(path), str(resumed), ""] for path in (replayed, resumed)] + [""]
+
+
+@pytest.mark.always
+def test_a_resumption_that_fails_before_it_begins_sends_nothing(sender, tmp_path):
+    with suppress(KeyError), tracking.Tracking("board", resumed=tmp_path):
+        raise KeyError
+    assert orders(sender) == []

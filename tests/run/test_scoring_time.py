@@ -1,9 +1,12 @@
 """Scores keep to their share of a time limit, and what a user has set stays."""
 
+from types import SimpleNamespace
+
 import numpy as np
 from msgspec.structs import replace
 
 from p2pgan.config.training import ScoreConfig
+from p2pgan.run import _scoring_time
 from p2pgan.run._scoring_time import CLOSING_SCORINGS, scores_in_time
 
 USUAL = ScoreConfig(times=4, samples=256)
@@ -34,3 +37,18 @@ def test_scores_after_the_limit_leave_the_whole_share_to_the_others():
         assert not values
         assert (times - 1) * share <= 0.04
         assert times == 4 or times * share > 0.04
+
+
+def test_daemons_that_share_few_threads_score_less_often(monkeypatch):
+    """Of 1,000 s, 40 are for scores. One takes 64 s, divided among the nodes that score at once."""
+    monkeypatch.setattr(_scoring_time, "sample_s", lambda _: 0.25)
+    experiment = SimpleNamespace(
+        config=SimpleNamespace(score=replace(USUAL, times=10)),
+        generators="abcd",
+        threads=2,
+        scoring=SimpleNamespace(can_score=True),
+    )
+    fewer = _scoring_time.fewer_scorings
+    assert fewer(experiment, 1000, ()) == {"score.times": 1 + 40 // 16}
+    assert fewer(experiment, 1000, (), is_one_node=False) == {"score.times": 1 + 40 // 32}
+    assert fewer(experiment, 1000, ["score.times"]) == {}
