@@ -42,6 +42,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.prepare import prepare
 from tests.node.seats import seat_of
+from tests.sim.lockstep.untrained import small_plan
 
 WORKERS = tuple("0123")
 
@@ -310,3 +311,67 @@ def test_a_worker_that_joins_knows_only_the_coordinator_and_says_if_it_was_there
         settings = machine_inputs(plan, plan.overlay, seat_of("0", tmp_path), known).settings
         found.append((len(settings.neighbors), settings.is_again))
     assert found == [(4, False), (1, False), (1, True)]
+
+
+def settings_with(assignments: str) -> PeerSettings:
+    """Returns the settings of node 1 in a small gossip run."""
+    plan, seat = small_plan(assignments), seat_of("1", Path())
+    return peer_settings(plan, plan.overlay, seat, peer_draws(plan, seat))
+
+
+@pytest.mark.parametrize(("draw", "firsts"), [("tour", "c"), ("random", "abc")])
+def test_only_a_tour_sends_a_discriminator_to_unvisited_nodes_first(draw, firsts):
+    swap = settings_with(f"algorithm=gossip-swap swap.draw={draw}").swap
+    assert {swap.order(["a", "b"], ["a", "b", "c"])[0] for _ in range(40)} == set(firsts)
+
+
+def test_a_swap_has_the_periods_and_the_wait_of_its_own_table():
+    swap = settings_with(
+        "algorithm=gossip-swap swap.every=2 swap.average_every=3 swap.wait_s=7"
+    ).swap
+    assert (swap.nets, swap.every, swap.average_every, swap.wait_s) == (("D",), 2, 3, 7)
+
+
+DAEMON = (
+    "algorithm=gossip daemon.wait_s=11 daemon.drain_s=12 daemon.final_wait_s=13 "
+    "daemon.final_round_s=14 daemon.checkpoint_every=15 daemon.checkpoint_s=16"
+)
+
+
+def test_a_peer_gets_each_wait_and_period_from_the_setting_of_that_name():
+    found = settings_with(f"{DAEMON} iterations=18 exchange_every=3 score.patience=17 final=none")
+    assert (found.wait_s, found.drain_s) == (11, 12)
+    assert (found.checkpoint_every, found.checkpoint_s, found.patience) == (15, 16, 17)
+    assert (found.iterations, found.exchange_every) == (18, 3)
+    assert (found.swap, found.last_step, found.is_again) == (None, None, False)
+
+
+@pytest.mark.parametrize(("final", "revision"), [("agree", 7), ("average", 7), ("average", 6)])
+def test_the_last_step_has_its_own_waits_and_is_paced_from_revision_7(final, revision):
+    step = settings_with(f"{DAEMON} final={final} revision={revision}").last_step
+    assert (step.name, step.wait_s, step.round_s, step.is_paced) == (final, 13, 14, revision == 7)
+    assert (step.voter is not None) == (final == "agree")
+
+
+def test_a_peer_sends_to_its_fanout_with_the_set_probability():
+    draw = settings_with("algorithm=gossip exchange.fanout=2 exchange.probability=0.25").draw
+    counts = [len(draw("abcd")) for _ in range(200)]
+    assert set(counts) == {0, 2}
+    assert counts.count(2) == pytest.approx(50, abs=20)
+
+
+@pytest.mark.parametrize(("algorithm", "is_apart"), [("gossip", False), ("gossip-ind", True)])
+def test_only_networks_that_travel_apart_get_a_second_draw_which_avoids_the_first(
+    algorithm, is_apart
+):
+    draw = settings_with(f"algorithm={algorithm}").draw_apart
+    assert (draw is not None) == is_apart
+    assert draw is None or {draw("abc", "ab")[0] for _ in range(20)} == {"c"}
+
+
+@pytest.mark.parametrize(
+    ("setting", "may_switch"),
+    [("codec.sparse=auto", True), ("membership.views=partial", False)],
+)
+def test_a_peer_with_partial_views_never_switches_to_sending_changes(setting, may_switch):
+    assert (settings_with(f"algorithm=gossip {setting}").slow_transfer_s < 60) == may_switch

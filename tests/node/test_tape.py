@@ -1,8 +1,10 @@
 """What a machine was told, on its way to a file."""
 
 import threading
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -10,6 +12,7 @@ import pytest
 from p2pgan.errors import LocalProtocolError
 from p2pgan.node import tape as module
 from p2pgan.node.replay import read
+from p2pgan.node.roles import peer_draws, peer_settings
 from p2pgan.node.tape import (
     EVENTS,
     End,
@@ -19,6 +22,7 @@ from p2pgan.node.tape import (
     TapeStep,
     event_of,
     is_same,
+    listening,
     names_of,
     next_tape,
     plain,
@@ -28,6 +32,9 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Member, Ping
+from p2pgan.protocol.settings import SumSettings
+from tests.node.seats import seat_of
+from tests.sim.lockstep.untrained import small_plan
 
 BIRTH = TapeHeader(
     made_by={}, node="a", run="r", boot="b", config={}, data="digits", overlay="", known=None,
@@ -218,3 +225,62 @@ def test_every_event_has_a_name() -> None:
 )
 def test_values_are_the_same_but_for_their_last_digits(one: Any, other: Any, same: bool) -> None:
     assert is_same(one, other) is same
+
+
+def heard(ask, **changes: Any):
+    """Returns a peer's settings with some `changes`, whose callbacks go through `ask`."""
+    plan, seat = small_plan("algorithm=gossip"), seat_of("1", Path())
+    settings = peer_settings(plan, plan.overlay, seat, peer_draws(plan, seat))
+    return listening(replace(settings, **changes), ask)
+
+
+def noting(noted: list[Any]):
+    def ask(name, compute):
+        noted.append((name, compute()))
+        return noted[-1][1]
+
+    return ask
+
+
+def summing(masks: Mock) -> SumSettings:
+    return SumSettings(masks=masks, bytes=8, most=9, gives=True, ways=2, is_hub=False)
+
+
+@pytest.mark.parametrize(
+    ("name", "arguments", "kept"),
+    [
+        ("accepts", (b"public", "node"), b"answer"),
+        ("key", ({"a": b"public"}, "boot"), b"answer"),
+        ("mask", (b"words", {"a": b"public"}), 6),
+        ("total", ([(b"words", b"key")],), b"answer"),
+        ("learn", (b"total",), b"answer"),
+    ],
+)
+def test_a_secure_sum_is_recorded_without_its_masked_words(name, arguments, kept) -> None:
+    masks, noted = Mock(**{f"{name}.return_value": b"answer"}), []
+    wrapped = heard(noting(noted), common=summing(masks)).common.masks
+    assert getattr(wrapped, name)(*arguments) == b"answer"
+    getattr(masks, name).assert_called_once_with(*arguments)
+    assert noted == [(name, kept)]
+
+
+def test_a_replay_takes_keys_and_sizes_from_the_tape_and_computes_nothing() -> None:
+    real, tape = Mock(), {"public": b"key", "mask": 3, "encode": 5}
+    found = heard(lambda name, _: tape[name], common=summing(real), encode=real, encoded_max=9)
+    assert found.common.masks.public == b"key"
+    assert (found.common.masks.mask(b"words", {}), found.encode("a")) == (bytes(3), bytes(5))
+    assert not real.mock_calls
+
+
+def test_encoded_changes_are_sent_whole_and_recorded_by_their_size() -> None:
+    noted = []
+    found = heard(noting(noted), encode=lambda *to: "".join(to).encode(), encoded_max=9)
+    assert found.encode("a", "bc") == b"abc"
+    assert noted == [("encode", 3)]
+
+
+def test_an_inspection_gets_its_round_and_its_verdict_is_recorded() -> None:
+    noted = []
+    found = heard(noting(noted), inspect=lambda arrival, round: f"{arrival} in {round}")
+    assert found.inspect("large", 4) == "large in 4"
+    assert noted == [("inspect", "large in 4")]

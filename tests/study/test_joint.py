@@ -3,6 +3,8 @@
 import json
 from collections import Counter
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -13,7 +15,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from
 from p2pgan.data.images.sources import Survey
 from p2pgan.errors import DataError
+from p2pgan.gan.models import model
 from p2pgan.gan.sites._joint.site_table import SiteTable
+from p2pgan.gan.sites._joint.step import JointTask
+from p2pgan.gan.sites._shared.ages import AGE_UNIT
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay import files as overlay_files
 from p2pgan.run.defaults import with_settings
@@ -23,6 +28,7 @@ from p2pgan.run.results._gaps import shortness
 from p2pgan.run.results.saved import Run
 from p2pgan.study import _classes, _pace
 from p2pgan.study._families import first_contribution, study_family
+from p2pgan.study._families.joint import JointStudy, Portion, as_contribution
 from p2pgan.study.replica import Letter, Replica, Status
 from p2pgan.study.training import Means, SiteTrainer, codec_of
 from tests.daemon.forked import Forked
@@ -334,3 +340,67 @@ def test_a_site_asks_for_rounds_that_fit_all_changes_that_come_through_one_link(
         a.read("b", Letter(parcel=held.parcel()), asked_s + 4)
     each_s = 4 / max(1, 4 * VALUES / CODEC.bytes)
     assert _pace.Pace(a).round_s(8) == a.status.round_s == pytest.approx(1.25 * 2 * each_s)
+
+
+@pytest.fixture
+def tiny():
+    """The plan of a study with two trained values in the generator and one in the discriminator."""
+    real = model("joint-8-gray")
+    generator = SimpleNamespace(
+        parameters=2, size=2 + real.generator.size - real.generator.parameters
+    )
+    return SimpleNamespace(
+        model=SimpleNamespace(
+            generator=generator, discriminator=Mock(size=1), sites=real.sites, classes=real.classes
+        ),
+        algorithm=SimpleNamespace(mixed=("G", "D")),
+        size_table=SimpleNamespace(slot="abc".index),
+        exchange_every=4,
+    )
+
+
+@pytest.mark.parametrize(("first_age", "age"), [(None, 60), (5, 35)])
+def test_the_table_has_a_row_for_each_current_site_and_no_more_age_than_the_longest(
+    tiny, first_age, age
+):
+    contributions = {}
+    for site, clock in zip("abc", (1, -2, 3), strict=True):
+        total = as_contribution(
+            {"G": torch.zeros(tiny.model.generator.size), "D": torch.zeros(1)}, tiny, site
+        )
+        own = Portion.of(total, tiny)
+        own.age[0], own.clock[0], own.sizes_K[0] = 20 / AGE_UNIT, clock, 10 * abs(clock)
+        contributions[site] = SimpleNamespace(sum_P=total)
+    members = Mock(
+        current="ab", terms=Mock(first_age=first_age), size_table=lambda _: tiny.size_table
+    )
+    replica = Mock(
+        members=members, contributions=contributions, iterations=lambda: {"a": 9, "b": 30}
+    )
+    generator_V = JointStudy(tiny).assemble(torch.tensor([7.0, 8.0]), replica)
+    table = SiteTable.of(generator_V, tiny.model.sites)
+    assert (generator_V[:2].tolist(), table.iterations()) == ([7, 8], age)
+    assert table.sizes_KS1[0, :3, 0].tolist() == [10, 20, 0]
+    assert (table.clocks_S[:3].tolist(), table.presence_S[:3].tolist()) == ([1, 2, 0], [1, 1, 0])
+    assert table.editions_S[:3].bool().tolist() == [False, True, False]
+
+
+def test_a_site_contributes_its_share_of_the_changed_weights_but_its_whole_row(tiny):
+    vectors = {"G": torch.zeros(1, tiny.model.generator.size), "D": torch.zeros(1, 1)}
+
+    def train(steps):
+        vectors["G"][0, :2] += steps
+        vectors["D"] += 2 * steps
+        SiteTable.of(vectors["G"][0], tiny.model.sites).sizes_KS1[0, :2, 0] += torch.tensor([5, 6])
+        return 1.0, 2.0
+
+    work = Mock(
+        train=train, _played=0, row=Mock(cohort=Mock(vectors=vectors, task=Mock(JointTask)))
+    )
+    change, losses = JointStudy(tiny).train(
+        work, "b", torch.ones(tiny.model.generator.size + 1), 4, 2
+    )
+    own = Portion.of(change, tiny)
+    assert (own.generator_P.tolist(), own.judge_D.item(), own.sizes_K[0].item()) == ([2, 2], 4, 6)
+    assert losses == (1, 2)
+    work.row.cohort.task.begin_round.assert_called_once_with(4)

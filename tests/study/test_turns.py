@@ -3,6 +3,7 @@
 import itertools
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import numpy as np
@@ -348,3 +349,29 @@ def test_a_study_of_parts_rotates_and_sends_discriminators_only_among_alike_site
     assert bool(document["discriminator"]) == is_alike
     assert any("discriminator" in row["what"] for row in document["left"]) == is_alike
     assert "a" in done("logs summary b")
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(("start", "wanted"), [(0.0, 2 + 3), (10.0, 3)])
+def test_a_site_trains_on_from_its_contribution_or_else_from_its_initial_part(start, wanted):
+    generator_1V = torch.full((1, TINY.generator.size), 2.0)
+    parts, table = Parts.of(generator_1V[0], TINY.sites), Mock(shape=TINY.sites, slot="abc".index)
+    work = Mock(train=lambda steps: parts.weights_SP[1].add_(steps))
+    work.row.cohort.vectors = {"G": generator_1V}
+    start_P = torch.full_like(parts.one(1), start)
+    change_P, _ = PartsStudy(SimpleNamespace(size_table=table)).train(work, "b", start_P, 3, 4)
+    assert change_P[:SLOTS].tolist() == [wanted] * SLOTS
+    assert (parts.one(0) == 2).all()
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(("start_from", "wanted"), [("", 7), ("an earlier run", 8)])
+def test_a_first_contribution_is_the_own_part_after_a_checkpoint_is_taken_over(start_from, wanted):
+    generator_1V = torch.zeros(1, TINY.generator.size)
+    Parts.of(generator_1V[0], TINY.sites).weights_SP[2] = 7
+    plan = SimpleNamespace(
+        cohort=lambda nodes: Mock(vectors={"G": generator_1V}, train=generator_1V.add_),
+        size_table=Mock(shape=TINY.sites, slot="abc".index),
+        config=Mock(start_from=start_from),
+    )
+    assert PartsStudy(plan).first_contribution("c")[0] == wanted

@@ -13,12 +13,14 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock, call
 
 import pytest
 
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.up import children
 from p2pgan.daemon.up.forks import warm_up
+from p2pgan.errors import ConfigError
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import NodeStarted, NodeStopped, RoundFinished
 from tests.daemon.forked import Forked
@@ -185,3 +187,61 @@ def test_a_node_has_the_environment_of_its_own_run_and_not_of_an_earlier_one(tmp
         process.start()
         process.join()
         assert (tmp_path / name).read_text() == f"{name}\n"
+
+
+@pytest.fixture
+def system(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Replaces everything through which a child acts on its own or another process."""
+    system = Mock()
+    for name in (
+        "os",
+        "gc",
+        "ctypes",
+        "mp",
+        "threading",
+        "connection",
+        "listen",
+        "run_node",
+        "admit",
+    ):
+        monkeypatch.setattr(children, name, getattr(system, name))
+    return system
+
+
+def child_plan() -> children.ChildPlan:
+    plan = SimpleNamespace(config=RunConfig())
+    return children.ChildPlan(plan=plan, stderr=Mock(), lifeline=Mock(), code=(("key", "source"),))
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(("outcome", "status"), [(3, 3), (ConfigError(message="odd", at="x"), 1)])
+def test_a_child_admits_the_custom_code_and_exits_as_its_node_ends(system, outcome, status):
+    post, system.run_node.side_effect = child_plan(), [outcome]
+    with pytest.raises(SystemExit) as caught:
+        children.run_child(post)
+    assert caught.value.code == status
+    system.admit.assert_called_once_with("key", "source")
+    said = "".join(one.args[0] for one in post.stderr.open().write.call_args_list)
+    assert said.startswith("p2pgan: ") == (status == 1)
+
+
+@pytest.mark.always
+def test_an_orphan_is_asked_to_stop_and_killed_only_after_its_grace(system):
+    post = child_plan()
+    with pytest.raises(SystemExit):
+        children.run_child(post)
+    system.threading.Thread.call_args.kwargs["target"]()
+    steps = [one for one in system.mock_calls if one[0] in ("os.kill", "threading.Event().wait")]
+    grace_s, pid = post.plan.config.daemon.drain_s + children.STOP_EXTRA_S, system.os.getpid()
+    assert [one.args for one in steps] == [(pid, signal.SIGTERM), (grace_s,), (pid, signal.SIGKILL)]
+
+
+@pytest.mark.always
+@pytest.mark.parametrize("ended", [[], ["lifelines"]])
+def test_the_guard_kills_the_fork_server_only_if_nodes_outlast_its_patience(system, ended):
+    system.connection.wait.return_value = ended
+    children.guard("lifelines", 7.0)
+    system.connection.wait.assert_called_with(["lifelines"], timeout=7 + children.GUARD_EXTRA_S)
+    assert system.os.kill.mock_calls == (
+        [] if ended else [call(system.os.getppid(), signal.SIGKILL)]
+    )

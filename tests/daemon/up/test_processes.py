@@ -4,13 +4,20 @@ import errno
 import os
 import signal
 from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
+import msgspec
 import pytest
 
 from p2pgan.config.run import RunConfig
+from p2pgan.daemon.process import EXIT_ALONE
 from p2pgan.daemon.up import processes as family_module
+from p2pgan.daemon.up.children import STOP_EXTRA_S
 from p2pgan.daemon.up.forks import warm_up
 from p2pgan.daemon.up.processes import (
     BACKOFF_MAX_S,
@@ -23,7 +30,9 @@ from p2pgan.daemon.up.processes import (
 from p2pgan.errors import ConfigError
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import NodeStarted, RoundFinished, Scores
 from p2pgan.run.prepare import prepare
+from tests.sim.lockstep.untrained import small_plan
 
 POLICY = RestartPolicy(when="on-failure", most=2)
 
@@ -189,3 +198,118 @@ def test_no_wait_is_longer_than_the_longest() -> None:
 def test_a_limit_of_nothing_is_refused() -> None:
     with pytest.raises(ConfigError, match="--restart-max"):
         RestartPolicy(when="on-failure", most=0)
+
+
+@pytest.fixture
+def mocked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """Starts runs whose processes, signals and clock are mocks."""
+    clock, kill, context = Mock(return_value=0.0), Mock(), Mock()
+    context.Pipe.return_value = Mock(), Mock()
+    context.Process.side_effect = lambda name, args, **_: Mock(pid=name, exitcode=None, args=args)
+    monkeypatch.setattr(family_module, "warm_up", lambda: context)
+    monkeypatch.setattr(family_module, "connection", Mock())
+    monkeypatch.setattr(family_module, "os", SimpleNamespace(kill=kill))
+    monkeypatch.setattr(family_module, "time", SimpleNamespace(monotonic=clock))
+    monkeypatch.setattr(family_module, "in_time", lambda record: record.time_s)
+
+    def start(settings: str = "", but: str = "", **options: Any) -> NodeProcesses:
+        plan, directory = small_plan(settings), RunDirectory(tmp_path)
+        made = NodeProcesses(
+            experiment=plan, directory=directory, run="run", data_dir=Path("data"), **options
+        )
+        made.start([*but])
+        return made
+
+    return SimpleNamespace(start=start, clock=clock, kill=kill)
+
+
+def watched_once(family: NodeProcesses) -> Any:
+    """Lets the supervisor make one pass over its nodes, and returns the reported progress."""
+    report = Mock(side_effect=[None, StopIteration])
+    with suppress(StopIteration):
+        family.watch(report, Mock(), lambda line: None)
+    return report.call_args_list[0].args[0]
+
+
+@pytest.mark.parametrize("resume", [False, True])
+def test_each_started_node_gets_its_own_port_and_the_run_s_folders(mocked, tmp_path, resume):
+    family = mocked.start("daemon.http=127.0.0.1:8100", but="1", resume=resume)
+    plans = [child.process.args[0].plan for child in family.children]
+    assert [(one.node, one.config.daemon.http[-4:]) for one in plans] == [
+        ("0", "8100"),
+        ("2", "8102"),
+    ]
+    assert {(one.resume, one.directory, one.data_dir) for one in plans} == {
+        (resume, tmp_path, Path("data"))
+    }
+
+
+@pytest.mark.parametrize(
+    ("code", "is_asked", "cause", "restarts"),
+    [
+        (0, False, "", {}),
+        (-signal.SIGTERM, True, "", {}),
+        (-signal.SIGTERM, False, "", {"0": 1}),
+        (-signal.SIGKILL, True, "signal 9", {}),
+        (EXIT_ALONE, False, "never met", {}),
+    ],
+)
+def test_only_a_node_that_dies_unasked_is_restarted(mocked, code, is_asked, cause, restarts):
+    family = mocked.start(policy=POLICY)
+    if is_asked:
+        family.stop()
+    family.children[0].process.exitcode = code
+    watched_once(family)
+    assert (family.restarts, bool(family.failed)) == (restarts, bool(cause))
+    assert cause in family.failed.get("0", "")
+
+
+@pytest.mark.parametrize(
+    ("ask", "patience_s"),
+    [(NodeProcesses.stop, 7 + STOP_EXTRA_S), (NodeProcesses.abort, family_module.ABORT_S)],
+)
+def test_a_node_that_does_not_stop_is_killed_when_its_time_is_up(mocked, ask, patience_s):
+    family = mocked.start("daemon.drain_s=7", but="01")
+    ask(family)
+    for late_s in (-0.1, 0.1):
+        mocked.clock.return_value = patience_s + late_s
+        watched_once(family)
+        assert (mocked.kill.call_args.args == ("2", signal.SIGKILL)) == (late_s > 0)
+
+
+def test_workers_are_killed_once_they_could_have_given_up_on_their_coordinator(mocked):
+    family = mocked.start("algorithm=fl-gan daemon.drain_s=7 coordinator.wait_s=100", but="01")
+    next(child for child in family.children if child.node == "coordinator").process.exitcode = 0
+    for now_s in (0, 106 + STOP_EXTRA_S):
+        mocked.clock.return_value = now_s
+        watched_once(family)
+    assert not mocked.kill.called
+    mocked.clock.return_value += 2
+    watched_once(family)
+    mocked.kill.assert_called_with("2", signal.SIGKILL)
+
+
+def test_progress_sums_iterations_averages_scores_and_waits_for_the_slowest(mocked):
+    family = mocked.start("algorithm=gossip iterations=100", but="2")
+    for child, pace in zip(family.children, (10, 20), strict=True):
+        rounds = [RoundFinished(round=one, iterations=one * pace) for one in (1, 2, 3)]
+        bodies = [
+            NodeStarted(),
+            *rounds,
+            Scores(round=3, iterations=3 * pace, fid=pace, ms=pace / 10, samples=1),
+        ]
+        records = [SimpleNamespace(body=body, time_s=10.0 * at) for at, body in enumerate(bodies)]
+        child.follower = Mock(**{"poll.return_value": records})
+    found = watched_once(family)
+    assert (found.iterations, found.iterations_total, found.ready) == (90, 200, 2)
+    assert (found.fid, found.ms, found.left_s) == (15, 1.5, pytest.approx(70))
+    assert [[one.iterations for one in scoring] for scoring in found.scorings] == [[30]]
+
+
+def test_under_a_time_limit_progress_is_the_share_that_the_furthest_node_has_used(mocked):
+    family = mocked.start()
+    config = msgspec.structs.replace(family.experiment.config, minutes=2.0)
+    family.experiment = replace(family.experiment, config=config)
+    family.children[0].used_s, family.children[1].used_s = 12.0, 30.0
+    found = watched_once(family)
+    assert (found.share, found.left_s, found.iterations_total) == (0.25, 90, 0)

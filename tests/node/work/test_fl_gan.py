@@ -14,9 +14,10 @@ from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.checkpoint import load
+from p2pgan.gan.cohort import Losses
 from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.node.saving import Resumption, SealedState
-from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
+from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import words
@@ -26,6 +27,7 @@ from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
+from tests.sim.lockstep.untrained import small_plan
 
 CONFIG = RunConfig(
     algorithm="fl-gan",
@@ -253,3 +255,60 @@ def test_a_late_update_adds_its_change_and_sets_nothing_back(tmp_path, send):
     update = change if send == "deltas" else first + change
     team.coordinator.average([arrival("0", update.tobytes())])
     np.testing.assert_allclose(floats(model_of(team.coordinator)), second + change, atol=1e-6)
+
+
+def moved_by(coordinator: ModelWork, *amounts: float) -> np.ndarray:
+    """Lets each worker add an amount to all values, and returns the change of the model."""
+    before = floats(model_of(coordinator))
+    coordinator.average(
+        [arrival(str(i), (before + one).tobytes()) for i, one in enumerate(amounts)]
+    )
+    return floats(model_of(coordinator)) - before
+
+
+def test_a_coordinator_steps_toward_the_mean_by_its_step_size(tmp_path):
+    plan = small_plan("algorithm=fl-gan fl.step_size=0.5 fl.weighting=uniform")
+    coordinator = ModelWork(plan, seat_of("coordinator", tmp_path))
+    assert moved_by(coordinator, 1, 2, 6)[0] == pytest.approx(1.5)
+
+
+def test_a_coordinator_repeats_the_share_of_its_last_step_that_is_its_momentum(tmp_path):
+    plan = small_plan("algorithm=fl-gan fl.momentum=0.25")
+    coordinator = ModelWork(plan, seat_of("coordinator", tmp_path))
+    moved_by(coordinator, 4)
+    first, second = (moved_by(coordinator, 0)[0] for _ in range(2))
+    assert first > 0
+    assert second == pytest.approx(0.25 * first, rel=1e-3)
+
+
+def test_an_elastic_worker_keeps_its_share_only_once_it_has_trained(tmp_path):
+    worker = UpdateWork(
+        small_plan("algorithm=fl-gan fl.elastic=0.25 fl.send=weights"), seat_of("0", tmp_path)
+    )
+    ones = np.ones_like(floats(worker.pack()[0]))
+    worker.adopt(arrival("coordinator", ones.tobytes()))
+    assert floats(worker.pack()[0])[0] == 1
+    worker.trained(2, Losses.missing(1))
+    worker.adopt(arrival("coordinator", (5 * ones).tobytes()))
+    assert floats(worker.pack()[0])[0] == 4
+
+
+def test_an_asynchronous_coordinator_goes_on_alike_from_its_checkpoint(tmp_path):
+    plan, path = small_plan("algorithm=asgd"), tmp_path / "checkpoint.safetensors"
+    first, worker = (
+        AsyncModelWork(plan, seat_of("coordinator", path)),
+        UpdateWork(plan, seat_of("0", path)),
+    )
+    begun = model_of(first)
+    worker.adopt(arrival("coordinator", begun))
+    for vectors_NP in worker.row.cohort.vectors.values():
+        vectors_NP.detach().add_(1)
+    updates = [arrival(node, worker.pack()[0]) for node in plan.nodes]
+    assert first.average(updates).keys() == {"0.1", "1.1", "2.1"}
+    assert floats(model_of(first)).sum() > floats(begun).sum()
+    saved = Resumption.read(first.save(SealedState(machine=b"", draws=()).encode()), plan.model)
+    second = AsyncModelWork(plan, seat_of("coordinator", path, saved))
+    assert (saved.checkpoint.iterations, model_of(second)) == (2, model_of(first))
+    assert (
+        load(second.save(b""), plan.model).kept["G.pushes"].equal(saved.checkpoint.kept["G.pushes"])
+    )

@@ -5,7 +5,9 @@ import multiprocessing
 import queue
 import socket
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import networkx as nx
@@ -20,16 +22,19 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, ReplayConfig, ScoreConfig, TrainConfig
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Memory, load
-from p2pgan.mixing.averaging import mix, mixing_rows
+from p2pgan.gan.cohort import Losses
+from p2pgan.mixing.averaging import Incoming, mix, mixing_rows
 from p2pgan.mixing.drift import Tracking
+from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import Resumption
-from p2pgan.node.work.gossip import CohortWork, own_cohort
+from p2pgan.node.work.gossip import CohortWork, OwnMixer, own_cohort
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS, Net
 from tests.node.seats import SEALED, contents, seat_of
+from tests.sim.lockstep.untrained import small_plan
 
 
 def daemon_work(experiment: Experiment, node: str, path: Path) -> CohortWork:
@@ -590,3 +595,72 @@ def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, ov
         with p2pgan.Node("new", join=member.address, resume=True, algorithm=renamed, **newcomer):
             assert calls.poll(60)
             assert calls.recv()[0] == count + 1
+
+
+def test_a_custom_mixer_gets_each_arrival_with_its_sender_round_and_share() -> None:
+    exchange, own_E = Mock(), torch.zeros(1)
+    came = [
+        Arrival(peer=peer, exchange=f"x{peer}", nets=NETS, round=round_, data=b"")
+        for peer, round_ in (("a", 4), ("b", 5))
+    ]
+    order = SimpleNamespace(arrivals=came, own=1.0, round=7, ready=("a",), overlay=None)
+    incoming = {
+        "xb": Incoming(vector_P=own_E + 8, weight=5.0),
+        "xa": Incoming(vector_P=own_E + 9, weight=2.0),
+    }
+    OwnMixer(SimpleNamespace(own_exchange=exchange), "me")(order, "D", own_E, incoming)
+    exchange.at.assert_called_once_with("me", 7, ("D",), ("a",), exchange.first)
+    found = [
+        (one.sender, one.round, one.weight, one.vector.item())
+        for one in exchange.mix.call_args.args[2]
+    ]
+    assert found == [("b", 5, 5 / 8, 8), ("a", 4, 2 / 8, 9)]
+
+
+def test_a_custom_mixer_recalls_the_memory_of_each_network_apart() -> None:
+    mixer = OwnMixer(SimpleNamespace(), "me")
+    saved = {
+        "G.memory.x": torch.tensor(1),
+        "D.memory.x": torch.tensor(2),
+        "D.moments": torch.tensor(3),
+    }
+    mixer.recall("D", saved, torch.device("cpu"))
+    assert mixer.memory() == {"D.memory.x": 2}
+
+
+@pytest.mark.parametrize(("kept", "share"), [((), 0.75), (("x",), 1.0)])
+def test_a_swap_keeps_a_share_of_the_own_discriminator_unless_it_was_refused(tmp_path, kept, share):
+    work = daemon_work(small_plan("algorithm=gossip-swap swap.kept=0.25"), "1", tmp_path)
+    own = numbers(work, "D")
+    came = msgspec.structs.replace(arrival("x", ("D",), own + 1), purpose="swap")
+    assert work.mix(do.Mix(arrivals=(came,), kept=kept)) == {"x": share}
+    assert numbers(work, "D")[0] == pytest.approx(own[0] + share)
+
+
+def test_a_gift_brings_its_iterations_and_restarts_the_moving_average(tmp_path) -> None:
+    work = daemon_work(small_plan("algorithm=gossip train.ema=0.9 iterations=20"), "1", tmp_path)
+    gift = arrival("x", NETS, *(np.full_like(numbers(work, net), 3) for net in NETS))
+    work.adopt(msgspec.structs.replace(gift, purpose="gift", number=6))
+    assert (work.checkpoint().iterations, work.checkpoint().ema[0]) == (6, 3)
+
+
+def test_a_loss_is_infinite_only_if_the_generator_has_diverged(tmp_path) -> None:
+    work = daemon_work(small_plan("algorithm=gossip"), "1", tmp_path)
+    losses = Losses(d=np.array([2.0]), g=np.array([np.inf]))
+    np.testing.assert_equal(work.trained(1, losses), (np.nan, 2))
+    work.row.cohort.vectors["G"].detach()[0, 0] = np.nan
+    assert work.trained(1, losses) == (np.inf, 2)
+
+
+@pytest.mark.parametrize(("is_over", "wanted"), [(False, 1), (True, 2)])
+def test_the_moving_average_replaces_the_generator_when_time_is_up(
+    tmp_path, monkeypatch, is_over, wanted
+):
+    monkeypatch.setattr(CohortWork, "_score", lambda *_: NodeScores(samples=0))
+    work = daemon_work(small_plan("algorithm=gossip train.ema=0.9 final=agree"), "1", tmp_path)
+    work.row.cohort.vectors["G"].detach().fill_(1)
+    work.row.cohort.scored.fill_(2)
+    if is_over:
+        work.end_training()
+    work.score()
+    assert numbers(work, "G")[0] == wanted

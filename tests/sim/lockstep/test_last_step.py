@@ -368,3 +368,14 @@ def test_the_steps_along_a_tree_end_at_the_mean_of_each_part(left_out, wanted):
         assert all(abs(node - one) == 1 for node, heard in enumerate(arrivals) for one in heard)
         values_N = (rows.w_MN @ values_N)[rows.row_of_N]
     assert values_N == pytest.approx(wanted)
+
+
+@pytest.mark.always
+def test_a_generator_is_scored_on_the_data_of_its_judge():
+    nodes = ("0", "1", "2")
+    plan = SimpleNamespace(nodes=nodes, judge=lambda vector_P, node: float(vector_P[0]) + int(node))
+    generators_NP = torch.tensor([[10.0], [20.0], [30.0]])
+    election = Election(plan, all_nodes(plan), generators_NP, Schedule(spread=2))
+    entries = election.play(1, [[1, 2], [2], [0]], ExchangeLog(nodes, 1, NETS, 1))
+    scores = {(node, one.peer): one.score for node, one in entries if isinstance(one, VectorJudged)}
+    assert scores == {("0", "1"): 20, ("0", "2"): 30, ("1", "2"): 31, ("2", "0"): 12}

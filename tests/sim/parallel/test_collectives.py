@@ -230,3 +230,14 @@ class Pretending(Alone):
 
     def __init__(self, count: int) -> None:
         self.count = count
+
+
+def test_the_first_rank_collects_bytes_of_any_length_under_their_rank_and_number(room) -> None:
+    pieces = [[b"own"], [b"four", b"seven b"], [b"1"]]
+
+    def collect(ranks: Ranks) -> list[tuple[str, bytes]]:
+        shares = RankNodes(ranks, 3)
+        return [*shares.collect_bytes(pieces[shares.own.start])]
+
+    wanted = [("0/0", b"own"), ("1/0", b"four"), ("1/1", b"seven b"), ("2/0", b"1")]
+    assert room(3).run(collect) == [wanted, [], []]

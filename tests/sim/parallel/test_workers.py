@@ -5,10 +5,13 @@ import os
 import signal
 import sys
 import time
+from collections import deque
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock, call
 
 import numpy as np
 import pytest
@@ -17,12 +20,15 @@ import torch
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.errors import ConfigError, RankLostError
-from p2pgan.gan.cohort import Cohort
+from p2pgan.gan.checkpoint import Memory
+from p2pgan.gan.cohort import Cohort, Losses
 from p2pgan.run.batches import ShardBatches
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
+from p2pgan.sim.parallel import workers as module
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import NETS
+from tests.sim.lockstep.untrained import small_plan
 
 ENDLESS = 10**9
 """Iterations that no test waits for."""
@@ -257,3 +263,94 @@ def test_workers_outlive_a_sigterm_to_all_processes(pool: WorkerPool) -> None:
     for pid in pids(pool):
         os.kill(pid, signal.SIGTERM)
     assert np.isfinite(pool.train(1).d).all()
+
+
+class End:
+    """One end of a pipe in memory. Reading from the parent's end lets the worker catch up."""
+
+    def __init__(self, inbox: deque[bytes], outbox: deque[bytes]) -> None:
+        self.inbox, self.send_bytes, self.work = inbox, outbox.append, lambda: None
+
+    def recv_bytes(self) -> bytes:
+        self.work()
+        if not self.inbox:
+            raise EOFError
+        return self.inbox.popleft()
+
+    def close(self) -> None: ...
+
+
+@pytest.fixture
+def unforked(monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[WorkerPool, Mock, Mock]]:
+    """A pool of four nodes whose two workers run in this process, and their mocked cohorts."""
+    plan, cohorts = small_plan("nodes=4"), {node: Mock(scored=[0, 0]) for node in "02"}
+
+    def pipe():
+        there, back = deque(), deque()
+        return End(back, there), End(there, back)
+
+    def process(target, args, **_):
+        args[-1][-1].work = lambda: target(*args)
+        return Mock(exitcode=1)
+
+    context = SimpleNamespace(Pipe=pipe, Process=process)
+    monkeypatch.setattr(module, "multiprocessing", SimpleNamespace(get_context=lambda _: context))
+    for name, value in {"signal": Mock(), "threading": Mock(), "wait": reversed}.items():
+        monkeypatch.setattr(module, name, value)
+    monkeypatch.setattr(module, "Connection", End)
+    monkeypatch.setattr(torch, "set_num_threads", lambda _: None)
+    monkeypatch.setattr(Experiment, "cohort", lambda _, nodes, **__: cohorts[nodes[0]])
+    pool = WorkerPool(plan, plan.nodes, 2)
+    yield pool, *cohorts.values()
+    pool.close()
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("order", "arguments", "answer"),
+    [
+        ("align", (5, 7), None),
+        ("pack", (9,), b"images"),
+        ("take", (b"images",), None),
+        ("remember", (), Memory(store=b"kept")),
+        ("recall", (Memory(store=b"kept"),), None),
+        ("state", (), b"state"),
+        ("restore", (b"state",), None),
+    ],
+)
+def test_an_order_for_one_node_reaches_its_place_in_its_worker(unforked, order, arguments, answer):
+    pool, first, second = unforked
+    getattr(second, order).return_value = answer
+    assert getattr(pool, order)(3, *arguments) == answer
+    assert (first.mock_calls, second.mock_calls) == ([], [getattr(call, order)(1, *arguments)])
+
+
+@pytest.mark.always
+def test_losses_come_in_the_order_of_nodes_whichever_worker_answers_first(unforked):
+    pool, first, second = unforked
+    first.train.return_value = Losses(d=np.float32([1, 2]), g=np.float32([5, 6]))
+    second.train.return_value = Losses(d=np.float32([3, 4]), g=np.float32([7, 8]))
+    losses = pool.train(9, [1, 2, 3])
+    assert (losses.d.tolist(), losses.g.tolist()) == ([1, 2, 3, 4], [5, 6, 7, 8])
+    assert (first.mock_calls, second.mock_calls) == ([call.train(9, [1])], [call.train(9, [0, 1])])
+
+
+@pytest.mark.always
+def test_only_the_named_nodes_and_networks_forget_or_replay(unforked):
+    pool, first, second = unforked
+    pool.forget([0, 3], ["D"])
+    pool.replay([1])
+    assert first.mock_calls == [call.forget([0], ["D"]), call.replay([1])]
+    assert second.mock_calls == [call.forget([1], ["D"]), call.replay([])]
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("error", "kind"),
+    [(ConfigError(message="odd", at="x"), ConfigError), (KeyError("odd"), RankLostError)],
+)
+def test_only_an_error_in_the_configuration_keeps_its_type_in_the_parent(unforked, error, kind):
+    pool, _, second = unforked
+    second.state.side_effect = error
+    with pytest.raises(kind, match="odd"):
+        pool.state(2)

@@ -259,3 +259,48 @@ def test_a_trace_begins_when_a_node_comes(tmp_path: Path) -> None:
 def test_a_wrong_trace_is_refused(tmp_path: Path, lines: str, message: str) -> None:
     with pytest.raises(ConfigError, match=message):
         trace(tmp_path, lines)
+
+
+@pytest.mark.parametrize(
+    ("kind", "per_hour", "mean_s"),
+    [("freeze", 10, 2), ("pause", 20, 8), ("full_disk", 40, 32), ("partition", 80, 128)],
+)
+def test_each_kind_of_outage_has_its_own_rate_and_length(kind, per_hour, mean_s) -> None:
+    rates = {"freezes": 10.0, "pauses": 20.0, "full_disks": 40.0, "partitions": 80.0}
+    lengths = {"freeze_s": 2.0, "pause_s": 8.0, "full_disk_s": 32.0, "partition_s": 128.0}
+    found = planned(2, horizon_s=30_000.0, **rates, **lengths)
+    times = np.array(spans(found, kind, None if kind == "partition" else "0"))
+    assert np.mean(times[:, 1] - times[:, 0]) == pytest.approx(mean_s, rel=0.3)
+    assert np.mean(times[1:, 0] - times[:-1, 1]) == pytest.approx(3600 / per_hour, rel=0.3)
+
+
+def test_a_crash_comes_after_iterations_and_lasts_until_the_restart() -> None:
+    times = np.array(spans(planned(1, iteration_s=0.5, crash=0.25, restart_s=0.3), "crash"))
+    assert np.mean(times[1:, 0] - times[:-1, 1]) == pytest.approx(0.5 / 0.25, rel=0.2)
+    assert np.mean(times[:, 1] - times[:, 0]) == pytest.approx(0.3, rel=0.2)
+
+
+def test_a_crash_without_a_restart_outlasts_the_calm_and_is_the_last_outage() -> None:
+    found = planned(1, iteration_s=30.0, crash=1.0, pauses=3600.0, pause_s=1.0, calm_s=100.0)
+    assert spans(found, "crash") == [(30, math.inf)]
+    assert (found[0].kind, found[-1].kind) == ("pause", "crash")
+
+
+def test_a_node_is_present_for_the_first_length_of_its_sessions_and_absent_for_the_second() -> None:
+    times = np.array(spans(planned(1, sessions="lognormal:5,0.1,1"), "absence"))
+    assert np.mean(times[1:, 0] - times[:-1, 1]) == pytest.approx(5, rel=0.25)
+    assert np.mean(times[:, 1] - times[:, 0]) == pytest.approx(1, rel=0.25)
+
+
+def test_late_nodes_join_in_the_first_half_and_have_no_outage_before() -> None:
+    found = planned(6, joins=1.0, pauses=120.0, freezes=120.0, full_disks=120.0)
+    assert not spans(found, "late", "0")
+    for node in "12345":
+        late, first, *_ = (one for one in found if node in one.nodes)
+        assert (late.kind, late.from_s) == ("late", 0)
+        assert late.to_s < min(HORIZON_S / 2, first.from_s)
+
+
+def test_all_outages_end_when_the_calm_begins() -> None:
+    found = planned(2, pauses=600.0, pause_s=10_000.0, calm_s=200.0)
+    assert [one.to_s for one in found] == [HORIZON_S - 200] * 2

@@ -3,14 +3,17 @@
 import json
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from p2pgan.config.run import RunConfig
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.output import Finished
 from p2pgan.sim.output import Finished as Lockstep
+from p2pgan.sim.virtual import replay as module
 from p2pgan.sim.virtual.replay import check_same, first_play
 from p2pgan.sim.virtual.run import simulate
 
@@ -170,3 +173,51 @@ def test_only_a_difference_that_begins_as_rounding_is_drift(tmp_path, losses, ro
             check_same(*logs, told.append)
     else:
         assert (check_same(*logs, told.append), told) == (3, drift)
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("interrupted", "reached_s", "kept"), [(True, 4, "old"), (True, 6, "new"), (False, 4, "new")]
+)
+def test_a_resumed_run_replaces_the_old_one_unless_it_is_interrupted_sooner(
+    tmp_path: Path, monkeypatch, interrupted, reached_s, kept
+) -> None:
+    def played(folder: Path, mark: str, interrupted: bool, duration_s: float):
+        summary = {"mark": mark, "interrupted": interrupted, "virtual": {"duration_s": duration_s}}
+        directory = RunDirectory(folder)
+        directory.checkpoint(mark).parent.mkdir(parents=True)
+        directory.checkpoint(mark).touch()
+        directory.summary.write_text(json.dumps(summary))
+        directory.run_toml.write_text("[run]\nname = 'first'\n")
+        return SimpleNamespace(directory=directory, summary=summary)
+
+    def rerun(config, data_dir, out, on_progress, on_interrupt, name):
+        assert name == "first"
+        return played(out, "new", interrupted, reached_s)
+
+    monkeypatch.setattr(module, "simulate", rerun)
+    directory = played(tmp_path, "old", True, 5).directory
+    assert module.resume(RunConfig(), Path(), directory).summary["mark"] == kept
+    assert json.loads(directory.summary.read_text())["mark"] == kept
+    assert [*tmp_path.rglob("*.safetensors")] == [directory.checkpoint(kept)]
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("first", "last", "is_same"),
+    [(1 + 1e-7, {"fid": 9.0}, True), (1.01, {}, False), (1 + 1e-7, {"round": 3}, False)],
+)
+def test_only_scores_may_drift_and_only_after_a_difference_of_rounding(
+    tmp_path: Path, first, last, is_same
+):
+    logs = {"a": [{"fid": 1.0}, {"round": 2}], "b": [{"fid": first}, {"round": 2, **last}]}
+    for name, records in logs.items():
+        (tmp_path / name).mkdir()
+        RunDirectory(tmp_path / name).events.write_text(
+            "".join(f"{json.dumps(one)}\n" for one in records)
+        )
+    pair, drifts = [RunDirectory(tmp_path / name) for name in logs], []
+    if is_same:
+        assert (check_same(*pair, drifts.append), drifts) == (2, [1])
+    with pytest.raises(RecordError, match="the replay logged"):
+        check_same(*pair, None if is_same else drifts.append)

@@ -16,7 +16,9 @@ from p2pgan.sim.virtual.trial import (
     END_S,
     OVERLAYS,
     SWAP_OVERLAYS,
+    WATCHED,
     checked_run,
+    command,
     drawn,
     drawn_swaps,
     swap_trial,
@@ -141,3 +143,14 @@ def test_a_node_that_gives_away_what_it_may_have_to_return_is_found_out(
     monkeypatch.setattr(Swaps, "validate", lambda self: None)
     with pytest.raises(CheckFailed, match="every discriminator to be at one node"):
         swap_trial(1)
+
+
+@pytest.mark.parametrize(
+    ("watched", "statistics", "flags"), [(True, False, "--watched"), (False, True, "--statistics")]
+)
+def test_the_command_that_repeats_a_trial_names_its_seed_size_and_flags(watched, statistics, flags):
+    assert command(7, 9, watched=watched, statistics=statistics).endswith(
+        f"--seed 7 --nodes 9 {flags}"
+    )
+    config = drawn(7, 9, watched=watched)
+    assert (config.seed, config.nodes, config.membership == WATCHED) == (7, 9, watched)

@@ -312,3 +312,59 @@ def test_an_unsaved_vector_is_empty_and_a_saved_one_is_the_network(prepared: Pla
     one.world.run()
     left = one.world.members["0"].vectors(one.design)
     assert torch.equal(left["G"], one.cohort.vectors["G"][0]), "it has ended with them"
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("kind", "is_up", "is_suspended", "is_paused"),
+    [
+        ("crash", False, False, False),
+        ("late", False, False, False),
+        ("freeze", True, True, True),
+        ("absence", True, True, True),
+        ("pause", True, False, True),
+        ("full_disk", True, False, False),
+    ],
+)
+def test_an_outage_has_the_effect_of_its_kind_on_its_node_until_it_ends(
+    prepared: Play, kind, is_up, is_suspended, is_paused
+) -> None:
+    world = prepared(outage(kind, "1", 0.01, 0.03), nodes=2, overlay="complete").world
+
+    def state(node: str) -> tuple[bool, bool, bool]:
+        return world.is_up(node), world.is_suspended(node), world.members[node].paused > 0
+
+    world.run(0.02)
+    assert (state("0"), state("1")) == ((True, False, False), (is_up, is_suspended, is_paused))
+    world.run(0.04)
+    assert state("1") == (True, False, False)
+    assert world.members["1"].incarnation == 1 + (kind == "crash")
+
+
+@pytest.mark.always
+def test_a_node_hears_of_events_only_after_the_last_of_two_suspensions(prepared: Play) -> None:
+    outages = outage("freeze", "1", 0.01, 0.03), outage("absence", "1", 0.02, 0.05)
+    played = prepared(*outages, nodes=2, overlay="complete")
+    played.world.run(0.015)
+    played.world.tell("1", ev.StopRequested(reason="stopped"))
+    played.world.run(0.06)
+    assert [step.now for step in played.of("1", ev.StopRequested)] == [0.05]
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    ("kind", "part", "begin", "end", "subject"),
+    [("full_disk", "disk", "fill", "free", "1"), ("partition", "network", "part", "heal", {"1"})],
+)
+def test_disks_and_the_network_fail_and_recover_on_time(
+    prepared: Play, monkeypatch, kind, part, begin, end, subject
+) -> None:
+    world, calls = prepared(outage(kind, "1", 0.01, 0.03), nodes=2, overlay="complete").world, []
+    for name in (begin, end):
+        monkeypatch.setattr(
+            getattr(world, part),
+            name,
+            lambda of, name=name: calls.append((world.timeline.now, name, of)),
+        )
+    world.run(0.04)
+    assert calls == [(0.01, begin, subject), (0.03, end, subject)]

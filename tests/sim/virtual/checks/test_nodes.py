@@ -4,18 +4,26 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from p2pgan.config.daemon import DaemonConfig
+from p2pgan.config.exchange import SwapConfig
 from p2pgan.errors import CheckFailed
 from p2pgan.node.wire import Tallies, queued
 from p2pgan.protocol import events as ev
+from p2pgan.protocol.gossip.last_step import PARTS_OF_WAIT
 from p2pgan.protocol.gossip.swaps import Swaps
 from p2pgan.protocol.instructions import SendVector
+from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.vectors.exchanges import Exchanges
+from p2pgan.record import schema
+from p2pgan.sim.virtual.checks.nodes import SLACK_S, BoundedWaits, UniqueDiscriminators
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.timeline import Timers
+from tests.sim.virtual.checks.grounds import finding, ground_of
 from tests.sim.virtual.trials import Recorded
 
 
@@ -160,3 +168,46 @@ def test_one_that_stays_though_it_was_taken_is_found_out(
     monkeypatch.setattr(Swaps, "keep", greedy)
     with pytest.raises(CheckFailed, match="every discriminator to be at one node"):
         Recorded(tmp_path, algorithm="gossip-swap").play()
+
+
+@pytest.mark.parametrize(
+    ("phase", "limit_s"),
+    [
+        (Phase.GATHERING, 3),
+        (Phase.LEAVING, 5),
+        (Phase.SETTLING, 7),
+        (Phase.CONCLUDING, 9),
+        (Phase.SWAPPING, 11),
+        (Phase.TRAINING, 14),
+        (Phase.MIXING, 0),
+    ],
+)
+def test_each_phase_has_the_time_limit_of_its_own_setting(phase, limit_s) -> None:
+    daemon = DaemonConfig(wait_s=3, drain_s=5, final_wait_s=7 * PARTS_OF_WAIT, final_round_s=9)
+    ground = ground_of(0, "12", daemon=daemon, swap=SwapConfig(wait_s=11), exchange_every=7)
+    ground.peer("0").phase, check = phase, BoundedWaits(ground)
+    check.events()[ev.Started](SimpleNamespace(node="0", now=0, event=ev.Started()))
+    check.sweep()
+    ground.world.timeline.now = limit_s + SLACK_S - 0.1
+    check.sweep()
+    ground.world.timeline.now += 0.2
+    with finding(f"`{phase.value}` to end"):
+        check.sweep()
+
+
+@pytest.mark.parametrize(
+    ("is_certain", "reason", "complaint"),
+    [(True, "left", "`x` at 2 nodes"), (False, "left", ""), (True, "silent", "")],
+)
+def test_a_discriminator_is_doubled_only_in_doubt_or_after_a_false_death(
+    is_certain, reason, complaint
+):
+    ground = ground_of(0)
+    for node, origin in zip("012", "xyx", strict=True):
+        ground.peer(node).held = SimpleNamespace(origin=origin, is_certain=is_certain)
+    check, lost = UniqueDiscriminators(ground), SimpleNamespace(peer="2", reason=reason)
+    check.records()[schema.kind_of(schema.PeerLost)](
+        SimpleNamespace(node="1"), SimpleNamespace(body=lost)
+    )
+    with finding(complaint):
+        check.sweep()

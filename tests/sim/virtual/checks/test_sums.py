@@ -4,23 +4,32 @@ import itertools
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
+import numpy as np
 import pytest
+import torch
 from torch import Tensor
 
 import p2pgan.mixing.mixers
 from p2pgan.errors import CheckFailed
 from p2pgan.mixing.averaging import Incoming, merge
+from p2pgan.mixing.common_sum import WORD
 from p2pgan.mixing.weights import SumWeights
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.push_sum import PushSum
+from p2pgan.protocol.messages import Summing
 from p2pgan.protocol.vectors.exchanges import Exchanges
 from p2pgan.protocol.vectors.retransmission import Retransmitter
+from p2pgan.record import schema
+from p2pgan.sim.virtual.checks.sums import DECIDED_S, CommonSums, Masses
 from p2pgan.sim.virtual.standin import StandIn
 from p2pgan.sim.virtual.trial import checked_run
+from tests.sim.virtual.checks.grounds import finding, ground_of
 from tests.sim.virtual.trials import Recorded, config_of
 
 Break = Callable[[pytest.MonkeyPatch], None]
@@ -202,3 +211,84 @@ def test_sums_of_statistics_are_checked(tmp_path, monkeypatch):
     with pytest.raises(CheckFailed, match="wrong total") as caught:
         play("wrong")
     assert "--statistics" in caught.value.hint
+
+
+def at(node: str) -> SimpleNamespace:
+    return SimpleNamespace(node=node, now=0.0)
+
+
+def logs(check, node: str, kind: type, **fields: Any) -> None:
+    check.records()[schema.kind_of(kind)](at(node), SimpleNamespace(body=SimpleNamespace(**fields)))
+
+
+@pytest.mark.parametrize(
+    ("totals", "complaint"),
+    [
+        ({"123": 6, "456": 15}, ""),
+        ({"123": 7}, "wrong total"),
+        ({"12": 3}, "at least 3"),
+        ({"123": 6, "345": 12}, "only one secure sum"),
+    ],
+)
+def test_a_secure_sum_is_exact_large_enough_and_apart_from_all_others(totals, complaint) -> None:
+    def words(number) -> bytes:
+        return np.array([int(number)], WORD).tobytes()
+
+    ground = ground_of(0)
+    ground.design = SimpleNamespace(config=ground.design.config, sums=words)
+    ground.peer("0").totals.return_value = [
+        SimpleNamespace(nodes=tuple(nodes), data=words(total)) for nodes, total in totals.items()
+    ]
+    with finding(complaint):
+        logs(CommonSums(ground), "0", schema.StatisticsShared)
+
+
+@pytest.mark.parametrize(("again", "complaint"), [(b"one", ""), (b"", ""), (b"two", "second")])
+def test_a_node_reveals_only_one_unmasking_key(again, complaint) -> None:
+    rows = [SimpleNamespace(node="1", roster=1, key=key) for key in (b"one", again)]
+    with finding(complaint):
+        CommonSums(ground_of(0)).orders()[do.Send](at("0"), Mock(message=Mock(Summing, rows=rows)))
+
+
+def half_sent() -> Masses:
+    """Returns the check after node 0 has sent half of its weight to node 1, as exchange `x`."""
+    ground = ground_of(0, algorithm="push-sum")
+    check = Masses(ground, SimpleNamespace(exchanged=dict.fromkeys("GD", torch.zeros(3, 1))))
+    for node in "012":
+        ground.peer(node).weight = 1.0
+        check.events()[ev.Started](at(node))
+    ground.peer("0").weight = 0.5
+    check.events()[ev.TrainingDone](at("0"))
+    check.orders()[do.SendVector](at("0"), Mock(purpose="mass", exchange="x", peer="1", weight=0.5))
+    return check
+
+
+@pytest.mark.parametrize(
+    ("waited_s", "complaint"), [(DECIDED_S - 1, ""), (DECIDED_S + 1, "unanswered")]
+)
+def test_sent_mass_must_be_answered_in_time(waited_s, complaint) -> None:
+    check = half_sent()
+    check.ground.world.timeline.now = waited_s
+    with finding(complaint):
+        check.sweep()
+
+
+@pytest.mark.parametrize(
+    ("node", "reason", "complaint"),
+    [("0", "peer_lost", ""), ("0", "busy", "only if it was refused"), ("1", "busy", "be merged")],
+)
+def test_accepted_mass_is_neither_taken_back_nor_dropped(node, reason, complaint) -> None:
+    check = half_sent()
+    logs(check, "1", schema.VectorReceived, exchange="x", purpose="mass")
+    with finding(complaint):
+        logs(check, node, schema.VectorDropped, exchange="x", reason=reason)
+
+
+@pytest.mark.parametrize(("weight", "complaint"), [(0.5, ""), (0.25, "weight of 0.5")])
+def test_refused_mass_is_merged_by_its_sender_with_the_weight_that_was_sent(weight, complaint):
+    check = half_sent()
+    logs(check, "0", schema.VectorDropped, exchange="x", reason="busy")
+    with finding(complaint):
+        check.orders()[do.Mix](
+            at("0"), Mock(arrivals=[Mock(purpose="mass", exchange="x", weight=weight)])
+        )
