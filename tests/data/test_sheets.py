@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from p2pgan.data.sheets import png_sheet, rearranged
+from p2pgan.data.sheets import gif, png_sheet, rearranged
 
 SHEET = png_sheet(np.linspace(-1, 1, 6, dtype="f4").repeat(64).reshape(6, 1, 8, 8), 3)
 
@@ -46,3 +46,11 @@ def test_every_image_stands_in_its_place_pixel_for_pixel(channels: int) -> None:
 def test_a_diverged_generator_is_black_and_values_beyond_are_cut() -> None:
     values = np.array([np.nan, -7, -1, 1, 7, np.inf], dtype=np.float32).reshape(1, 1, 1, 6)
     assert pixels(png_sheet(values, columns=1)).tolist() == [[0, 0, 0, 255, 255, 255]]
+
+
+def test_an_animation_loops_through_its_frames_at_the_given_pace():
+    frames = [np.full((2, 3, 3), gray, np.uint8) for gray in (7, 99)]
+    with Image.open(io.BytesIO(gif(frames, 120))) as found:
+        assert (found.n_frames, found.info["duration"], found.info["loop"]) == (2, 120, 0)
+        found.seek(1)
+        assert np.array_equal(found.convert("RGB"), frames[1])

@@ -8,7 +8,8 @@ own size, so where the true one is 0, as at a bias before batch norm, it makes s
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from unittest.mock import Mock
 
 import msgspec
 import numpy as np
@@ -18,11 +19,12 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.config.training import TrainConfig
-from p2pgan.gan.cohort import Cohort, Inputs, Losses
+from p2pgan.gan.cohort import Cohort, Inputs, Losses, RowViews, adam_of, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import Latents, LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES
 from p2pgan.gan.models import MODELS, Model, model
+from p2pgan.gan.players import Adam, Sgd
 from p2pgan.gan.training_step import Batch
 from p2pgan.types import NETS, Net
 from tests.gan.pairs import CONV, DIGITS, fill, flatten, modules_of, narrowed
@@ -576,3 +578,89 @@ def test_augmentation_changes_only_the_node_that_has_a_probability_which_it_reme
 @pytest.mark.parametrize("name", ["hinge", "nonsaturating"])
 def test_projection_equals_the_textbook(name):
     check_against_textbook(CONV, TrainConfig(loss=name, conditional=True, projection=True))
+
+
+def untrained(**inputs):
+    """Two nodes whose moving averages are their generators plus 1."""
+    rows = initial(CONV, range(2))
+    rows["G"] = torch.cat([rows["G"], rows["G"] + 1], 1)
+    given = Inputs(Replay([]), LatentSource(streams(range(2)), CONV.latent), 5, **inputs)
+    return Cohort(CONV, TrainConfig(ema=0.9), rows, given, Hardware(block_nodes=1))
+
+
+def test_images_for_neighbors_come_from_the_moving_average():
+    stores = Mock()
+    assert untrained(stores=stores).pack(1, 7) is stores.pack.return_value
+    node, generator, round_ = stores.pack.call_args.args
+    assert (node, round_) == (1, 7)
+    assert generator.equal(initial(CONV, [1])["G"][0] + 1)
+
+
+def test_replayed_images_come_from_the_current_generator():
+    stores = Mock()
+    untrained(stores=stores).replay([1])
+    (((node, generator), _),) = stores.replay.call_args_list
+    assert node == 1
+    assert generator.equal(initial(CONV, [1])["G"][0])
+
+
+def test_received_images_reach_the_store_of_their_node():
+    stores = Mock()
+    untrained(stores=stores).take(1, b"images")
+    stores.take.assert_called_once_with(1, b"images")
+
+
+def test_a_task_is_told_where_a_node_is_in_its_round():
+    task = Mock()
+    untrained(task=task).align(1, 3, 8)
+    task.align.assert_called_once_with(1, 3, 8)
+
+
+@pytest.mark.parametrize("keeper", ["task", "stores"])
+def test_a_nodes_memory_holds_its_own_place_in_the_data_and_its_further_state(keeper):
+    kept, samplers = Mock(remember=lambda node: bytes([node])), [Mock(position=p) for p in "ab"]
+    cohort = untrained(samplers=samplers, **{keeper: kept})
+    cohort.recall(0, cohort.remember(1))
+    kept.recall.assert_called_once_with(0, bytes([1]))
+    samplers[0].go_to.assert_called_once_with("b")
+    samplers[1].go_to.assert_not_called()
+
+
+def test_forgetting_resets_only_the_named_network_of_the_named_node():
+    cohort = make_cohort(CONV, TrainConfig(), some_data(CONV, 2, 1), range(2))
+    cohort.train(1)
+    cohort.forget([1], ["D"])
+    assert [{*cohort.remember(node).moments} for node in range(2)] == [{"G", "D"}, {"G"}]
+
+
+def test_a_row_ends_with_corrections_then_anchors_then_the_moving_average():
+    rows = {
+        net: torch.arange(float(parts)).repeat_interleave(CONV.networks[net].size)[None]
+        for net, parts in (("G", 5), ("D", 4))
+    }
+    views = RowViews.of(CONV, TrainConfig(ema=0.9, tracking=True, proximal=0.1), rows)
+    assert views.judged.unique().tolist() == [4]
+    for net in NETS:
+        parts = (views.vectors, views.exchanged, views.corrections, views.anchors)
+        assert [part[net].unique().tolist() for part in parts] == [[0], [0, 1], [2], [3]]
+
+
+@pytest.mark.parametrize(
+    ("settings", "of_model", "expected"),
+    [
+        ({"learning_rate_g": 0.1, "learning_rate": 0.2}, 0.3, [0.1, 0.2]),
+        ({"learning_rate_d": 0.1}, 0.3, [0.3, 0.1]),
+        ({}, 0, [0.001, 0.001]),
+        ({"optimizer": "sgd"}, 0, [0.05, 0.05]),
+    ],
+)
+def test_the_most_specific_learning_rate_wins(settings, of_model, expected):
+    pair = replace(CONV, learning_rate=of_model)
+    found = [adam_of(TrainConfig(**settings), pair, net) for net in ("G", "D")]
+    assert [one.learning_rate for one in found] == expected
+    assert {*map(type, found)} == {Sgd if "optimizer" in settings else Adam}
+
+
+def test_the_game_has_the_configured_penalty_and_steps():
+    game = game_of(TrainConfig(loss="wgan-gp", gradient_penalty=7.0, discriminator_steps=3))
+    assert (game.penalty_weight, game.discriminator_steps) == (7, 3)

@@ -16,9 +16,11 @@ from torch import Tensor, nn
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.exports import (
     KINDS,
+    Conditional,
     PlainGenerator,
     encode,
     endings,
+    plain_discriminator,
     plain_generator,
     translated,
     usage,
@@ -244,3 +246,65 @@ def test_onnx_makes_no_image_of_a_refused_class_even_if_no_index_is_checked() ->
     lookup.input[0] = "longer"
     (images,) = onnxruntime.InferenceSession(exported.SerializeToString()).run(None, inputs)
     assert np.isnan(images).reshape(5, -1).mean(1).tolist() == [0, 1, 0, 1, 1]
+
+
+def test_without_labels_the_learned_classes_take_turns():
+    codes = Conditional(nn.Identity(), 4, missing=(1,))(torch.zeros(5, 0))
+    assert codes.argmax(1).tolist() == [0, 2, 3, 0, 2]
+
+
+def test_a_class_that_was_not_learned_is_refused():
+    made = replace(generator(CONV), missing=(0, 2))
+    assert made.inputs["labels"].tolist() == [1, 1]
+    assert made.module(*made.inputs.values()).isfinite().all()
+    with pytest.raises(ValueError, match="not learned"):
+        made.module(latents(2, made.latent), torch.tensor([1, 2]))
+
+
+def test_exported_code_has_the_weights_the_aspect_and_the_missing_classes(tmp_path):
+    made = replace(
+        plain_generator(CONV, vector(CONV), conditional=True, aspect="2:1"), missing=(1,)
+    )
+    for ending, content in encode(made, ".safetensors", ABOUT).items():
+        (tmp_path / f"g{ending}").write_bytes(content)
+    loaded, z = runpy.run_path(str(tmp_path / "g.py"))["generator"], latents(3, made.latent)
+    images = loaded(z)
+    assert images.equal(made.module(z))
+    assert images.shape[3] == 2 * images.shape[2]
+    assert loaded.missing == (1,)
+    with safe_open(tmp_path / "g.safetensors", framework="pt") as file:
+        assert file.metadata() == {"about": (tmp_path / "g.json").read_text("utf-8")}
+
+
+@pytest.mark.parametrize(
+    ("ending", "loads", "call"),
+    [
+        (".pt2", 'load("g.pt2")', "torch.randn(16, 7), torch.full((16,), 2))"),
+        (".safetensors", 'run_path("g.py")', "torch.randn(16, 7), torch.full((16,), 2))"),
+        (".onnx", 'Session("g.onnx")', '(16, 7).astype("float32"), "labels": numpy.full(16, 2)'),
+    ],
+)
+def test_the_usage_names_the_file_the_latent_size_and_the_class(ending, loads, call):
+    made, path = PlainGenerator(nn.Identity(), "", 7, 3), Path(f"g{ending}")
+    _, second, third = usage(made, path, label=2, note="a cat").splitlines()
+    assert loads in second
+    assert call in third
+    assert third.endswith("# a cat")
+    assert "full" not in usage(replace(made, classes=0), path)
+
+
+def test_the_usage_of_a_single_network_names_its_inputs():
+    made = PlainGenerator(nn.Identity(), "", 1, 0, input_shape=(3, 5))
+    lines = usage(made, Path("n.safetensors"))
+    assert '["network"]' in lines
+    assert "network(x)  # x: float32, such as (16, 3, 5)" in lines
+    assert 'network.run(None, {"inputs": x})' in usage(made, Path("n.onnx"))
+
+
+def test_a_plain_discriminator_gives_the_logits_of_its_weights():
+    network, images = CONV.discriminator, latents(2, 16).view(2, 1, 4, 4)
+    weights = network.initial_vector(np.random.default_rng(0), "he")
+    expected = network.apply(network.views(weights[None]), images[None], training=False)[0]
+    module = plain_discriminator(CONV, weights)
+    weights.zero_()
+    assert module(images).equal(expected)

@@ -1,5 +1,6 @@
 """The published and our own parameter counts, and what goes in and comes out of every pair."""
 
+from dataclasses import replace
 from functools import lru_cache
 
 import numpy as np
@@ -7,8 +8,10 @@ import pytest
 import torch
 
 from p2pgan.errors import ConfigError
+from p2pgan.gan import models
 from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
 from p2pgan.types import NETS
+from p2pgan.user_code import own_name
 
 COUNTS = {
     "mlp-digits": (28_992, 24_961),
@@ -103,3 +106,60 @@ def test_every_data_set_has_a_usual_model() -> None:
 def test_an_unknown_model_names_the_nearest() -> None:
     with pytest.raises(ConfigError, match="did you mean `mlp-mnist`"):
         model("mlp-mnits")
+
+
+@pytest.mark.parametrize(
+    ("shapes", "name"),
+    [
+        ([(1, 8, 90)], "mlp-digits"),
+        ([(1, 8, 8), (1, 40, 29)], "res-32-gray"),
+        ([(1, 64, 64), (3, 8, 8)], "res-64"),
+        ([(1, 500, 500)], "res-128-gray"),
+    ],
+)
+def test_the_fitting_model_is_the_smallest_that_loses_no_size_or_color(shapes, name):
+    assert models.fitting_model(shapes) == name
+
+
+def test_a_fitting_site_model_has_the_largest_shorter_side_unless_one_is_given():
+    assert models.fitting_site_model([(1, 20, 90), (1, 50, 40)]) == "projected-40-gray"
+    assert models.fitting_site_model([(1, 8, 8), (3, 300, 300)]) == "projected-128"
+    assert models.fitting_site_model([(3, 300, 300)], 24) == "projected-24"
+
+
+def test_a_model_has_an_output_for_each_class_and_fewer_classes_than_latent_values():
+    pair = model("mlp-digits").with_classes(31)
+    assert (pair.classes, pair.discriminator.layers[-1].outputs) == (31, 32)
+    with pytest.raises(ConfigError, match="fewer than 32 classes"):
+        pair.with_classes(32)
+
+
+def test_a_users_model_takes_only_the_classes_that_it_declares():
+    own = replace(model("mlp-digits"), outline=("generator: a layer",), classes=3)
+    assert own.with_classes(3) is own
+    with pytest.raises(ConfigError, match="has 5 classes, but the model declares 3"):
+        own.with_classes(5)
+
+
+def test_a_stored_run_gets_the_reading_of_a_users_code_that_it_began_with(monkeypatch):
+    def refused():
+        raise ConfigError(message="cannot be read this way", at="here")
+
+    new, other, old, unknown = (own_name("net", text) for text in "abcd")
+    own = replace(model("mlp-digits"), others=(refused, lambda: other, lambda: old))
+    monkeypatch.setattr(models, "OWN_MODELS", {new: own})
+    found = [models.as_stored(new, stored) for stored in (old, new, unknown, None)]
+    assert found == [old, new, new, new]
+
+
+@pytest.mark.parametrize(
+    ("name", "task"),
+    [
+        ("mlp-digits", "gan"),
+        ("classifier-digits", "single"),
+        ("joint-64", "sites"),
+        ("mixture-28-gray-x4", "mixture"),
+    ],
+)
+def test_the_name_of_a_model_tells_how_it_is_trained(name, task):
+    assert models.task_of(name) == task

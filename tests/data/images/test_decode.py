@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 from PIL import Image, TiffImagePlugin
 
-from p2pgan.data.images.decode import evened, read_image
+from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images.decode import evened, native_shape, read_image
 from p2pgan.data.images.fitting import fitted
 from p2pgan.data.images.tree import images_below
 from p2pgan.errors import DataError
@@ -166,3 +167,25 @@ def test_a_nearly_black_image_stays_so(tmp_path, kind):
 
 def test_a_folder_that_is_half_dark_is_told_of(tmp_path):
     assert "3 of the images are dark" in read(tmp_path, *[4095, 65535] * 3)[1]
+
+
+@pytest.mark.parametrize(("color", "channels"), [((9, 10, 11), 1), ((9, 10, 40), 3)])
+def test_the_native_shape_has_three_channels_only_if_there_is_color(tmp_path, color, channels):
+    Image.new("RGB", (7, 5), color).save(path := tmp_path / "a.png")
+    assert native_shape(path) == (channels, 5, 7)
+    assert native_shape(path, b"no image") is None
+
+
+@pytest.mark.parametrize("is_before_plans", [False, True])
+def test_the_pages_of_a_file_belong_together_except_in_early_runs(tmp_path, is_before_plans):
+    first, second = (Image.new("L", (4, 4), gray) for gray in (1, 2))
+    first.save(path := tmp_path / "a.tif", save_all=True, append_images=[second])
+    with changed_rules(is_before_plans=is_before_plans):
+        one, other = read_image(path, GREY).pages
+    assert one.patient == other.patient
+    assert bool(one.patient) != is_before_plans
+
+
+def test_ct_that_is_stored_with_an_offset_goes_from_air_to_bone(tmp_path):
+    Image.fromarray(ramp(2047) + (32768 - 1024)).save(tmp_path / "scan.png")
+    assert read_row(tmp_path / "scan.png") == pytest.approx(np.linspace(0, 255, 16), abs=1)

@@ -4,6 +4,7 @@ from contextvars import copy_context
 
 import pytest
 
+from p2pgan.config._windows import Plan
 from p2pgan.data.images._rules import RULES, Rules, threads, unless_unused
 from p2pgan.errors import DataError
 
@@ -38,3 +39,11 @@ def test_bad_labels_are_a_warning_if_the_run_does_not_use_them():
 def test_bad_labels_stop_other_runs(rules):
     with pytest.raises(DataError):
         under(rules, notes_of_bad_labels)
+
+
+def test_every_rule_that_changes_decoded_pixels_changes_the_digest():
+    changes = {"window": "lung", "axis": "axial", "channels": (2,), "plan": Plan({}, "coronal")}
+    changes |= dict.fromkeys(("is_private", "is_by_names", "keeps_form"), True)
+    digests = {Rules(**{name: value}).decoding for name, value in changes.items()}
+    assert len(digests - {Rules().decoding}) == len(changes)
+    assert Rules(is_private=True, has_whole_files=True).decoding == Rules().decoding

@@ -79,3 +79,18 @@ def test_a_scan_that_cannot_be_decoded_does_not_bring_its_label(tmp_path, monkey
     monkeypatch.setattr(_tiff, "_decoded", refuse)
     with pytest.raises(DataError, match="imagecodecs"):
         pages(path)
+
+
+def test_two_chosen_channels_become_red_and_green_in_their_order(tmp_path):
+    tifffile.imwrite(path := tmp_path / "a.tif", VALUES[0])
+    with changed_rules(channels=(5, 2)):
+        (page,) = read_image(path, (3, 16, 16)).pages
+    assert np.array_equal(page.pixels, [VALUES[0, ..., 4], VALUES[0, ..., 1], np.zeros((16, 16))])
+    with pytest.raises(DataError, match="5 channels"):
+        pages(path, channels=(6,))
+
+
+def test_complex_pixels_are_refused(tmp_path):
+    tifffile.imwrite(path := tmp_path / "a.tif", np.ones((16, 16), np.complex64))
+    with pytest.raises(DataError, match="complex64"):
+        pages(path)

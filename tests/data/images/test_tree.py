@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan.data.images._rules import changed_rules
 from p2pgan.data.images.tree import ImageTree, classified, images_below
 from p2pgan.errors import DataError
 
@@ -133,3 +134,58 @@ def test_thumbnails_and_deleted_images_are_no_data(tmp_path: Path) -> None:
 
 def test_a_chain_of_single_folders_is_no_class(tmp_path: Path) -> None:
     assert "`me/pets`" in complaint(tmp_path, "me/pets/cat/0.png", "me/pets/dog/0.png")
+
+
+PETS = ("cats/bad1.png", "cats/good.png", "dogs/bad2.png", "dogs/cats/bad3.png")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "skipped"),
+    [
+        ("cats/bad*.png", [0]),
+        ("./cats/good.png", [1]),
+        ("*/bad*", [0, 2]),
+        ("bad*", [0, 2, 3]),
+        ("cats/", [0, 1, 3]),
+        ("/cats", [0, 1]),
+        ("dogs/cats", [3]),
+        ("cats/good.png/more", []),
+        ("Cats", []),
+    ],
+)
+def test_a_skip_pattern_with_a_slash_starts_at_the_top_and_others_match_anywhere(
+    tmp_path, pattern, skipped
+):
+    with changed_rules(skip=(pattern,)):
+        found = tree(tmp_path, *PETS)
+    assert [place for place, file in enumerate(PETS) if file not in classes(found)] == skipped
+    assert found.passed_over.total() == len(skipped)
+    assert any("matches no file" in line for line in found.remarks) == (not skipped)
+
+
+def test_the_programs_own_pictures_are_no_data(tmp_path):
+    run = ("run/run.toml", "run/overlay.json", "run/samples.png")
+    found = tree(tmp_path, *run, "contact-sheet.png", "a/run.toml", "a/0.png")
+    assert [*classes(found)] == ["a/0.png"]
+    assert found.passed_over == {"run directories": 1, "contact sheet": 1, ".toml": 1}
+
+
+def test_links_that_lead_nowhere_are_counted(tmp_path):
+    for name in ("a.png", "cats"):
+        (tmp_path / name).symlink_to(tmp_path / "gone")
+    expected = {".png link that leads nowhere": 1, "link that leads nowhere, `cats`": 1}
+    assert tree(tmp_path).passed_over == expected
+
+
+@pytest.mark.parametrize("keep_masks", [False, True])
+def test_declared_masks_are_left_out_unless_they_are_kept(tmp_path, keep_masks):
+    with changed_rules(keep_masks=keep_masks):
+        found = tree(tmp_path, "imagesTr/0.png", "labelsTr/0.png")
+    assert (len(found.files), len(found.masks)) == ((2, 0) if keep_masks else (1, 1))
+
+
+def test_in_a_private_run_a_stray_folder_does_not_change_the_split_of_the_others(tmp_path):
+    with changed_rules(is_private=True):
+        found = classified(tree(tmp_path, "more/0.png", "train/cat/0.png", "val/cat/0.png"))
+    found = [(file.label, file.is_test) for file in found.files]
+    assert found == [("more", None), ("cat", False), ("cat", True)]

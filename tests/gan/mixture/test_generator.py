@@ -20,6 +20,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.mixture import release
 from p2pgan.gan.mixture.generator import MixtureGenerator
 from p2pgan.gan.mixture.task import MixtureTask
+from p2pgan.gan.models import model
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.pixels import to_float
 from p2pgan.run.prepare import prepare
@@ -258,3 +259,14 @@ def test_a_class_that_the_noise_hides_is_named_and_left_out(tmp_path, monkeypatc
         result = CliRunner().invoke(app, command.split())
         assert (result.exit_code, told in result.output) == (0, True), result.output
     assert len([*tmp_path.glob("samples/digit-[01]/*.png")]) == 10
+
+
+def test_an_export_tells_neither_the_sites_order_nor_their_weights_in_the_average():
+    pair = model("mixture-4-gray-x2").with_classes(2)
+    vector = torch.zeros(pair.generator.size)
+    rows = pair.family.sizes(vector).view(2, MixtureGenerator.rows_of(2, 2), -1)
+    rows[:, 0, :3] = torch.tensor([[0.25, 2, 1], [0.5, 1, 3]])  # the presence, and two classes
+    pair.family.anonymize(vector, lambda values: str(int(values[1])))
+    assert rows[:, 0, :3].tolist() == [[1, 2, 6], [1, 8, 4]]
+    rows[0, 0, 1] = 1
+    assert pair.family.class_sizes(vector)[:2].sum(1).tolist() == [9, 10]

@@ -96,3 +96,55 @@ def test_what_cannot_be_restored_is_named_only_if_it_has_changed():
     assert "adam" in into(task(), trained, is_strict=False)
     with pytest.raises(ValueError, match="adam"):
         into(task(), trained)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        [2**70, 1 - 2j, np.float32(3), {4, 5}, {(1, "a"): 6}],
+        collections.deque([1, 2], 5),
+        (torch.tensor([1.5]).bfloat16(), torch.eye(2).to_sparse()),
+    ],
+)
+def test_values_come_back_with_their_types(value):
+    new, trained = nn.Module(), nn.Module()
+    new.value, trained.value = None, value
+    assert into(new, trained) == []
+    assert text(new.value) == text(value)
+
+
+@pytest.mark.parametrize(
+    ("make", "draw"),
+    [
+        (random.Random, random.Random.random),
+        (np.random.default_rng, lambda rng: rng.random()),
+        (np.random.RandomState, lambda rng: rng.rand()),
+        (lambda seed: torch.Generator().manual_seed(seed), lambda g: torch.rand((), generator=g)),
+    ],
+)
+def test_a_random_generator_goes_on_where_it_stopped(make, draw):
+    new, trained = nn.Module(), nn.Module()
+    new.rng, trained.rng = make(1), make(2)
+    draw(trained.rng)
+    into(new, trained)
+    assert draw(new.rng) == draw(trained.rng)
+
+
+def test_gradients_and_freezing_are_restored_but_skipped_tensors_are_not():
+    new, trained = nn.Linear(1, 1), nn.Linear(1, 1)
+    trained.weight.grad, before = torch.full((1, 1), 7.0), new.weight.item()
+    trained.bias.requires_grad_(False)
+    restore_module(new, saved_module(trained, ["weight"]), CPU)
+    assert (new.weight.item(), new.weight.grad.item()) == (before, 7)
+    assert (new.bias.item(), new.bias.requires_grad) == (trained.bias.item(), False)
+
+
+@pytest.mark.parametrize("with_optimizers", [False, True])
+def test_an_optimizer_gets_its_added_groups_unless_optimizers_are_left_out(with_optimizers):
+    new, trained = nn.Linear(1, 1), nn.Linear(1, 1)
+    for module in (new, trained):
+        module.sgd = torch.optim.SGD([module.weight], 0.1)
+    trained.sgd.add_param_group({"params": [trained.bias], "lr": 0.2})
+    into(new, trained, with_optimizers=with_optimizers)
+    groups = [(group["lr"], group["params"][0] is new.bias) for group in new.sgd.param_groups]
+    assert groups == [(0.1, False), (0.2, True)][: 1 + with_optimizers]

@@ -3,9 +3,11 @@
 import numpy as np
 import pytest
 import torch
+from torch import nn
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
+from p2pgan.gan.modules.model import Model
 from p2pgan.run.own_code.loading import admit
 from tests.gan.modules.pairs import PAIRS, pair
 
@@ -95,3 +97,16 @@ def test_modules_begin_as_they_were_given_and_come_back_so(kind):
     torch.nn.init.zeros_(g[0].weight)
     back = networks.generator.with_weights(first(networks, 5)).module
     torch.testing.assert_close(dict(back.state_dict()), given, atol=0, rtol=0)
+
+
+def test_the_declared_settings_become_the_models():
+    declared = {"image_shape": (1, 4, 16), "classes": 2, "batch_size": 7, "learning_rate": 0.3}
+    found = pair(Model(nn.Linear(6, 64), nn.Linear(64, 3), range=(0, 9), **declared))
+    assert {name: getattr(found, name) for name in declared} == declared
+    assert (found.latent, found.needs_labels, found.step) == (6, False, "")
+    assert "generator: in (0, 9)" in found.outline
+
+
+def test_a_frozen_generator_is_refused():
+    with pytest.raises(ConfigError, match="all frozen"):
+        pair((nn.Linear(6, 64).requires_grad_(False), nn.Linear(64, 1)))

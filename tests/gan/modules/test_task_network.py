@@ -12,11 +12,15 @@ from torch.utils.data import DataLoader
 import p2pgan
 from p2pgan.data.streams import Stream
 from p2pgan.errors import ConfigError
+from p2pgan.gan.modules import _dependence, _lazy
+from p2pgan.gan.modules._local_state import layer_of, local_state_of, with_state
 from p2pgan.gan.modules._randomness import all_seeded, reseed
 from p2pgan.gan.modules._shared import put, shared_entries, values_in
+from p2pgan.gan.modules.copies import copy_of
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.stepping import OwnStep
 from p2pgan.gan.modules.task_network import TaskLayer, model_of, numbers_of
+from p2pgan.gan.serialisation import packed
 from p2pgan.run import own_step
 from p2pgan.run._task_batches import Batch, _read
 
@@ -314,3 +318,57 @@ def test_a_short_batch_is_filled_up_only_if_the_task_has_no_finite_score_for_it(
         return own_step._measured(lambda x: {"loss": x}, Batch(short, 1, lambda: 5))
 
     assert [measured(1), measured(np.nan)] == [{"loss": 1}, {"loss": 5}]
+
+
+class Shifted(p2pgan.Task):
+    local = ("shift", "critic")
+
+    def __init__(self):
+        super().__init__()
+        self.weight, self.shift, self.critic = (nn.Parameter(torch.zeros(1)) for _ in range(3))
+        self.seen, self.scale = nn.Buffer(torch.empty(0)), 1
+
+    def step(self, batch):
+        self.shift.data += 2
+        self.critic.data += 3
+        self.seen, self.scale = batch, 5
+
+    def sample(self, count):
+        return self.scale * torch.randn(count, 1) + self.shift
+
+
+def exported(*, is_state_dict):
+    model = model_of(lambda _: Shifted(), "", "here", "")
+    (trained := copy_of(layer_of(model).task)).step(torch.ones(2))
+    model = with_state(model, packed(local_state_of(layer_of(model), trained)))
+    model, notes = _dependence.for_export(model, torch.zeros(1), is_state_dict=is_state_dict)
+    return model.generator.task_of(torch.zeros(1)), notes
+
+
+def test_an_export_holds_only_the_local_state_that_sampling_needs():
+    task, (held, withheld) = exported(is_state_dict=False)
+    assert (task.shift.item(), task.critic.item()) == (2, 0)
+    assert "holds `shift`" in held
+    assert "`critic` of `local` stays here" in withheld
+
+
+def test_an_exported_state_dict_warns_of_what_it_reveals_and_what_it_lacks():
+    _, (*_, revealed, lacking) = exported(is_state_dict=True)
+    assert "holds `seen`, which nodes do not share" in revealed
+    assert "lacks `scale`;" in lacking
+
+
+def lazy_model():
+    return _lazy.pending(model_of(lambda _: Noting(net=nn.LazyLinear(2)), "", "here", ""))
+
+
+def test_lazy_layers_get_the_same_shapes_from_data_as_from_a_checkpoint():
+    whole = lazy_model().completion.from_data(lambda task: task.net(torch.ones(4, 3)))
+    assert layer_of(whole).task.net.weight.shape == (2, 3)
+    reopened = lazy_model().completion.from_outline(whole.outline)
+    assert (reopened.digest(), reopened.completion) == (whole.digest(), None)
+
+
+def test_a_lazy_layer_that_the_data_never_reaches_is_named():
+    with pytest.raises(ConfigError, match=r"net\.weight.*no shape"):
+        lazy_model().completion.from_data(lambda task: None)

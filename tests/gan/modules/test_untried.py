@@ -8,7 +8,9 @@ from torch.nn.functional import mse_loss
 import p2pgan
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan import models
+from p2pgan.gan.modules._untried import register_or_defer
 from p2pgan.run.own_code.loading import admit
+from p2pgan.user_code import Brought
 
 pytestmark = pytest.mark.slow
 
@@ -104,3 +106,18 @@ def test_labels_that_the_loss_ignores_are_left_out_of_training_and_scores():
     assert run.scores[-1]["loss"] == pytest.approx(learner.loss(outputs, wanted).item(), rel=1e-4)
     with pytest.raises(DataError, match="ignore_index"):
         p2pgan.simulate(model=learner, data=(x, y.clamp(min=-1)), **QUICK)
+
+
+@pytest.mark.always
+def test_a_learner_of_tokens_gets_integers_from_data_and_from_a_checkpoint():
+    def learner():
+        return p2pgan.Learner(of_tokens().module, learning_rate=0.1, batch_size=7)
+
+    waiting = models.model(register_or_defer(Brought(learner, "", "here"), lambda _: ""))
+    tried = waiting.completion.from_data(TOKENS[:8].float())
+    assert tried.outline[0] == "network: takes (6,) integers"
+    for one in (tried, waiting.completion.from_outline(tried.outline)):
+        assert (one.name, one.image_shape) == (waiting.name, (6,))
+        assert (one.batch_size, one.learning_rate, one.generator.size) == (7, 0.1, 5 * 4 + 25 * 2)
+    with pytest.raises(ConfigError):
+        waiting.completion.from_data(None)

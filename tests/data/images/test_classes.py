@@ -1,0 +1,38 @@
+"""Folders are told from patients, and a table's labels are matched with the run's classes."""
+
+from pathlib import Path
+
+import pytest
+
+from p2pgan.data.images._classes import are_patients, spellings_of
+from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images.tree import ImageEntry, ImageTree, classified
+from p2pgan.errors import DataError
+
+FLAT, VIEWS = "cat dog owl", "cat/left dog/left owl/right"
+
+
+@pytest.mark.parametrize(
+    ("folders", "rules", "expected"),
+    [
+        (FLAT, {}, True),
+        (VIEWS, {}, True),
+        ("cat/p1 cat/p2 dog/p3", {}, False),
+        (FLAT, {"together": "auto"}, False),
+        (FLAT, {"counts_patients": False}, False),
+        (FLAT, {"is_private": True}, True),
+        (VIEWS, {"is_private": True}, False),
+    ],
+)
+def test_top_folders_are_patients_unless_their_subfolders_can_be(folders, rules, expected):
+    files = (ImageEntry((*one.split("/"), "0.png"), (0, 0, 0)) for one in folders.split())
+    tree = classified(ImageTree(Path("pets"), tuple(files)))
+    with changed_rules(**{"together": "folder", "counts_patients": True} | rules):
+        assert are_patients(tree) == expected
+
+
+def test_a_tables_label_must_be_a_class_of_the_run_up_to_the_encoding_of_accents():
+    agreed = ["f\u00e9e", "cat"]
+    assert spellings_of({"fe\u0301e"}, agreed, "table") == {"fe\u0301e": agreed[0]}
+    with pytest.raises(DataError, match="did you mean `cat`"):
+        spellings_of({"Cat"}, agreed, "table")
