@@ -3,12 +3,14 @@
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
+from unittest.mock import MagicMock
 
 import numpy as np
 import pytest
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
+from p2pgan.comparison import pictures
 from p2pgan.comparison.curves import read_curve
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.pictures import STYLES, draw
@@ -310,3 +312,53 @@ def test_three_numbers_of_nodes_are_drawn_against_each_other(
     (axes,) = figures["scaling"].axes
     assert axes.containers[0][0].get_xydata().tolist() == [[2, 40], [3, 60], [4, 80]]
     assert list(axes.lines[0].get_ydata()) == [30, 30]
+
+
+@pytest.fixture
+def sketches(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[MagicMock]]:
+    """The panels of each figure by its name. They draw nothing, and keep the calls they get."""
+    kept = {}
+
+    def sketch(panels: int) -> MagicMock:
+        return MagicMock(axes=[MagicMock() for _ in range(panels)], get_figheight=lambda: 1)
+
+    def panels_of(inputs: Any, rows: int) -> tuple[MagicMock, list[Any]]:
+        figure = sketch(rows * len(inputs.sizes))
+        return figure, [figure.axes[at : at + rows] for at in range(0, len(figure.axes), rows)]
+
+    stand_ins = {
+        "panels_of": panels_of,
+        "draw_line": lambda axes, rows, *_: axes.line([row[:2] for row in rows]),
+        "finish_figure": lambda _, figure, what, *__, **___: kept.update({what: figure.axes}),
+    }
+    for name in ("frontier", "finish_panel", "log_x", "explain", "diamonds", "from_zero"):
+        stand_ins[name] = lambda *_, **__: None
+    for name, stand_in in stand_ins.items():
+        monkeypatch.setattr(pictures, name, stand_in)
+    return kept
+
+
+@pytest.mark.always
+def test_each_panel_has_its_own_figures_on_its_own_axis(comparison, add, sketches) -> None:
+    add("gossip", 2, summary=summary(50.0))
+    drawn(comparison)
+    sketches["scores"][-1].line.assert_called_once_with([(20, 50.5), (40, 25.5)])
+    of_g, of_d = sketches["consensus"]
+    of_g.line.assert_called_once_with([(20, 0.2), (40, 0.4)])
+    assert of_d.plot.call_args.args == ([20, 40], [0, 0])
+    (early, _), (late, fid) = sketches["traffic"][0].line.call_args.args[0]
+    assert (late, fid) == (2 * early, 25.5)
+    assert "scaling" not in sketches
+
+
+@pytest.mark.always
+def test_bars_of_a_setting_reach_from_the_best_seed_to_the_worst(comparison, add, sketches) -> None:
+    add("centralised", 1, summary=summary(5.0))
+    for seed, fid in enumerate((10.0, 20.0, 50.0)):
+        add("gossip", 2, seed, summary=summary(fid), fanout=1)
+    add("gossip", 2, summary=summary(70.0), fanout=2)
+    drawn(comparison)
+    (axes,) = sketches["by-fanout"]
+    assert axes.errorbar.call_args.args == ([0, 1], [20, 70], [[10, 0], [30, 0]])
+    assert axes.errorbar.call_args.kwargs["linestyle"] == "-"
+    assert axes.axhline.call_args.args[0] == 5

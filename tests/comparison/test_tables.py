@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.comparison.read import read
@@ -277,3 +278,9 @@ def test_what_a_coordinator_sends_is_told(comparison: ComparisonDirectory, add: 
     assert told not in to_markdown(read(comparison))
     add("fl-gan", 3, summary=summary(40.0))
     assert told in to_markdown(read(comparison))
+
+
+def test_the_report_says_how_a_variant_differs(comparison: ComparisonDirectory, add: Add) -> None:
+    add("gossip", 3, summary=summary(50.0))
+    comparison.write(replace(comparison.read(), variants={"gossip": {"fanout": 2}}))
+    assert "- gossip: `fanout` 2" in to_markdown(read(comparison))

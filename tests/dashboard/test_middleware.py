@@ -8,6 +8,7 @@ import httpx
 import pytest
 from starlette.responses import PlainTextResponse
 
+from p2pgan.dashboard.answers import Json
 from p2pgan.dashboard.middleware import HEADERS, Guard, Proxy, prefix_of
 from p2pgan.errors import ConfigError
 
@@ -116,3 +117,12 @@ def test_every_answer_tells_browsers_what_to_allow(path: str) -> None:
     headers: Mapping[str, str] = ask(path).headers
     assert HEADERS.items() <= {name: headers[name] for name in HEADERS}.items()
     assert "unsafe" not in HEADERS["Content-Security-Policy"]
+
+
+def test_the_path_of_a_proxy_is_stripped_and_its_root_gets_a_slash(monkeypatch):
+    async def echo(scope, receive, send):
+        await Json(scope["path"])(scope, receive, send)
+
+    monkeypatch.setitem(globals(), "APP", Proxy.from_url("http://box/hub/").before(echo))
+    assert [ask(path).json() for path in ("/hub/api", "/hubs", "/api")] == ["/api", "/hubs", "/api"]
+    assert ask("/hub?token=t").headers["location"] == "/hub/?token=t"

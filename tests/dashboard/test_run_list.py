@@ -93,3 +93,33 @@ def test_the_curves_of_a_comparison_leave_out_hostile_nodes(folder):
     run.write("c", Scores(round=2, iterations=20, fid=900.0, samples=5), 21)
     [group] = Overview(Catalog([folder.path])).comparison("grid")["groups"]
     assert group["curves"]["fid"][-1][1] == 10
+
+
+def test_a_row_has_the_settings_and_the_troubles_of_its_run(folder):
+    directory = folder.add("demo").directory
+    directory.run_toml.write_text(
+        'algorithm = "gossip"\ndataset = "digits"\npartition = "iid"\nnodes = 3\niterations = 40\n'
+    )
+    directory.write_summary(
+        {"iterations": 25, "virtual": {"faults": {"crash": 2}}, "failed": {"a": "x"}}
+    )
+    [row] = Overview(Catalog([folder.path])).rows()
+    assert (row.about, row.nodes, row.iterations, row.total) == ("gossip · digits · iid", 3, 25, 40)
+    assert (row.note, row.is_single) == ("crashes: 2 · failed nodes: 1", False)
+
+
+def test_a_malformed_summary_makes_its_row_unreadable(folder):
+    folder.add("demo").directory.write_summary({"scores": 1})
+    [row] = Overview(Catalog([folder.path])).rows()
+    assert row.state == "unreadable"
+    assert "summary.json" in row.note
+
+
+def test_the_curve_of_a_comparison_is_median_least_and_greatest_of_its_seeds(folder):
+    folder.plan("grid", 3)
+    for seed, fid in enumerate((10.0, 20.0, 90.0)):
+        folder.add(f"grid/runs/s{seed}", fid)
+    [group] = Overview(Catalog([folder.path])).comparison("grid")["groups"]
+    assert group["fid"].median == 20
+    assert group["curves"]["fid"][-1] == pytest.approx([20, 20, 10, 90])
+    assert group["curves"]["ms"][-1] == pytest.approx([20, 2, 2, 2])

@@ -1,21 +1,34 @@
 """The dashboard's addresses."""
 
 import asyncio
+import io
 import os
 import shutil
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import httpx
 import msgspec
+import numpy as np
 import pytest
+from PIL import Image
 
 from p2pgan.dashboard.server import Dashboard, is_loopback, listen, serve, watched
 from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import RecordError, TransportError
-from p2pgan.record.schema import NodeStarted, SamplesSaved, Scores
+from p2pgan.record.schema import (
+    NodeStarted,
+    RunStarted,
+    SamplesSaved,
+    Scores,
+    VectorReceived,
+    VectorSent,
+)
+from tests.dashboard.conftest import train
 
 RUN = "/api/runs/demo"
 
@@ -195,3 +208,95 @@ def test_too_many_nodes_get_a_note_for_a_matrix(
     monkeypatch.setattr("p2pgan.dashboard.cards.nodes.DENSE_NODES_MAX", 1)
     told = ask(f"{RUN}/matrix").json()
     assert (told["values"], told["note"]) == ([], "The matrix is shown for up to 1 nodes.")
+
+
+def test_the_card_of_a_node_respects_the_playback_time(ask: Asked) -> None:
+    def seen(query: str) -> tuple[int, int]:
+        node = ask(f"{RUN}/nodes/a{query}").json()
+        return len(node["curves"]["scored"]), len(node["samples"])
+
+    assert [seen(query) for query in ("?at_s=1.5", "?at_s=2.5", "")] == [(0, 0), (1, 0), (1, 1)]
+    assert ask(f"{RUN}/nodes/b").json()["id"] == "b"
+    assert ask(f"{RUN}/nodes/z").status_code == 404
+
+
+def test_the_status_strip_respects_the_playback_time(run: Any, ask: Asked) -> None:
+    train(run, "a", 2, 5, 80.0)
+    train(run, "a", 3, 9, 30.0)
+    queries = "?at_s=6", "?at_s=6&live", ""
+    spent_s = [ask(f"{RUN}/glance{query}").json()["spent_s"] for query in queries]
+    assert spent_s == pytest.approx([6, 6, 9])
+
+
+def test_only_a_live_strip_counts_the_time_since_the_last_record(ask, monkeypatch) -> None:
+    monkeypatch.setattr("p2pgan.dashboard.cards.glance.glance", lambda _, at_s: [at_s])
+    assert ask(f"{RUN}/glance?at_s=3").json() == [3]
+    assert ask(f"{RUN}/glance?at_s=3&live").json() == [None]
+
+
+def test_the_matrix_counts_arrivals_unless_asked_for_something_else(run: Any, ask: Asked) -> None:
+    for exchange in "xy":
+        run.write("a", VectorSent(peer="b", round=1, nets=["G"], exchange=exchange, bytes=70), 4)
+    run.write("b", VectorReceived(peer="a", round=1, nets=["G"], exchange="x", bytes=70), 5)
+    for query, value in (("", 1), ("?what=sent", 2), ("?what=bytes", 70)):
+        assert ask(f"{RUN}/matrix{query}").json()["values"] == [[0, value], [0, 0]]
+    assert ask(f"{RUN}/matrix?what=all").status_code == 400
+
+
+def test_a_film_ends_at_the_asked_record(ask: Asked) -> None:
+    frame = {"iterations": 20, "count": 4, "record": 4}
+    for query, frames in (("", [frame]), ("?record=4", [frame]), ("?record=3", [])):
+        assert ask(f"{RUN}/nodes/a/film{query}").json()["frames"] == frames
+    assert ask(f"{RUN}/nodes/z/film").status_code == 404
+
+
+def test_a_sheet_has_the_asked_images_and_columns(run: Any, ask: Asked) -> None:
+    (run.directory.path / "a.png").write_bytes(png_sheet(np.zeros((4, 1, 8, 8), np.float32), 2))
+
+    def shape(query: str) -> float:
+        picture = Image.open(io.BytesIO(ask(f"{RUN}/nodes/a/sheet.png{query}").content))
+        return picture.width / picture.height
+
+    assert shape("") == pytest.approx(4, rel=0.1)
+    assert shape("?images=3&columns=1") == pytest.approx(1 / 3, rel=0.1)
+    assert ask(f"{RUN}/nodes/a/sheet.png?record=3").status_code == 404
+    assert ask(f"{RUN}/nodes/a/sheet.png?columns=0").status_code == 400
+
+
+def test_saved_samples_are_served_by_node_and_iterations(ask: Asked) -> None:
+    assert ask(f"{RUN}/nodes/a/samples/20.png").content == b"\x89PNG"
+    for other in ("b/samples/20.png", "a/samples/4.png"):
+        assert ask(f"{RUN}/nodes/{other}").status_code == 404
+
+
+def test_the_thumbnail_is_the_latest_picture(run: Any, ask: Asked) -> None:
+    assert ask(f"{RUN}/thumbnail.png").status_code == 404
+    (folder := run.directory.path / "nodes/a/samples").mkdir(parents=True)
+    for iterations in ("20", "100"):
+        (folder / f"{iterations}.png").write_text(iterations)
+    assert ask(f"{RUN}/thumbnail.png").text == "100"
+
+
+def test_each_card_is_served_at_its_own_address(ask: Asked) -> None:
+    assert ask(f"{RUN}/settings").json()["algorithm"] == "gossip"
+    assert ask(f"{RUN}/mix").json().keys() == {"classes", "shards", "is_uneven"}
+    assert ask(f"{RUN}/diagnosis").json().keys() == {"findings", "note", "table", "links"}
+    assert [row["name"] for row in ask("/api/overview").json()["runs"]] == ["demo"]
+    assert ask("/api/comparisons/other").status_code == 404
+
+
+def test_a_stream_begins_at_the_asked_time_and_plays_at_the_asked_speed(ask, monkeypatch) -> None:
+    playback = Mock(return_value=Mock(frame=lambda _: None, is_over=True, record=4))
+    monkeypatch.setattr("p2pgan.dashboard.server.Playback", playback)
+    for query, record_and_speed in (("?from_s=1.5&speed=7", (2, 7)), ("", (4, 1))):
+        assert events(ask(f"{RUN}/events{query}")) == [("end", 4, {"end_s": 3})]
+        assert playback.call_args.args[1:3] == record_and_speed
+
+
+@pytest.mark.parametrize(("dataset", "status"), [("digits", 200), ("folder:scans", 204)])
+def test_only_public_real_images_pass_a_proxy(run, ask, monkeypatch, dataset, status) -> None:
+    run.directory.events.unlink()
+    run.write("", RunStarted(config={"dataset": dataset}, versions={}), 0)
+    monkeypatch.setattr("p2pgan.dashboard.cards.samples._real_sheet", lambda *_: b"\x89PNG")
+    assert ask(f"{RUN}/real.png").status_code == 200
+    assert ask(f"{RUN}/real.png", via="1.1 hub").status_code == status

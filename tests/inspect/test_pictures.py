@@ -4,6 +4,7 @@ import math
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import MagicMock
 
 import numpy as np
 import numpy.typing as npt
@@ -12,6 +13,7 @@ from PIL import Image
 
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import RecordError
+from p2pgan.inspect import pictures
 from p2pgan.inspect.pictures import (
     image_grid,
     image_rows,
@@ -174,3 +176,32 @@ def test_scores_have_the_line_of_real_images(last: float | None, more: list[str]
     assert legend is not None
     assert [text.get_text() for text in legend.get_texts()] == ["real images", *more]
     assert axes.get_ylim()[0] < 9
+
+
+@pytest.fixture
+def pens(monkeypatch: pytest.MonkeyPatch) -> MagicMock:
+    """Stands in for everything that draws, and keeps what it was asked to."""
+    pens = MagicMock()
+    for name in ("new_figure", "draw_line", "finish", "from_zero", "key_above", "color_bar"):
+        monkeypatch.setattr(pictures, name, getattr(pens, name))
+    return pens
+
+
+@pytest.mark.parametrize(("has_ms", "names"), [(True, ["FID", "MS"]), (False, ["FID"])])
+def test_each_panel_has_its_own_score_and_only_fid_a_log_scale(pens, has_ms, names) -> None:
+    figure = MagicMock()
+    figure.subplots.side_effect = lambda _, count, **__: MagicMock(flat=[MagicMock()] * count)
+    pictures.draw_curves(figure, {"x": curves([20.0])}, "trial", has_ms=has_ms)
+    panels = [(call.kwargs["y"], call.kwargs["log"]) for call in pens.finish.call_args_list]
+    assert panels == [(name, name == "FID") for name in (*names, "consensus distance")]
+    firsts = [call.args[1][0][:2] for call in pens.draw_line.call_args_list if call.args[1]]
+    assert firsts == [[100, 20], *[[100, 5]] * has_ms, [20, 0]]
+    assert figure.suptitle.call_args.args[0].startswith("trial: Scores on 500 samples")
+
+
+def test_a_forgetting_map_has_classes_as_rows_and_times_as_columns(pens) -> None:
+    looks = {10: {"a": [0.1, 0.2, 0.3]}, 20: {"a": [0.4, None, 0.6]}}
+    pictures.recognition_figure(MagicMock(looks=looks, last=looks[20]))
+    axes = pens.new_figure().add_subplot()
+    np.testing.assert_equal(axes.imshow.call_args.args[0], [[0.1, 0.4], [0.2, np.nan], [0.3, 0.6]])
+    axes.set_xticks.assert_called_once_with([0, 1], ["10", "20"])

@@ -1,5 +1,7 @@
 """What a run's `pictures/` holds."""
 
+from unittest.mock import Mock
+
 import numpy as np
 import pytest
 
@@ -7,6 +9,7 @@ from p2pgan.inspect import run_figures
 from p2pgan.inspect.pictures import scores_figure
 from p2pgan.inspect.summary import Curves, ScorePoint, spread
 from p2pgan.overlay.generate import generate
+from p2pgan.record.schema import RunStarted
 
 
 @pytest.mark.slow
@@ -41,3 +44,19 @@ def test_a_curve_says_where_it_diverged():
     axes = scores_figure(Curves(scores=points, consensus=[])).axes[0]
     assert axes.get_legend().get_texts()[0].get_text() == "diverged"
     assert axes.lines[-1].get_xdata()[0] == 60 < axes.get_xlim()[1]
+
+
+def test_each_figure_of_a_run_gets_its_own_data(run, lines, write, monkeypatch):
+    drawn = Mock()
+    for name in ("samples_figure", "scores_figure", "overlay_figure", "publish"):
+        monkeypatch.setattr(run_figures, name, getattr(drawn, name))
+    run.events.unlink()
+    write(run.events, [("", RunStarted(config={}, versions={}, real_fid=9.0)), *lines[1:]])
+    ring = generate("ring", 4, np.random.default_rng(0))
+    paths = run_figures.draw_run(run, ring, "fl-gan", {"10": "late", "2": "early"})
+    assert [path.stem for path in paths] == ["samples", "scores", "overlay"]
+    rows = drawn.samples_figure.call_args.args[0]
+    assert list(rows.items()) == [("node 2", "early"), ("node 10", "late")]
+    assert drawn.scores_figure.call_args.kwargs == {"has_ms": True, "real_fid": 9.0}
+    assert "coordinator" in drawn.overlay_figure.call_args.args[0].nodes
+    drawn.publish.assert_any_call(drawn.scores_figure(), paths[1])

@@ -69,3 +69,14 @@ def test_what_is_missing_or_would_be_overridden_is_refused(slurm, monkeypatch):
     monkeypatch.setattr(engines, "find_spec", lambda _: None)
     with pytest.raises(ConfigError, match=r"p2pgan\[cluster\]"):
         check_available(Cluster("local"))
+
+
+def test_slurm_gets_one_array_at_a_time():
+    assert [SLURM.room(live, 4) for live in (0, 1)] == [engines.ARRAY_MAX, 0]
+
+
+def test_local_jobs_share_the_cores_unless_their_number_is_given(monkeypatch):
+    monkeypatch.setattr(engines.torch, "get_num_threads", lambda: 8)
+    local = engines.engine_of(Cluster("local"))
+    assert [local.room(live, 4) for live in range(3)] == [1, 1, 0]
+    assert local.room(0, 16) == 1

@@ -196,3 +196,21 @@ def test_under_a_time_limit_progress_and_curves_go_by_time(run):
     assert (told.total, told.share, told.left_s) == (0, 0.5, 30)
     assert (told.best, told.worst) == (Ranked("a", 40), Ranked("b", 48))
     assert [point.nodes for point in RunHistory.of(run.directory).points()] == [2, 2]
+
+
+def test_a_time_limit_decides_the_share_and_the_time_left(run):
+    begin(run, minutes=2)
+    for node in "ab":
+        run.write(node, schema.RoundFinished(round=1, iterations=10, used_s=30.0), 31)
+    told = look(run)
+    assert (told.share, told.left_s) == (0.25, 90)
+
+
+def test_a_silent_node_is_stuck_only_after_a_minute(daemons):
+    list((watched := WatchedRun("r", daemons.directory)).look())
+
+    def troubles(at_s, now_s):
+        return glance(watched, at_s, lambda: BEGUN.timestamp() + now_s).troubles
+
+    assert troubles(None, 50) == troubles(6, 70) == {}
+    assert troubles(None, 70) == {"stuck": ["a", "b"]}

@@ -8,7 +8,14 @@ import pytest
 from p2pgan.dashboard.cards.nodes import matrix_of, node_of
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.inspect.vectors.exchanges import What, exchange_matrix
-from p2pgan.record.schema import SamplesSaved, Scores, VectorDropped, VectorMixed, VectorReceived
+from p2pgan.record.schema import (
+    RoundFinished,
+    SamplesSaved,
+    Scores,
+    VectorDropped,
+    VectorMixed,
+    VectorReceived,
+)
 from p2pgan.record.schema import VectorSent as Sent
 from p2pgan.types import Net
 
@@ -67,3 +74,25 @@ def test_a_node_of_the_past_has_what_it_had_then(watched: WatchedRun) -> None:
 
 def test_nobody_has_heard_of_some_nodes(watched: WatchedRun) -> None:
     assert node_of(watched, "z", None) is None
+
+
+def test_each_curve_of_a_node_has_its_own_values(run: Any) -> None:
+    run.write("a", RoundFinished(round=1, iterations=10, loss_d=0.25, loss_g=4.0), 2)
+    run.write("b", RoundFinished(round=1, iterations=11, loss_d=0.5, loss_g=5.0), 2)
+    run.write("a", Scores(round=1, iterations=8, fid=30.0, ms=6.0, samples=5), 3)
+    list((found := WatchedRun("r", run.directory)).look())
+    assert node_of(found, "a", None)["curves"] == {
+        "fid": [[3, 30, 30, 30]],
+        "ms": [[3, 6, 6, 6]],
+        "scored": [[3, 8]],
+        "loss_d": [[2, 0.25]],
+        "loss_g": [[2, 4]],
+        "trained": [[2, 10]],
+        "distance": [],
+    }
+
+
+def test_the_matrix_tells_mean_staleness_and_drops_by_sender_and_receiver(watched) -> None:
+    assert matrix_of(watched.timeline, "staleness")["values"][0][1] == 1.5
+    assert np.isnan(matrix_of(watched.timeline, "staleness")["values"][1][0])
+    assert matrix_of(watched.timeline, "dropped")["values"][0] == [0, 0, 0]

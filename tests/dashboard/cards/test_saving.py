@@ -125,3 +125,43 @@ def test_a_zoomed_map_is_cut_as_on_the_page_and_its_data_is_whole():
     assert round(drawn(part).get_xlim()[1]) == 400
     rows = [(row["state"], row["FID"], row["neighbors"]) for row in part.data()]
     assert rows == [("up", 3.0, "b"), ("stuck", None, "a")]
+
+
+def csv_lines(part):
+    return saved("csv", part).decode().splitlines()
+
+
+def test_a_chart_is_exported_with_its_band_and_its_levels():
+    series = [{"name": "G", "points": [[10, 2, 1, 3]]}]
+    chart = {"kind": "chart", "x": "time", "y": "loss", "series": series, "levels": {"goal": 0.5}}
+    assert csv_lines(chart) == [
+        "curve,time,mean,least,greatest",
+        "loss G,10,2,1,3",
+        "loss goal,,0.5,,",
+    ]
+
+
+def test_a_matrix_is_exported_with_senders_as_its_rows():
+    matrix = {"kind": "matrix", "what": "bytes", "ids": ["a", "b"], "values": [[0, 7], [9, None]]}
+    assert csv_lines(matrix) == ["sender,receiver,bytes", "a,a,0", "a,b,7", "b,a,9", "b,b,"]
+
+
+def test_class_counts_are_exported_by_node_and_class():
+    part = {"kind": "classes", "nodes": ["a"], "classes": ["cat", "dog"], "counts": [[3, 5]]}
+    assert csv_lines(part) == ["node,class,images", "a,cat,3", "a,dog,5"]
+
+
+def test_samples_are_exported_with_their_iteration_and_fid():
+    sheet = {"label": "x", "image": PNG, "node": "a", "iterations": 20, "fid": 7.5}
+    assert csv_lines({"kind": "samples", "sheets": [sheet]}) == ["iteration,node,FID", "20,a,7.5"]
+
+
+def test_a_map_is_exported_with_troubles_places_and_neighbors():
+    nodes = [
+        MapNode("a", 1.26, 2.0, 5, "up", value=9.0),
+        MapNode("b", 3.0, 4.0, 5, "up", trouble="stuck"),
+    ]
+    assert list(MapPart(50, 50, nodes, [], [(0, 1)], by="FID").data()) == [
+        {"node": "a", "state": "up", "FID": 9, "x": 1.3, "y": 2, "neighbors": "b"},
+        {"node": "b", "state": "stuck", "FID": None, "x": 3, "y": 4, "neighbors": "a"},
+    ]

@@ -27,6 +27,7 @@ from p2pgan.record.schema import (
     PeerJoined,
     PeerLost,
     RoundFinished,
+    RunStarted,
     SamplesSaved,
     encode,
 )
@@ -311,3 +312,19 @@ def test_a_link_ends_when_partial_views_replace_it(
     run.write("a", PeerLost(peer="b", reason="left"), 4)
     found = watched(run)
     assert [found.edges(record) for record in (2, 3, 4, 5)] == [[[0, 1]], left, [[0, 1]], [[0, 1]]]
+
+
+def test_workers_surround_a_coordinator_wherever_it_is_in_the_list() -> None:
+    places = Places(None)
+    places.surround(2, 4)
+    assert places.form == "star"
+    is_central = [list(place) == pytest.approx([0.5, 0.5]) for place in places.upto(4)]
+    assert is_central == [False, False, True, False]
+
+
+def test_the_page_is_told_the_main_settings_and_no_others(run) -> None:
+    shown = {"algorithm": "gossip", "dataset": "digits", "partition": "iid", "seed": 7}
+    run.directory.events.unlink()
+    run.write("", RunStarted(config=shown | {"keys": "auto"}, versions={}), 0)
+    list((found := WatchedRun("r", run.directory)).look())
+    assert found.state(None)["settings"] == shown | {"scorer": "digits"}

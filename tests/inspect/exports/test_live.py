@@ -2,12 +2,14 @@
 
 from unittest.mock import Mock
 
+import numpy as np
 import pytest
 
+from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.exports import live
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import NodeStarted, NodeStopped, RunStarted, Scores
+from p2pgan.record.schema import NodeStarted, NodeStopped, RunStarted, SamplesSaved, Scores
 
 SCORES = Scores(round=1, iterations=10, fid=4.0, samples=5)
 
@@ -62,3 +64,22 @@ def test_folders_and_names_of_classes_stay_here(tmp_path, write):
     live.send(live.Source(log, tmp_path), [target := Mock()], Mock(), follow=False)
     told = {"dataset": "sites:scans", "overlay": "x.json", "partition": "dirichlet:0.3"}
     assert target.open.call_args.args[0].config == told
+
+
+def test_a_failure_after_the_end_is_not_retried(source):
+    target, said = Mock(open=Mock(side_effect=OSError())), []
+    over = Mock(is_set=lambda: True, wait=Mock(side_effect=[True]))
+    live.keep_sending(source, target, said.append, over)
+    (warning,) = said
+    assert "p2pgan logs track" in warning
+
+
+@pytest.mark.parametrize("has_samples", [False, True])
+def test_samples_are_sent_only_to_a_target_that_asks_for_them(source, write, has_samples):
+    (source.log.path / "a.png").write_bytes(png_sheet(np.zeros((1, 1, 8, 8), np.float32), 1))
+    saved = SamplesSaved(path="a.png", iterations=10, count=1, columns=1)
+    write(source.log.node_events("a"), [("a", saved)])
+    live.send(source, [target := Mock(has_samples=has_samples)], Mock(), follow=False)
+    names = {point.name for call in target.open().write.call_args_list for point in call.args[0]}
+    assert ("samples" in names) == has_samples
+    target.open().close.assert_called_once_with("running")

@@ -6,7 +6,7 @@ import pytest
 
 from p2pgan.inspect.exports.series import Series
 from p2pgan.record.reader import Follower
-from p2pgan.record.schema import FaultInjected, NodeStarted, RoundFinished, Scores
+from p2pgan.record.schema import Evaluated, FaultInjected, NodeStarted, RoundFinished, Scores
 
 
 def rounds(node, loss):
@@ -41,3 +41,35 @@ def test_a_diverged_node_counts_and_none_counts_twice(tmp_path, write, nodes, fi
     list(series.points(Follower(log).poll()))
     found = [one.value for one in series.over_nodes(is_last=True) if one.name == "score/fid"]
     assert found == pytest.approx(expected, nan_ok=True)
+
+
+@pytest.mark.parametrize(
+    ("body", "fields", "values"),
+    [
+        (
+            RoundFinished,
+            {"loss_d": 1.0, "loss_g": 2.0},
+            {"loss/discriminator": 1, "loss/generator": 2},
+        ),
+        (RoundFinished, {"loss_g": 2.0, "metrics": {"top 1": 3.0}}, {"step/top_1": 3}),
+        (
+            Evaluated,
+            {"fid": 1.0, "ms": 0.5, "samples": 5},
+            {"score/loss": 1, "score/accuracy": 0.5},
+        ),
+        (
+            Scores,
+            {"fid": 4.0, "ms": 2.0, "samples": 5, "fid_all": 3.0, "after": "average"},
+            {
+                "score_after_average/fid": 4,
+                "score_after_average/ms": 2,
+                "score_after_average/fid_all": 3,
+            },
+        ),
+    ],
+)
+def test_each_figure_is_sent_under_its_own_name(tmp_path, write, body, fields, values):
+    write(log := tmp_path / "events.jsonl", [("a", body(round=1, iterations=10, **fields))])
+    points = list(Series(log).points(Follower(log).poll()))
+    assert {one.name: one.value for one in points} == values
+    assert {(one.of, one.step) for one in points} == {("nodes/a", 10)}

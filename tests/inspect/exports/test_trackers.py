@@ -71,3 +71,33 @@ def test_mlflow_goes_on_where_it_was(tracked, monkeypatch):
     tracker.close("stopped")
     client.log_batch.assert_called_once_with("r", metrics=[("score/fid/mean", 5.0, 1000, 20)])
     client.set_terminated.assert_called_once_with("r", "KILLED")
+
+
+def test_mlflow_gets_the_settings_samples_and_verdict_of_a_new_run(tracked, monkeypatch):
+    mlflow = Mock(entities=Mock(Param=lambda *fields: fields))
+    monkeypatch.setitem(sys.modules, "mlflow", mlflow)
+    monkeypatch.setitem(sys.modules, "mlflow.entities", mlflow.entities)
+    client = mlflow.MlflowClient()
+    client.search_runs.return_value, client.create_run().info.run_id = [], "r"
+    tracker = Target("mlflow", "gans", True).open(tracked)
+    client.get_experiment_by_name.assert_called_once_with("gans")
+    named = {"tags": {"p2pgan_id": tracked.id}, "run_name": tracked.name}
+    assert client.create_run.call_args.kwargs == named
+    client.log_batch.assert_called_once_with("r", params=[("seed", "1")])
+    tracker.write([MetricPoint("nodes/a", "samples", 0, 1.0, b"png")])
+    assert client.log_artifact.call_args.args[2] == "nodes/a/samples"
+    tracker.note("It has learned")
+    client.set_tag.assert_called_once_with("r", "verdict", "It has learned")
+    tracker.close("running")
+    client.set_terminated.assert_not_called()
+
+
+@pytest.mark.parametrize(("end", "code"), [("finished", 0), ("stopped", 255)])
+def test_wandb_is_told_how_the_run_ended(tracked, monkeypatch, end, code):
+    monkeypatch.setitem(sys.modules, "wandb", wandb := Mock())
+    run = wandb.init.return_value = Mock(summary={}, dir="files")
+    tracker = Target("wandb", "gans", False).open(tracked)
+    tracker.note("It has learned")
+    tracker.close(end)
+    assert run.summary == {"verdict": "It has learned"}
+    run.finish.assert_called_once_with(exit_code=code)

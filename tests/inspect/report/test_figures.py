@@ -221,3 +221,9 @@ def test_a_coordinator_is_in_the_middle_and_knows_everybody(ring: RunDirectory) 
 @pytest.mark.parametrize("nodes", [[], ["a", "../b"]])
 def test_nobody_or_an_id_that_cannot_be(run: RunDirectory, nodes: list[str]) -> None:
     assert overlay_of(run, nodes, {}) is None
+
+
+def test_messages_to_and_from_a_coordinator_count_as_arrived(run: RunDirectory) -> None:
+    found = exchanges_map(tally(run), Counter({("c", "a"): 7}))
+    assert found is not None
+    assert found.told.startswith("10 vectors arrived, over 3 of 6 pairs; 7 of them are images")

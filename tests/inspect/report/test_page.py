@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, to_tables
@@ -25,6 +26,7 @@ from p2pgan.record.schema import (
     RunStarted,
     SamplesSaved,
     Scores,
+    Tally,
     VectorDropped,
     VectorReceived,
     VectorSent,
@@ -221,3 +223,15 @@ def test_it_says_whether_the_run_learned(
     write(tmp_path / "log", lines)
     text = Page(report(tmp_path / "log", NOW, {})).text
     assert [one for one in told if one not in text] == []
+
+
+def test_the_tiles_of_distance_and_traffic_keep_their_figures_apart(run: RunDirectory) -> None:
+    asked = {
+        "batches": Tally(messages=3, payload_bytes=500),
+        "feedback": Tally(messages=4, payload_bytes=200),
+    }
+    summary = replace(summarise(run), unrecorded=asked)
+    shown = {tile.name: (tile.value, tile.notes[-1]) for tile in tiles(summary, {}, ReportData())}
+    assert shown["Consensus distance"] == ("2.00", "discriminators: 4.00")
+    assert shown["Vectors sent"] == ("5", "3 received, 1 dropped")
+    assert shown["Images and feedback"] == ("700 B", "7 messages")

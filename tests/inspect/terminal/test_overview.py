@@ -4,13 +4,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
+from p2pgan.inspect._diagnosis.findings import Diagnosis, Finding
 from p2pgan.inspect.summary import QUALITY_FIGURES, summarise
 from p2pgan.inspect.terminal.overview import NODES_MAX, summary_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     FaultInjected,
     NodeStopped,
+    PeerRecovered,
+    PeerSuspected,
     Quality,
     RoundFinished,
     RunStarted,
@@ -151,3 +155,34 @@ def test_faults_are_counted(tmp_path: Path, write: Any) -> None:
     path = tmp_path / "events.jsonl"
     write(path, [("a", FaultInjected(fault="freeze"))] * 2)
     assert "faults    2 injected" in lines_of(path)
+
+
+def test_a_finding_is_told_with_its_cost_and_its_remedy(run: RunDirectory) -> None:
+    finding = Finding(kind="slow", what="`a` is slow", cost="an hour", remedy="wait", severity=1)
+    summary = replace(summarise(run), diagnosis=Diagnosis(findings=[finding]))
+    assert "held back `a` is slow\n  cost    an hour\n  remedy  wait" in summary_text(summary)
+
+
+def test_duplicates_and_hostile_nodes_are_told(run: RunDirectory) -> None:
+    text = summary_text(replace(summarise(run), copies=6, hostile=["b"]))
+    assert "repeated  6 arrived twice" in text
+    assert "hostile   `b`, left out of the means" in text
+
+
+def test_suspected_nodes_are_named_and_those_that_answered_counted(tmp_path, write) -> None:
+    doubts = [("a", PeerSuspected(peer=peer)) for peer in "bc"]
+    write(
+        path := tmp_path / "events.jsonl",
+        [*doubts, ("a", PeerRecovered(peer="b", state="suspect"))],
+    )
+    assert "suspected `b` and `c`; 1 of them answered again" in lines_of(path)
+
+
+def test_each_column_of_a_node_has_its_own_figure(tmp_path: Path, write: Any) -> None:
+    at: dict[str, Any] = {"round": 2, "iterations": 40}
+    scores = Scores(fid=30.0, ms=4.0, samples=5, fid_all=20.0, nodes_all=3, images_all=900, **at)
+    trained = RoundFinished(loss_d=0.25, loss_g=0.75, **at)
+    write(path := tmp_path / "events.jsonl", [("a", trained), ("a", scores)])
+    lines = lines_of(path)
+    assert lines[-1].split()[:7] == ["a", "2", "30.0", "20.0", "4.00", "0.250", "0.750"]
+    assert "FID (all) 20.0 of each node (against 900 test images of 3 nodes)" in lines

@@ -5,6 +5,8 @@ from typing import Any, get_args
 
 import pytest
 
+from p2pgan.inspect.clock import RecordClock
+from p2pgan.inspect.terminal._other_models import line_about_model
 from p2pgan.inspect.terminal.sentences import (
     LINES_AT_ONCE,
     LINES_PER_S,
@@ -20,6 +22,7 @@ from p2pgan.inspect.terminal.sentences import (
 from p2pgan.protocol.messages import RefusalCode
 from p2pgan.record.schema import (
     AnyBody,
+    Consensus,
     FaultInjected,
     NodeStarted,
     NodeStopped,
@@ -308,3 +311,68 @@ def test_an_overlay_that_dissolves_at_the_end_is_no_news() -> None:
     assert teller.tell("a", "overlay_changed", {"nodes": 3, "edges": 2})
     teller.tell("a", "averaged", {"origin": "a", "nodes": 3})
     assert not teller.tell("a", "overlay_changed", {"nodes": 2, "edges": 1})
+
+
+@pytest.mark.parametrize(
+    ("link", "told", "weight"),
+    [
+        ({"outward": "none", "inward": "direct"}, "we cannot reach it", "warning"),
+        ({"outward": "direct", "inward": "none"}, "cannot reach us", "warning"),
+        ({"outward": "reverse", "inward": "direct"}, "accepts no connections", "news"),
+        ({"outward": "direct", "inward": "reverse"}, "cannot connect to us", "news"),
+        ({"outward": "relay", "inward": "relay", "relay": "2"}, "through node 2", "news"),
+        ({"outward": "direct", "inward": "direct", "reason": "x"}, "both ways (x)", "news"),
+    ],
+)
+def test_a_link_is_told_by_the_direction_that_fails(link: Any, told: str, weight: str) -> None:
+    assert told in words("link_changed", {"peer": "1", **link})
+    assert weight_of("link_changed", link) == weight
+
+
+def test_a_mixed_vector_is_told_with_the_weight_of_each_network_or_with_its_parts() -> None:
+    each = VECTOR | {"weight": 0.1, "weights": {"G": 0.5, "D": 0.25}, "staleness_rounds": -2}
+    assert "weight 0.5 for G, weight 0.25 for D, 2 rounds ahead" in words("vector_mixed", each)
+    parts = VECTOR | {"parts": {"north": 48}, "staleness_rounds": 1}
+    told = "took the part of `north` (48 iterations) from `1`, 1 round old"
+    assert words("vector_mixed", parts).startswith(told)
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "told"),
+    [
+        ("evaluated", {"fid": 0.5, "ms": 0.75}, "test loss 0.5, accuracy 0.750"),
+        ("evaluated", {"fid": 0.5, "ms": None}, "test loss 0.5"),
+        ("evaluated", {"fid": 0.5, "metrics": {"dice": 0.9}}, "test dice 0.9"),
+        ("round_finished", {"parts": {"a": 7}}, "trained the part of `a` (7 iterations)"),
+        (
+            "scores",
+            {"fid": 8.0, "ms": 3.0, "fid_all": 6.0, "nodes_all": 4},
+            "FID 8.0 (6.0 against the test images of 4 nodes), MS 3.00",
+        ),
+    ],
+)
+def test_each_figure_of_a_round_has_its_own_name(kind: str, fields: Any, told: str) -> None:
+    at = {"round": 2, "iterations": 40}
+    assert words(kind, at | fields) == f"round 2, 40 iterations: {told}"
+
+
+def test_traffic_and_distances_keep_their_sides() -> None:
+    traffic = {"sent": {"x": {"messages": 3}}, "received": {"x": {"messages": 5}}}
+    assert words("traffic", traffic).startswith("3 messages sent and 5 received")
+    assert words("consensus", {"g": 1.5, "d": 2.5}).endswith("of G 1.5, of D 2.5")
+
+
+def test_only_a_failed_stop_is_a_warning() -> None:
+    weights = [weight_of("node_stopped", {"reason": why}) for why in ("failed", "finished")]
+    assert weights == ["warning", "news"]
+
+
+def test_another_model_is_not_called_generator_and_discriminator() -> None:
+    def line(body: AnyBody) -> str:
+        (clock := RecordClock()).see(one := record(body))
+        return line_about_model(one, clock)
+
+    assert "sent the model to `1`" in line(VectorSent(**VECTOR | {"nets": ["G", "D"]}))
+    assert "sent G to `1`" in line(VectorSent(**VECTOR))
+    assert line(Consensus(round=1, g=1.5, d=0.0)).endswith("consensus distance 1.5")
+    assert line(Consensus(round=1, g=1.5, d=2.5)).endswith("of D 2.5")

@@ -11,9 +11,11 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,
+    PeerDegraded,
     PeerJoined,
     PeerLost,
     PeerRecovered,
+    PeerRefused,
     PeerSuspected,
     RoundFinished,
     RunStarted,
@@ -114,3 +116,22 @@ def test_a_name_cannot_break_a_line(tmp_path: Path, write: Any) -> None:
 def test_an_unknown_node_is_an_error(run: RunDirectory) -> None:
     with pytest.raises(RecordError, match=r"\(`a`, `b`, `c`\), got `d` - at ID"):
         story_of(run, "d")
+
+
+def test_a_story_tells_who_doubted_or_refused_whom(tmp_path: Path, write: Any) -> None:
+    lines = [
+        ("a", PeerSuspected(peer="b")),
+        ("a", PeerRecovered(peer="b", state="suspect")),
+        ("c", PeerDegraded(peer="a", is_degraded=True)),
+        ("d", PeerDegraded(peer="a", is_degraded=False)),
+        ("e", PeerRefused(peer="a", reason="busy day", by="us")),
+        ("f", PeerRefused(peer="a", reason="leaving", by="us")),
+        ("g", PeerRefused(peer="a", reason="busy day", by="them")),
+    ]
+    write(path := tmp_path / "events.jsonl", lines)
+    assert [chapter.text() for chapter in story_of(path, "a").chapters] == [
+        "`b` stopped answering",
+        "`b` answered again",
+        "seen to be stuck by `c`",
+        "refused by `e`: busy day",
+    ]

@@ -356,3 +356,33 @@ def test_without_a_look_nothing_is_said() -> None:
 def test_too_many_nodes_are_refused(logged: Logged) -> None:
     with pytest.raises(RecordError, match="at most 2,000 nodes"):
         mixing_of(logged(pairs(1), nodes=2001))
+
+
+@pytest.mark.parametrize(
+    ("config", "note"),
+    [
+        ({"final": "average"}, "`final=average`"),
+        ({"robust": {"generator": "clipped-gossip:1"}}, "weights depended on the networks"),
+        ({"codec": {"sparse": "top:0.1"}}, "`codec.sparse`"),
+        ({"algorithm": "fl-gan", "fl": {"momentum": 0.5}}, "coordinator's momentum"),
+        ({"algorithm": "fl-gan", "fl": {"elastic": 0.5}}, "`fl.elastic`"),
+    ],
+)
+def test_each_setting_that_the_analysis_leaves_out_has_its_own_note(logged, config, note) -> None:
+    records = [finished(node, 1) for node in "abc"]
+    (told,) = only(mixing_of(logged(records, **config))).notes
+    assert note in told
+
+
+def test_a_log_without_coefficients_cannot_be_analyzed(logged: Logged) -> None:
+    records = [sent("a>b", 1), mixed("a>b", 1, None), finished("b", 1)]  # type: ignore[arg-type]
+    with pytest.raises(RecordError, match="no averaging coefficients"):
+        mixing_of(logged(records, algorithm="own.py:Own"))
+
+
+def test_staleness_counts_in_the_round_of_mixing(logged: Logged) -> None:
+    records = [sent("a>b", 1), *(finished(node, 1) for node in "ab")]
+    records += [mixed("a>b", 1, 0.5, late=1), *(finished(node, 2) for node in "ab")]
+    directory = logged(records)
+    assert only(mixing_of(directory, range(1, 2))).staleness == {}
+    assert only(mixing_of(directory, range(2, 3))).staleness == {1: 1}

@@ -169,3 +169,19 @@ def test_headers_of_databases_numpy_and_pandas(edges_in, text, edges):
 def test_a_last_row_that_stands_apart_is_noted(edges_in, caplog):
     edges_in("a b\nb c\n\nExported today")
     assert "`Exported today`" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("source,target,weight,weight\na,b,1,2", "`weight` appears twice"),
+        ("% bip unweighted\n1 2", "bipartite"),
+    ],
+)
+def test_a_table_that_is_no_list_of_edges_is_refused(edges_in, text, cause):
+    with pytest.raises(OverlayError, match=cause):
+        edges_in(text)
+
+
+def test_whole_numbers_name_the_same_node_however_they_are_written(edges_in):
+    assert edges_in("1,2.0\n2,3.0") == "1-2 2-3"

@@ -146,3 +146,8 @@ def test_entries_are_weights(edges_in):
 def test_a_matrix_must_be_symmetric_or_a_triangle(edges_in):
     with pytest.raises(OverlayError, match=r"`1` -> `2`.*line 2"):
         edges_in("0 1 0\n1 0 1\n0 0 0")
+
+
+def test_the_diagonal_of_a_matrix_is_ignored_with_a_note(edges_in, caplog):
+    assert edges_in(",a,b,c\na,9,0,2\nb,0,0,3\nc,2,3,0") == "a-c:2 b-c:3"
+    assert "diagonal" in caplog.text

@@ -153,3 +153,14 @@ def test_every_dialect_gives_the_same(edges_in, document):
 def test_a_key_that_comes_twice_loses_nothing_silently(edges_in):
     with pytest.raises(OverlayError, match=r"`edges`.*twice"):
         edges_in('{"nodes": [{"id": 1}], "edges": [1], "edges": []}', ".json")
+
+
+def test_cytoscape_elements_need_no_wrapper() -> None:
+    tables = {key: [{"data": row} for row in rows] for key, rows in PAIR.items()}
+    graph = assemble(parse(json.dumps(tables).encode(), "x.json"), "x.json")
+    assert list(graph.edges) == [("a", "b")]
+
+
+def test_a_comma_after_the_last_item_gets_its_own_hint() -> None:
+    with pytest.raises(OverlayError, match="remove the comma"):
+        parse(b'{"nodes": [{"id": "a"},]}', "x.json")

@@ -551,3 +551,19 @@ def test_a_neighbor_that_is_missed_counts_as_a_suspect_and_then_as_dead():
     assert (watcher.suspects, watcher.dead) == (1, 0)
     party.run(30.0)
     assert (watcher.suspects, watcher.dead) == (0, 1)
+
+
+def test_a_neighbor_that_never_came_counts_as_suspect_and_then_as_dead() -> None:
+    party = Party(complete(2)).start("n000")
+    membership = party.nodes["n000"].membership
+    party.tell("n000", lambda one: one.miss("n001"))
+    assert (membership.suspects, membership.dead) == (1, 0)
+    party.run(30.0)
+    assert (membership.suspects, membership.dead) == (0, 1)
+
+
+def test_a_node_that_has_not_started_neither_meets_nor_misses_anybody() -> None:
+    party = Party(complete(2))
+    assert not party.tell("n000", lambda one: one.met(Member(node="n001", boot="b")))
+    party.tell("n000", lambda one: one.miss("n001"))
+    assert party.nodes["n000"].changes == []
