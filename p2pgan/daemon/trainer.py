@@ -27,7 +27,8 @@ SLICE_S: Final = 0.5
 THREAD_NAME: Final = "trainer"
 
 OTHER_WORK: Final = 12
-"""Multiplier of the stall limit for unsliced jobs, such as scoring and building the networks."""
+"""Multiplier of the stall limit for unsliced jobs, such as scoring, and for the first slice, in
+which a site model prepares its images."""
 
 TURN_MAX_S: Final = 2.0
 """A longer gap between the loop's checks means that the process was suspended or starved."""
@@ -73,7 +74,7 @@ class Trainer:
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._outcomes: queue.SimpleQueue[JobDone] = queue.SimpleQueue()
         self._stop = threading.Event()
-        self._slice = FIRST_SLICE
+        self._slice, self._slice_patience = FIRST_SLICE, OTHER_WORK
         self._thread = threading.Thread(target=self._run, name=THREAD_NAME, daemon=True)
         self._thread.start()
 
@@ -121,8 +122,7 @@ class Trainer:
     def _run(self) -> None:
         work: NodeWork | None = None
         while (job := self._jobs.get()) is not None:
-            is_training = work is not None and isinstance(job, do.Train)
-            self._sign = Heartbeat(time.monotonic(), 1 if is_training else OTHER_WORK)
+            self._sign = Heartbeat(time.monotonic(), OTHER_WORK)
             try:
                 work = work or self._make_work()
                 outcome = (
@@ -147,8 +147,9 @@ class Trainer:
         while done < job.iterations and not self._stop.is_set():
             count = min(self._slice, job.iterations - done)
             slice_s = time.monotonic()
-            self._sign = Heartbeat(slice_s, 1)
+            self._sign = Heartbeat(slice_s, self._slice_patience)
             loss_g, loss_d = work.train(count)
+            self._slice_patience = 1
             losses = (losses[0] + count * loss_g, losses[1] + count * loss_d)
             done += count
             self._resize(count, time.monotonic() - slice_s)

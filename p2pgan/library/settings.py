@@ -562,8 +562,8 @@ class DaemonSettings(TypedDict, total=False):
     last one; 0: never. With `minutes` and in a study, it waits longer if saving would take over
     5 % of the time. Ignored in virtual time."""
     stalled_s: float
-    """Seconds without training progress after which a node reports itself as degraded. Work other
-    than training may take twelve times as long."""
+    """Seconds without training progress after which a node reports itself as degraded. The first
+    iterations, and work other than training, may take twelve times as long."""
     http: str
     """`HOST:PORT`, or a local port, that serves `/healthz`, `/readyz` and `/metrics`; empty: off.
     Under `p2pgan up`, the other nodes use the following ports."""

@@ -177,12 +177,17 @@ def stalls(trainer: Trainer, clock: Clock, turns: int) -> bool:
 
 
 @pytest.mark.parametrize(
-    ("job", "patience"), [(do.Train(iterations=1), 1), (do.Score(), OTHER_WORK)]
+    ("first", "job", "patience"),
+    [
+        (do.Train(iterations=1), do.Train(iterations=1), 1),
+        (do.Mix(arrivals=()), do.Train(iterations=1), OTHER_WORK),
+        (do.Train(iterations=1), do.Score(), OTHER_WORK),
+    ],
 )
 def test_a_thread_that_gives_no_sign_has_stalled(
-    work: Any, monkeypatch: pytest.MonkeyPatch, until: Until, job: Any, patience: int
+    work: Any, monkeypatch: pytest.MonkeyPatch, first: Any, job: Any, patience: int
 ) -> None:
-    """Idle threads have nothing to give a sign of; other work than training may take longer."""
+    """Idle threads have nothing to give a sign of; the first slice and other work take longer."""
     clock = Clock()
     monkeypatch.setattr(time, "monotonic", clock)
     begun, go_on = threading.Event(), threading.Event()
@@ -192,7 +197,7 @@ def test_a_thread_that_gives_no_sign_has_stalled(
         go_on.wait()
 
     trainer = Trainer(lambda: work, lambda: None, stalled_s=2.0)
-    trainer.give(do.Mix(arrivals=()))  # the first job builds the networks
+    trainer.give(first)  # builds the networks
     while not trainer.outcomes():
         pass
     clock.now = 1000.0
