@@ -1,4 +1,5 @@
 import pytest
+from typer.main import get_command
 from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
@@ -78,3 +79,20 @@ def test_a_common_mistake_gets_its_place_and_a_hint(line, at, hint, tmp_path, mo
     error = CliRunner().invoke(app, line.split()).exception
     assert error.at == at
     assert hint in error.hint
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("train --resume", "train --resume latest"),
+        ("train --resume -i 2000", "train --resume latest -i 2000"),
+        ("up -i 5 --resume --json", "up -i 5 --resume latest --json"),
+        ("train --resume --out mine -i 5", "train --resume mine -i 5"),
+        ("train --out mine --resume", "train --resume mine"),
+        ("train --resume mine --out other", "train --resume mine --out other"),
+    ],
+)
+def test_only_a_bare_resume_is_given_a_run_and_other_options_stay(typed, meant):
+    group = get_command(app)
+    name, _, words = group.resolve_command(group.context_class(group), typed.split())
+    assert [name, *words] == meant.split()

@@ -6,6 +6,7 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -255,8 +256,6 @@ def test_settings_that_differ_are_refused(two: Path, tmp_path: Path) -> None:
 @pytest.fixture
 def run_of_dead_nodes(tmp_path: Path) -> Path:
     """A run of three: one ended, and two that are gone without a word."""
-    from datetime import UTC, datetime
-
     directory = RunDirectory(tmp_path)
     directory.run_toml.write_text("")
     for node in "ABC":
@@ -587,3 +586,30 @@ def test_peers_have_the_names_of_their_sites_except_in_json(monkeypatch, capsys,
     commands.peers(run=run_of_dead_nodes, json=True)
     answer = json.loads(capsys.readouterr().out)["nodes"][0]
     assert (answer["node"], answer["peers"][0]["peer"]) == ("B", "C")
+
+
+@pytest.mark.parametrize(
+    ("lives", "expected"),
+    [
+        ("old new", ["new"]),
+        ("old stopped new", ["new"]),
+        ("old new stopped", []),
+    ],
+)
+def test_a_node_is_asked_at_its_latest_address_unless_it_has_stopped(
+    monkeypatch, tmp_path, lives, expected
+):
+    directory = RunDirectory(tmp_path)
+    directory.run_toml.write_text("")
+    clocks = {"wall": lambda: datetime.now(UTC), "time_s": lambda: 0.0}
+    with RecordWriter(directory.node_events("A"), "run", "A", **clocks) as writer:
+        for word in lives.split():
+            if word == "stopped":
+                writer.write(NodeStopped(reason="stopped", iterations=1, rounds=1))
+            else:
+                writer.write(NodeStarted(pid=1, control=f"ipc://{tmp_path}/{word}"))
+    asked, answer = [], control.ScoresAnswer(node="A")
+    monkeypatch.setattr(control, "request", lambda address, _: asked.append(address) or answer)
+    told = p2pgan("scores", "--run", str(tmp_path), "--json")
+    assert asked == [f"ipc://{tmp_path}/{word}" for word in expected]
+    assert ("still running" in str(told.exception)) == (not expected)

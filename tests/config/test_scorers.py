@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import scorer_of
+from p2pgan.config.scorers import metrics_of, scorer_of
 from p2pgan.config.training import ScoreConfig
 
 
@@ -27,3 +27,22 @@ def test_configuration_and_log_say_the_same(dataset: str, named: str | None, sco
 @pytest.mark.parametrize("settings", [{}, {"dataset": 3}, {"score": [], "dataset": None}])
 def test_a_log_may_not_say_it(settings: dict[str, Any]) -> None:
     assert scorer_of(settings) == ""
+
+
+@pytest.mark.parametrize(
+    ("scorer", "titles"),
+    [
+        ("digits", {"fid": "FID", "ms": "MS"}),
+        ("inception", {"fid": "FID", "ms": "MS"}),
+        ("random", {"fid": "FID"}),
+        ("resnet18", {"fid": "FID"}),
+        ("dinov2", {"fid": "FID"}),
+        ("distance", {"fid": "FID"}),
+        ("loss", {"fid": "loss"}),
+        ("loss and accuracy", {"fid": "loss", "ms": "accuracy"}),
+    ],
+)
+def test_only_a_scorer_that_classifies_has_a_second_metric(
+    scorer: str, titles: dict[str, str]
+) -> None:
+    assert {key: metric.title for key, metric in metrics_of(scorer).items()} == titles

@@ -2,6 +2,7 @@
 
 import json
 from collections import Counter
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -12,7 +13,7 @@ from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from
 from p2pgan.data.images import _tiff
 from p2pgan.data.images._survey import Findings
-from p2pgan.data.images.sources import survey
+from p2pgan.data.images.sources import findings_of, images_at, survey
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.library.data import settings_of
 from p2pgan.run._reading import common_reading
@@ -538,3 +539,28 @@ def test_the_median_size_is_that_of_a_real_image_however_the_images_are_turned(s
     _, *median = Findings(Counter(map(tuple, sizes))).shape
     assert median in sizes
     assert min(median) == np.median(np.min(sizes, 1))
+
+
+def surveyed(tmp_path):
+    return findings_of(images_at(tmp_path / "scans"), tmp_path / "store")
+
+
+def test_an_image_that_is_replaced_under_its_name_is_surveyed_anew(tmp_path):
+    for name in "ab":
+        picture(tmp_path / f"scans/{name}.png", np.zeros((8, 8), np.uint8))
+    assert surveyed(tmp_path).sizes == {(8, 8): 2}
+    picture(tmp_path / "scans/b.png", np.full((16, 24, 3), (200, 0, 0), np.uint8))
+    found = surveyed(tmp_path)
+    assert (found.sizes, found.colored) == ({(8, 8): 1, (16, 24): 1}, 1)
+
+
+def test_a_second_survey_opens_only_new_images(tmp_path, monkeypatch):
+    picture(tmp_path / "scans/a.png", np.zeros((8, 8), np.uint8))
+    surveyed(tmp_path)
+    picture(tmp_path / "scans/b.png", np.zeros((9, 9), np.uint8))
+    opened, open_ = [], Path.open
+    monkeypatch.setattr(
+        Path, "open", lambda path, *rest, **more: opened.append(path) or open_(path, *rest, **more)
+    )
+    assert surveyed(tmp_path).sizes == {(8, 8): 1, (9, 9): 1}
+    assert [path.name for path in opened if path.suffix == ".png"] == ["b.png"]

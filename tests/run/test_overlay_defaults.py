@@ -11,6 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import OverlayError
+from p2pgan.library.defaults import fresh
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config
 from p2pgan.overlay import files
@@ -110,3 +111,11 @@ def test_odd_text_is_refused_only_where_it_is_used(name: str, text: str, tmp_pat
         settings(path, setting)
     with pytest.raises(OverlayError, match=name):
         settings(path)
+
+
+@pytest.mark.parametrize("is_measured", [False, True])
+def test_a_run_in_virtual_time_keeps_its_tuned_defaults(measured: str, is_measured: bool) -> None:
+    sources = Sources({"overlay": measured if is_measured else "ring"})
+    config = new_config(sources.config(), sources, "virtual", print)
+    assert config.train == fresh(sources.config(), sources, "all nodes").train != RunConfig().train
+    assert (config.virtual.loss == "overlay") == is_measured

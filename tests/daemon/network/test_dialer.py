@@ -1,9 +1,12 @@
 """Calls by name, over IPv6, and of many peers."""
 
 from contextlib import ExitStack
+from unittest.mock import Mock
 
 import pytest
 
+from p2pgan.daemon.network.dialer import Dialer
+from p2pgan.daemon.network.names import Found
 from p2pgan.daemon.network.sockets import allow_descriptors, has_room
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.overlay.addresses import with_host
@@ -62,3 +65,35 @@ def test_there_may_be_more_neighbors_than_zeromq_has_sockets_by_default(node, un
     at = node().address
     a = node(**{f"n{number}": at for number in range(400)})
     until(lambda: len(reached(a)) == 400)
+
+
+@pytest.fixture
+def unknown(monkeypatch):
+    """A dialer whose peer has a name that is never found, and a function that plays its pauses."""
+    resolver = Mock(find=lambda address: Found(problem="the name is not known"))
+    monkeypatch.setattr("p2pgan.daemon.network.dialer.Resolver", lambda: resolver)
+    clock = Mock(return_value=0.0)
+    dialer = Dialer(Mock(), Mock(), Mock(), None, clock, print)
+    dialer.dial("b", ["tcp://b.test:5550"])
+
+    def pauses(count):
+        found = []
+        for _ in range(count):
+            due_s = dialer.attend()
+            found.append(due_s - clock())
+            clock.return_value = due_s
+        return found
+
+    return dialer, pauses
+
+
+def test_the_pause_between_calls_by_name_doubles_up_to_five_seconds(unknown):
+    _, pauses = unknown
+    assert pauses(9) == pytest.approx([0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 5, 5, 5])
+
+
+def test_hurrying_begins_again_with_the_shortest_pause(unknown):
+    dialer, pauses = unknown
+    pauses(9)
+    dialer.hurry("b")
+    assert pauses(2) == pytest.approx([0.1, 0.2])

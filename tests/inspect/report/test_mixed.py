@@ -1,5 +1,6 @@
 """Mixing as a report shows it."""
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -87,3 +88,10 @@ def test_a_model_of_parts_tells_how_long_the_work_of_each_site_took(tmp_path, wr
     assert (found.title, of_b) == ("parts", "never")
     assert "(2.0 s) in the median" in of_a
     assert of_a.endswith("has not reached `b`")
+
+
+def test_influence_has_the_giver_in_the_column_and_the_taker_in_the_row(pair: RunDirectory) -> None:
+    (found,) = mixed(pair, CONFIG)
+    assert found.influence is not None
+    cells = re.findall(r"M(\d) (\d)h1v1h-1z", found.influence.svg)
+    assert {(int(column), int(row)) for column, row in cells} == {(0, 0), (0, 1), (1, 1)}

@@ -8,7 +8,7 @@ import pytest
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.coordinator.settings import FlGan
+from p2pgan.protocol.coordinator.settings import FlGan, Pacing
 from p2pgan.protocol.frames import digest_of, split
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Chunk, Hello
 from p2pgan.protocol.timers import DeadlineSettings
@@ -407,3 +407,31 @@ def test_an_update_has_the_size_that_was_agreed_on(star: Any) -> None:
     star.take(("work", "w0"))
     with pytest.raises(LocalProtocolError):
         star.members["w0"].machine.handle(ev.Packed(data=b"1234"), 0.0)
+
+
+@pytest.mark.parametrize(
+    ("asked_next", "averaged", "dropped"),
+    [
+        (["w0", "w1"], [("w0", 2), ("w1", 2)], [("w1", 1, "superseded")]),
+        (["w0"], [("w0", 2), ("w1", 1)], []),
+    ],
+)
+def test_a_late_update_is_averaged_unless_its_worker_has_sent_a_current_one(
+    star_of: StarOf, asked_next: list[str], averaged: list[Any], dropped: list[Any]
+) -> None:
+    def select(ready: Any, round_: int) -> Any:
+        return (ready, 1) if round_ == 1 else (asked_next, len(asked_next))
+
+    star = star_of(
+        2,
+        "fl",
+        rule={"select": select},
+        overrides={"coordinator": {"pacing": Pacing()}},
+        work_s={do.Train: 1.0, do.Average: 5.0},
+        slower={"w1": 2.0},  # its first update arrives during the first average
+    )
+    star.start()
+    star.settle(until=lambda: isinstance(star.coordinator.work, do.Average) and round_of(star) == 2)
+    assert [(one.peer, one.round) for one in star.coordinator.work.updates] == averaged
+    drops = star.coordinator.kinds("vector_dropped")
+    assert [(f["peer"], f["round"], f["reason"]) for f in drops] == dropped

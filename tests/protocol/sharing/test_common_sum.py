@@ -9,8 +9,9 @@ import pytest
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.build import machine_of
-from p2pgan.protocol.messages import Summing
+from p2pgan.protocol.messages import Member, Summing
 from p2pgan.protocol.settings import PeerSettings
+from p2pgan.protocol.sharing.machines import SharingPeer
 from tests.protocol.sharing.sharers import COMPLETE, RING, Sharers, common, sum_of
 
 
@@ -143,3 +144,23 @@ def test_who_has_said_that_it_shares_nothing_is_not_heard() -> None:
     party.settle(until=lambda: party.common("a")._neighborhood.links["c"].is_ready)
     link = party.common("a")._neighborhood.links["c"]
     assert not party.common("a").hear(link, Summing(clock=1))
+
+
+@pytest.mark.parametrize(
+    ("state", "is_left_out"), [("dead", True), ("left", True), ("suspect", False)]
+)
+def test_a_silent_node_is_left_out_of_the_sum_only_once_it_is_dead_or_has_left(
+    monkeypatch: pytest.MonkeyPatch, state: Any, is_left_out: bool
+) -> None:
+    party = Sharers(tuple(combinations("abcd", 2)))
+    party.start()
+    party.settle(until=lambda: not party.steps())  # all are ready, and none has masked its sums
+    party.frozen = {"d"}
+    rows = [
+        Member(node=node, boot=node, state=state if node == "d" else "alive") for node in "abcd"
+    ]
+    monkeypatch.setattr(SharingPeer, "members", lambda _: rows)
+    party.settle(until=lambda: party.now > 20)
+    for node in "abc":
+        totals = [(total.nodes, total.data) for total in party.common(node).totals.values()]
+        assert totals == ([(tuple("abc"), sum_of("abc"))] if is_left_out else [])
