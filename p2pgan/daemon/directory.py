@@ -364,6 +364,8 @@ def resumed_config(
     if is_known:
         site, asked_site = asdict(was.site), asdict(wanted.site)
         unlike += [f"site.{key}" for key in site if site[key] != asked_site[key]]
+        # These chose the other settings at the first start, so a new value would do nothing.
+        unlike += [k for k in ("defaults", "revision") if getattr(was, k) != getattr(wanted, k)]
     if has_its_overlay and was.overlay != wanted.overlay:
         unlike.insert(0, "overlay")
     if unlike:

@@ -35,8 +35,8 @@ ADVICE: Final = (
 )
 
 _EARLIER_RELEASE: Final = (
-    "hint: all nodes need the same settings; to pair with release 0.4, start this one with "
-    "`--set revision=6`, and for an earlier release with `--set revision=5`"
+    "hint: all nodes need the same settings; to pair with release 0.4, start this one anew, in "
+    "another `--out`, with `--set revision=6`, and for an earlier release with `--set revision=5`"
 )
 _OF_DEFAULTS: Final = ("architecture", "classes", "images", "run", "scorer")
 """The reasons for a refusal that the defaults of another release can cause. A run's default name
