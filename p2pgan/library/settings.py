@@ -546,8 +546,9 @@ class DaemonSettings(TypedDict, total=False):
     """Seconds that a stopping node waits for its transfers to finish."""
     final_wait_s: float
     """Seconds to wait for absent nodes before the averaging or vote that follows training
-    (`final`). Unless this is 0, a node also waits for connected nodes that are still training. A
-    finished node that relays others' traffic stays up for the same time."""
+    (`final`); paired gossip waits only for those that it has met. Unless this is 0, a node also
+    waits for connected nodes that are still training. A finished node that relays others' traffic
+    stays up for the same time."""
     final_round_s: float
     """Seconds between the rounds of the averaging or vote that follows training (`final`)."""
     chunk_bytes: int

@@ -1,4 +1,4 @@
-"""Temporary directories last as long as their process."""
+"""Paths are checked, and temporary directories last as long as their process."""
 
 import subprocess
 import sys
@@ -7,6 +7,8 @@ from pathlib import Path
 import platformdirs
 import pytest
 
+import p2pgan
+from p2pgan.errors import ConfigError
 from p2pgan.library.paths import data_dir
 
 PROGRAM = """
@@ -41,3 +43,9 @@ def test_otherwise_it_is_the_users_cache(
     if value is not None:
         monkeypatch.setenv("P2PGAN_DATA_DIR", value)
     assert data_dir().is_relative_to(platformdirs.user_cache_path("p2pgan", appauthor=False))
+
+
+@pytest.mark.parametrize("given", [["north", "south"], 3, b"north"])
+def test_a_value_that_is_no_path_is_one_clear_error(given):
+    with pytest.raises(ConfigError, match=f"a path.*`{type(given).__name__}`"):
+        p2pgan.train(given)

@@ -55,13 +55,17 @@ class Images(NamedTuple):
 
 def files_by_class(source: Path) -> dict[str, list[Any]]:
     """Returns the image files in each folder of `source`, which may be a zip file."""
+    if not source.is_dir() and not zipfile.is_zipfile(source):
+        raise SystemExit(
+            f"{source} is neither a folder nor a whole zip file; unpack other archives"
+        )
     paths: list[Any] = sorted(source.glob("*/*"))
     if zipfile.is_zipfile(source):
         archive = zipfile.ZipFile(source)
         paths = [zipfile.Path(archive, name) for name in archive.namelist()]
     classes = defaultdict(list)
     for path in paths:
-        if path.suffix.lower() in SUFFIXES:
+        if path.suffix.lower() in SUFFIXES and not path.name.startswith("."):  # macOS adds `._x`
             classes[path.parent.name].append(path)
     if not classes:
         raise SystemExit(f"{source} has no images; give a folder with a folder for each class")

@@ -49,7 +49,7 @@ def pixels_of(file: Any) -> np.ndarray:
 
 def prepare(source: Path, out: Path, count: int = COUNT) -> str:
     """Writes `images`, `labels` and `class_names` to `out`, and returns the checksum."""
-    if out.suffix != ".npz" or out.exists():
+    if out.suffix != ".npz" or out.exists() or any(map(Path.is_file, out.parents)):
         raise SystemExit(f"cannot write {out}; name a new file that ends in .npz")
     files = selected(source, count)
     names, labels = np.unique([file.parent.name for file in files], return_inverse=True)

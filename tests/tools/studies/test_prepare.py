@@ -36,6 +36,7 @@ def packed(path, files, top="EuroSAT_RGB"):
 @pytest.mark.parametrize("seed", range(3))
 def test_the_packing_does_not_change_the_selection(tmp_path, seed):
     shuffled = random.Random(seed).sample(TILES, len(TILES))
+    shuffled += [(name.replace("/", "/._"), b"what macOS adds") for name, _ in TILES]
     sources = [packed(tmp_path / "a.zip", TILES), packed(tmp_path / "b.zip", shuffled, "2750")]
     with zipfile.ZipFile(sources[1]) as archive:
         archive.extractall(tmp_path)
@@ -69,3 +70,17 @@ def test_an_unfit_archive_is_refused(tmp_path, last, words):
     with pytest.raises(SystemExit, match=words):
         prepare(packed(tmp_path / "a.zip", TILES + last), tmp_path / "a.npz", 25)
     assert not (tmp_path / "a.npz").exists()
+
+
+@pytest.mark.parametrize(
+    ("source", "out", "words"),
+    [
+        ("absent.zip", "a.npz", "neither a folder nor a whole zip"),
+        ("cut.zip", "a.npz", "neither a folder nor a whole zip"),
+        ("a.zip", "a.zip/a.npz", "cannot write"),
+    ],
+)
+def test_a_wrong_path_is_refused_with_its_reason(tmp_path, source, out, words):
+    (tmp_path / "cut.zip").write_bytes(packed(tmp_path / "a.zip", TILES).read_bytes()[:2000])
+    with pytest.raises(SystemExit, match=words):
+        prepare(tmp_path / source, tmp_path / out, 12)
