@@ -63,6 +63,7 @@ def passed(folder):
 def test_the_quick_run_follows_the_markers_and_covers_every_value_of_a_grid(tmp_path):
     (tmp_path / "test_1.py").write_text(PLAIN)
     (tmp_path / "test_2.py").write_text(SLOW)
+    (tmp_path / "test_3.py").write_text("import absent\npytestmark = absent.mark.slow")
     cases = passed(tmp_path)
     assert cases == passed(tmp_path)
     counts = {name: len(found) for name, found in cases.items()}

@@ -15,7 +15,7 @@ def absolute(path: PathLike) -> Path:
     """Returns the absolute path, which stays valid if the working directory changes."""
     if not isinstance(path, str | os.PathLike):
         got = f"a value of the type `{type(path).__name__}`"  # type: ignore[unreachable]
-        hint = "give several paths one by one, as in `train(*paths)`"
+        hint = "give a string or a `Path`; `train` takes several as separate arguments"
         raise ConfigError(expected="a path", got=got, at="data, or a PATH", hint=hint)
     if path == "":
         hint = "check for an unset shell variable, or write `.` for the working directory"

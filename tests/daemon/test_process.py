@@ -408,15 +408,15 @@ def test_a_node_is_stopped_when_it_diverges_unless_it_is_ending_already(shell):
 
 
 @pytest.mark.parametrize(
-    ("numbers", "wishes"),
+    ("numbers", "requests"),
     [
         ([signal.SIGTERM] * 2, [ev.StopRequested(reason="terminated")]),
         ([signal.SIGINT] * 2, [ev.StopRequested(reason="interrupted"), ev.Abort(reason="aborted")]),
     ],
 )
-def test_only_a_second_interrupt_aborts(shell, numbers, wishes):
+def test_only_a_second_interrupt_aborts(shell, numbers, requests):
     shell.run(Ended(reason="stopped"), lambda: [signal.getsignal(n)(n, None) for n in numbers])
-    assert [wish.args[0] for wish in shell.loop.wish.call_args_list] == wishes
+    assert [call.args[0] for call in shell.loop.wish.call_args_list] == requests
 
 
 @pytest.mark.parametrize(

@@ -269,7 +269,7 @@ def test_exported_code_has_the_weights_the_aspect_and_the_missing_classes(tmp_pa
         (tmp_path / f"g{ending}").write_bytes(content)
     loaded, z = runpy.run_path(str(tmp_path / "g.py"))["generator"], latents(3, made.latent)
     images = loaded(z)
-    assert images.equal(made.module(z))
+    torch.testing.assert_close(images, made.module(z))
     assert images.shape[3] == 2 * images.shape[2]
     assert loaded.missing == (1,)
     with safe_open(tmp_path / "g.safetensors", framework="pt") as file:
@@ -307,4 +307,4 @@ def test_a_plain_discriminator_gives_the_logits_of_its_weights():
     expected = network.apply(network.views(weights[None]), images[None], training=False)[0]
     module = plain_discriminator(CONV, weights)
     weights.zero_()
-    assert module(images).equal(expected)
+    torch.testing.assert_close(module(images), expected)

@@ -74,9 +74,14 @@ def test_each_other_member_gets_one_caller_and_a_removed_one_s_caller_ends(links
 
 
 def test_the_failure_of_a_thread_is_kept_for_the_site_and_closing_stops_the_threads(links):
+    before = set(threading.enumerate())
     links.start(divmod, 1, 0)
-    links.start(links.stop.wait, 30)
+    links.start(links.stop.wait)
+    started = set(threading.enumerate()) - before
     links.close()
+    for thread in started:
+        thread.join(60)
+    assert not any(thread.is_alive() for thread in started)
     assert (type(links.failure), links.stop.is_set()) == (ZeroDivisionError, True)
 
 

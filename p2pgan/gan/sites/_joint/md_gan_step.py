@@ -168,7 +168,6 @@ class JointSource:
         self._kept_P = own[0].new_zeros(0)
         """The generator at the time when a worker last fell silent."""
         self._wishes: dict[str, Sequence[Tensor]] = {}
-        """Each worker's latest requests. Checkpoints store them under this name."""
         """The latest requests of each worker. Stored states have this name."""
         self._sent: dict[str, Sequence[Tensor]] = {}
         """The noise, descriptions and labels of each worker's last batch, unless it was blank."""
