@@ -30,8 +30,15 @@ export function go(place) {
   location.hash = linkTo(place);
 }
 
-/** Write the current view into the URL, as a new history entry if `isStep`. */
+/** The fragment that the page has followed. A browser changes the URL before it tells the page. */
+let followed = location.hash;
+addEventListener("hashchange", () => (followed = location.hash));
+
+/** Write the current view into the URL, as a new history entry if `isStep`.
+ * A place that the user has gone to, and that is still to be shown, is never overwritten. */
 export function keep(place, isStep = false) {
   const link = linkTo(place);
-  if (link !== linkTo(here())) history[isStep ? "pushState" : "replaceState"](null, "", link);
+  if (location.hash !== followed || link === linkTo(here())) return;
+  history[isStep ? "pushState" : "replaceState"](null, "", link);
+  followed = location.hash;
 }

@@ -36,6 +36,24 @@ def test_back_and_forward_go_through_runs_nodes_and_moments(site, show, folder):
     expect(page).to_have_title("50% #1? · node b · p2pgan")
 
 
+@pytest.mark.parametrize("control", ["#play", "#nodes tbody button"])
+def test_a_place_that_is_still_to_be_shown_is_not_overwritten(site, show, folder, control):
+    folder.add("demo")
+    page = show(f"{site}#demo?at=5")
+    expect(page.locator(control).first).to_be_visible()
+    # Within one script, the page acts after the URL has changed and before it hears of that.
+    fragment = page.evaluate(
+        """(control) => {
+            location.hash = "#demo?at=12";
+            document.querySelector(control).click();
+            return location.hash;
+        }""",
+        control,
+    )
+    assert fragment == "#demo?at=12"
+    expect(page.get_by_test_id("clock")).to_have_text("12.0 s of 20.0 s")
+
+
 def test_runs_appear_and_two_stand_side_by_side(site, show, folder):
     page = show(site, is_ready=False)
     expect(page.get_by_text("There is no run to show")).to_be_visible()
