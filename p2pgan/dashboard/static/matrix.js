@@ -31,8 +31,10 @@ export class Matrix {
     const { name } = this;
     const told = await get([name, "matrix"], { what: this.what.value }).catch(() => null);
     if (!told || name !== this.name || told.what !== this.what.value) return;
+    const before = JSON.stringify(this.told);
     this.told = { ...told, ids: told.ids.map((id) => this.run.nameOf(id)) };
-    this.show();
+    // Drawing the same values again would take the keyboard focus and the chosen cell.
+    if (!this.host.hasChildNodes() || JSON.stringify(this.told) !== before) this.show();
   }
 
   show() {

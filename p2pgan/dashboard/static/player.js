@@ -16,7 +16,8 @@ export class Player {
     this.speed = 1;
     this.wanted = null; // moment to read next
     this.reading = null;
-    this.turn = 0; // counts opened runs, so that late answers for an earlier one are ignored
+    this.loads = 0; // states that are still being read
+    this.turn = 0; // counts opened runs and seeks, so that late answers to earlier ones are ignored
     this.stops = 0; // counts commands, so that a pending one can tell it was superseded
     // A browser has six connections for all tabs: hidden ones give up their streams.
     document.addEventListener("visibilitychange", () => {
@@ -63,12 +64,15 @@ export class Player {
   async load(at_s = null) {
     const turn = this.turn;
     let state;
+    this.loads += 1;
     try {
       state = await get([this.name, "state"], at_s === null ? {} : { at_s });
     } catch (trouble) {
       if (!(trouble instanceof Trouble)) throw trouble;
       if (turn === this.turn) this.retry(trouble, at_s);
       return false;
+    } finally {
+      this.loads -= 1;
     }
     if (turn !== this.turn) return false;
     this.on.trouble(null);
@@ -81,8 +85,9 @@ export class Player {
   async live() {
     this.stop();
     this.wanted = null;
+    const stops = this.stops;
     await this.reading; // an earlier moment must not be shown after this one
-    if (await this.load()) this.settle(true);
+    if (stops === this.stops && (await this.load())) this.settle(true);
   }
 
   /** Play from the moment shown, or from the start if that is a finished run's end. */
@@ -104,6 +109,7 @@ export class Player {
   seek(at_s) {
     this.stop();
     this.wanted = at_s;
+    if (!this.reading) this.turn += 1;
     this.reading ??= this.readWanted().finally(() => (this.reading = null));
     return this.reading;
   }

@@ -68,7 +68,7 @@ export const single = {
   players: [player],
   open({ run: name, at }) {
     if (name === run?.run) nameScoresBy(run);
-    if (isShown() && name === run.run && at === player.moment) return showNode();
+    if (isShown() && name === run.run && at === player.moment && !player.loads) return showNode();
     if (name !== run?.run) {
       byId("single").ariaBusy = "true"; // a long log takes a while
       byId("empty").textContent = "Reading the run…";
@@ -207,7 +207,9 @@ function leave() {
 byId("chosen").addEventListener("click", () => panel.name.focus());
 byId("color").addEventListener("change", () => {
   isColorChosen = true;
-  if (run) showWords();
+  if (!run) return;
+  showColor();
+  showWords();
 });
 byId("closer").addEventListener("click", () => map.zoom(1.5));
 byId("farther").addEventListener("click", () => map.zoom(1 / 1.5));

@@ -49,7 +49,6 @@ def test_colors_symbols_and_samples_of_many_nodes(page, served):
     assert nodes[-1]["corners"] == [list(corner) for corner in CROSS]
     worst = max(nodes, key=lambda node: node["value"] or 0)
     page.get_by_test_id("color").select_option("ms")
-    page.wait_for_load_state("networkidle")
     by_ms = page.evaluate(NODES)[worst["index"]]
     assert by_ms["value"] != worst["value"]
     assert by_ms["share"] == max(node["share"] or 0 for node in page.evaluate(NODES)) > 0.5

@@ -54,6 +54,48 @@ def test_a_place_that_is_still_to_be_shown_is_not_overwritten(site, show, folder
     expect(page.get_by_test_id("clock")).to_have_text("12.0 s of 20.0 s")
 
 
+MOVE_SLIDER = """(slider) => {
+    slider.value = 5;
+    slider.dispatchEvent(new Event("change"));
+}"""
+
+HOLD_FIRST_STATE = """() => {
+    const usual = fetch;
+    window.fetch = async (path, options) => {
+        if (!path.includes("/state")) return usual(path, options);
+        window.fetch = usual;
+        const state = await (await usual(path, options)).json();
+        await new Promise((resolve) => (window.release = resolve));
+        return { ok: true, json: async () => state };
+    };
+}"""
+
+
+@pytest.mark.parametrize(
+    ("first", "then", "fragment", "shown"),
+    [("slider", "back", "#demo", "20.0 s"), ("play", "slider", "#demo?at=5", "5.0 s")],
+)
+def test_a_late_answer_does_not_undo_a_newer_command(
+    site, show, folder, first, then, fragment, shown
+):
+    folder.add("demo")
+    page = show(f"{site}#demo")
+    commands = {
+        "slider": lambda: page.get_by_test_id("at").evaluate(MOVE_SLIDER),
+        "play": page.locator("#play").click,
+        "back": page.go_back,
+    }
+    page.evaluate(HOLD_FIRST_STATE)
+    commands[first]()
+    page.wait_for_function("() => window.release")
+    with page.expect_response("**/state*"):
+        commands[then]()
+    expect(page.get_by_test_id("clock")).to_have_text(f"{shown} of 20.0 s")
+    page.evaluate("async () => { release(); await new Promise(requestAnimationFrame); }")
+    assert page.evaluate("[location.hash, __p2pgan.mode]") == [fragment, "paused"]
+    assert page.get_by_test_id("clock").text_content() == f"{shown} of 20.0 s"
+
+
 def test_runs_appear_and_two_stand_side_by_side(site, show, folder):
     page = show(site, is_ready=False)
     expect(page.get_by_text("There is no run to show")).to_be_visible()

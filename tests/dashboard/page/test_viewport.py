@@ -51,7 +51,7 @@ def test_the_wheel_zooms_at_the_pointer_and_a_drag_chooses_no_node(page):
     page.keyboard.press("Escape")
     assert places(page) == near(whole)
     page.mouse.click(*whole[3])
-    assert page.url.endswith("#made-up/3")
+    assert page.evaluate("location.hash") == "#made-up/3"
     page.mouse.wheel(0, 100)
     page.wait_for_function("() => scrollY > 0")
 
