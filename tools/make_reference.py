@@ -398,7 +398,7 @@ DEFAULTS_FOOT = """
 - A *site model* is a [`joint-` model](../methods/generator.md) or an [older one](older.md).
 - *Joint* and *parts* mean a model of that family, and *named model* that the run's `model` is set.
   With a `parts-` model, alike sites may [rotate](older.md#the-rotation) if you name no algorithm.
-- *Revision 5* means 5 or later. New runs have revision 7.
+- *Revision 5* means 5 or later. New runs have revision 8.
 - *Peers* means an algorithm that averages without a coordinator, and *alone* one that sends no
   networks. *Partners for all* means that each node can send to one neighbor and receive from one.
 - *Class folders* means that every site has classes, and that there are 2 to 50 classes with 20

@@ -110,10 +110,11 @@ class RunConfig(Table, frozen=True, kw_only=True):
     defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
-    revision: Annotated[int, between(1, 7), LOCAL] = 7
-    """Selects the behavior of the version that began a stored run. Set it to 6 to pair a node with
-    one of release 0.4.0, and to 5 for 0.3.0 or for that release's default, a `parts-` model. The
-    manual's page on older models and versions lists what each revision keeps."""
+    revision: Annotated[int, between(1, 8), LOCAL] = 8
+    """Selects the behavior of the version that began a stored run. Set it to 7 to pair a node with
+    one of release 0.5.0, to 6 for 0.4.0, and to 5 for 0.3.0 or for that release's default, a
+    `parts-` model. The manual's page on older models and versions lists what each revision
+    keeps."""
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()

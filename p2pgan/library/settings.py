@@ -748,9 +748,10 @@ class Settings(TypedDict, total=False):
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
     revision: int
-    """Selects the behavior of the version that began a stored run. Set it to 6 to pair a node with
-    one of release 0.4.0, and to 5 for 0.3.0 or for that release's default, a `parts-` model. The
-    manual's page on older models and versions lists what each revision keeps."""
+    """Selects the behavior of the version that began a stored run. Set it to 7 to pair a node with
+    one of release 0.5.0, to 6 for 0.4.0, and to 5 for 0.3.0 or for that release's default, a
+    `parts-` model. The manual's page on older models and versions lists what each revision
+    keeps."""
     train: TrainSettings
     exchange: ExchangeSettings
     swap: SwapSettings

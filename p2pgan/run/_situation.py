@@ -137,6 +137,7 @@ class Situation:
             "revision 5": config.revision > 4,
             "revision 6": config.revision > 5,
             "revision 7": config.revision > 6,
+            "revision 8": config.revision > 7,
             "single network": is_alone,
             "built-in GAN": not is_own and not is_alone,
             "own code": is_own,
