@@ -3,7 +3,7 @@
 from typing import Any
 
 from p2pgan import optional
-from p2pgan.protocol.gossip._paired_peer import peer_kind
+from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import NodeSettings, PeerSettings
 
@@ -11,7 +11,7 @@ from p2pgan.protocol.settings import NodeSettings, PeerSettings
 def machine_of(settings: NodeSettings) -> Machine:
     """Creates the protocol state machine (peer, coordinator or worker) that `settings` describe."""
     if isinstance(settings, PeerSettings):
-        kind: Any = peer_kind(settings)
+        kind: Any = PeerMachine
     else:
         kind = optional.coordinator_machines.kind_of(settings)
     if settings.common is not None:

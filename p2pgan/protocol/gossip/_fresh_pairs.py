@@ -18,10 +18,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._pace import SLACK, Pace
-from p2pgan.protocol.gossip._progress import ROUND, Lag, discount
+from p2pgan.protocol.gossip._progress import ROUND, Lag, discount, lag_warning, unsent_warning
 from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Strategy
 from p2pgan.protocol.instructions import CancelTimer, Forget, Mix, Send, SetTimer
 from p2pgan.protocol.links.neighborhood import Neighborhood
@@ -67,6 +68,9 @@ _BACKOFF_MAX: Final = 32
 
 _ALONE_MEETINGS: Final = 3
 """After so many meetings without a merge, a node trains alone, and makes half the progress."""
+
+_ROUNDS_TO_MEET: Final = 8
+"""In a run of fewer rounds, a healthy node may have had no partner."""
 
 _TIMES_MAX: Final = 10.0
 """The most times that a partner's images count more than the node's own, against false claims."""
@@ -156,6 +160,13 @@ class FreshPairs(Strategy):
         """The usual time of a transfer on the node's slowest link; 0 if none is known."""
         return max([0.0, *(min(one.transfers_s, default=0.0) for one in self._partners.values())])
 
+    @property
+    def rounds_over(self) -> int:
+        return self.round - 1
+
+    def begin(self, rounds: int) -> None:
+        self.round = rounds
+
     def trained(self, iterations: int) -> None:
         """Adds a round of this length to the progress of the node's networks."""
         whole = self._pace.agreed.length * (_WHOLE_SHARE if self._pace.limit.is_set else 1)
@@ -166,6 +177,11 @@ class FreshPairs(Strategy):
         self.lag.trained += self.progress[0] - before
 
     # -- meetings ----------------------------------------------------------------------------------
+
+    def is_due(self, ready: Sequence[str], *, is_news: bool) -> bool:
+        """A meeting is due after every round, and counts as missed if the partner is absent."""
+        del ready, is_news
+        return True
 
     def send(self, ready: Sequence[str], round: int) -> None:
         del ready
@@ -475,7 +491,7 @@ class FreshPairs(Strategy):
 
     def refused(self, out: Outgoing, reason: str) -> None:
         """Gives up a transfer if the partner had stopped waiting, and so sends nothing."""
-        transfer = self._transfers.get(self._key(out))
+        transfer = self._transfers.get(self._key(out)) if out.purpose == "mix" else None
         if transfer is not None and transfer.exchange == out.exchange and reason == "late":
             self._give_up(self._key(out))
 
@@ -488,6 +504,22 @@ class FreshPairs(Strategy):
             self._give_up((peer, group))
             self._partners.pop((peer, group), None)
 
+    def left(self, peer: str) -> None:
+        self.lost(peer)
+
+    # -- checkpoints -------------------------------------------------------------------------------
+
+    def remembered(self, state: PeerState) -> PeerState:
+        return replace(state, progress=self.progress[0])
+
+    def recall(self, state: PeerState) -> None:
+        self.round, self.progress = state.round, [state.progress or 0] * len(self.progress)
+        # The lag is not saved, so the node counts as in step at its checkpoint.
+        self.lag.trained = state.progress or 0
+        self.lag.merged(0, self._pace.used_s)
+        if not self._pace.limit.is_set:  # it may have stopped within a round
+            self.trained(max(0, state.iterations - state.round * self.settings.exchange_every))
+
     # -- the end -----------------------------------------------------------------------------------
 
     def finish(self) -> None:
@@ -495,6 +527,15 @@ class FreshPairs(Strategy):
             if partner.offer is not None and _waits(partner.offer):
                 self._send_away(key)
         self.let_go(now=False)
+
+    def warnings(self, rounds: int, lead: int | None) -> list[str]:
+        """Judges a node that has finished. `lead` is the progress that the last mean has shown."""
+        own, limit, us = self.progress[0], self._pace.limit, [self.core.us.node]
+        if limit.is_set and self.lag.is_lasting(own, own if lead is None else lead, limit.limit_s):
+            return [lag_warning(us)]
+        is_due = limit.is_set or rounds >= _ROUNDS_TO_MEET
+        is_alone = self.neighborhood.links and not self.lag.has_merged
+        return [unsent_warning(us)] if is_due and is_alone else []
 
     def let_go(self, *, now: bool) -> None:
         del now

@@ -28,6 +28,9 @@ from p2pgan.record import schema
 from p2pgan.text.wording import names_text
 from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 
+OF_THE_MEAN: Final = ("average", "adopt")
+"""The purposes of the networks that travel toward the root of the last mean, and back."""
+
 _ASK_S: Final = 2.0
 """The interval at which a node asks the neighbors that it waits for. They answer at once."""
 
@@ -285,6 +288,9 @@ class LastMean:
 
     def end(self) -> None:
         self.is_over, self.round = True, 1
+
+    def let_go(self) -> None:
+        self.held = None
 
     @property
     def failure(self) -> str:

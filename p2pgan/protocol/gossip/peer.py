@@ -6,9 +6,11 @@ checkpoint may interrupt a round, which then continues. A newcomer first fetches
 networks.
 
 When its iterations or its time are over, it scores, takes any last step, saves and leaves.
-`phases.TRANSITIONS` is its transition table, and `_paired_peer.py` adapts it to pairs.
+`phases.TRANSITIONS` is its transition table. The peer holds two parts: its exchange, which is a
+`Strategy`, and its last step, which is played in rounds (`LastStep`) or along a tree (`LastMean`).
 """
 
+import math
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
@@ -21,7 +23,8 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip._last_mean import LastMean
+from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
+from p2pgan.protocol.gossip._last_mean import OF_THE_MEAN, LastMean
 from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.gossip._progress import unsent_warning
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
@@ -30,7 +33,16 @@ from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, OwnPush, Push, Strategy
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
-from p2pgan.protocol.messages import MAX_COUNT, Elapsed, Fetch, Message, News, Readiness
+from p2pgan.protocol.messages import (
+    MAX_COUNT,
+    Branch,
+    Elapsed,
+    Fetch,
+    Message,
+    News,
+    Offer,
+    Readiness,
+)
 from p2pgan.protocol.phases import TRANSITIONS, Cause, Phase
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.statistics import ScoreStatistics
@@ -63,15 +75,18 @@ class PeerMachine(Machine):
 
     TRANSITIONS = TRANSITIONS
 
-    __slots__ = ("_asked", "_gifts", "_has_trained", "_is_cut", "_is_due", "_last", "_last_scores",
-                 "_last_step", "_mixing", "_pace", "_patience", "_round_end", "_settings", "_trade",
-                 "_trained", "_trained_at_s", "_wants_pause", "_wants_scores")  # fmt: skip
+    __slots__ = ("_asked", "_gifts", "_has_diverged", "_has_exchanged", "_has_trained", "_is_cut",
+                 "_is_due", "_last", "_last_scores", "_last_step", "_mean", "_mixing", "_pace",
+                 "_patience", "_round_end", "_settings", "_trade", "_trained", "_trained_at_s",
+                 "_wants_pause", "_wants_scores")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
         super().__init__(settings, settings)
         self._settings, self._pace = settings, Pace(settings)
         self._last_step: optional.last_step_machine.LastStep | None = None
         """The last step, if it is played in rounds."""
+        self._mean: LastMean | None = None
+        """The last step, if it is the exact mean."""
         self._last = self._new_last_step() if settings.last_step else None
         """The last step of either kind."""
         self._trade = self._new_strategy()
@@ -81,6 +96,9 @@ class PeerMachine(Machine):
         self._gifts = Gifts(self._core, self._neighborhood, self._exchanges, is_wanted=is_new)
         self._has_trained = False
         """Whether there are trained networks to give to a newcomer."""
+        self._has_diverged = False
+        self._has_exchanged = False
+        """Whether the current round's exchange has begun. Late networks are merged before it."""
         self._is_due = False
         """Whether a round of the last step is due but waits for running work."""
         self._asked = 0
@@ -98,12 +116,17 @@ class PeerMachine(Machine):
             self._restore(decoded(settings.state, PeerState))
 
     def _new_strategy(self) -> Strategy:
-        settings = self._settings
+        settings, links = self._settings, (self._neighborhood, self._exchanges)
+        if settings.pairing is not None:
+            return FreshPairs(self._core, settings, *links, self._pace)
         kind = STRATEGIES[settings.exchange] if settings.own is None else OwnPush
-        return kind(self._core, settings, self._neighborhood, self._exchanges)
+        return kind(self._core, settings, *links)
 
     def _new_last_step(self) -> "optional.last_step_machine.LastStep | LastMean":
-        links = self._neighborhood, self._exchanges
+        step, links = self._settings.last_step, (self._neighborhood, self._exchanges)
+        if step is not None and self._settings.has_last_mean:
+            self._mean = LastMean(self._core, step, *links)
+            return self._mean
         self._last_step = optional.last_step_machine.LastStep(self._core, self._settings, *links)
         if self._attachment is not None:
             self._last_step.rows = self._attachment.membership.rows
@@ -154,6 +177,8 @@ class PeerMachine(Machine):
         self._gathered_if_settled()
         self._mix_if_swapped()
         self._begin_if_settled()
+        if self._mean is not None and self.phase is Phase.CONCLUDING:
+            self._go_on_concluding()
 
     def _gathered_if_settled(self) -> None:
         waits = self.phase is Phase.GATHERING and not self._gifts.is_wanted
@@ -180,6 +205,7 @@ class PeerMachine(Machine):
     def _begin(self) -> None:
         """Starts training, or scores at once if the iterations are already complete."""
         self._gifts.end()
+        self._trade.begin(self._round)
         self._pace.begin(self._core.now)
         if self._attachment is not None:
             self._attachment.begin()
@@ -233,8 +259,11 @@ class PeerMachine(Machine):
 
     def _warnings(self) -> list[str]:
         settings = self._settings
-        pushes = settings.groups and settings.pairing is None and self._neighborhood.links
-        if not (pushes and self._pace.is_out_of_time and self._reason == "finished"):
+        if self._reason != "finished":
+            return []
+        if isinstance(self._trade, FreshPairs):
+            return self._trade.warnings(self._round, self._mean.lead if self._mean else None)
+        if not (settings.groups and self._neighborhood.links and self._pace.is_out_of_time):
             return []
         # Gifts and shared statistics count as sent too, but only a whole round is pushed.
         has_no_round = self._iterations < settings.exchange_every and self._last is None
@@ -342,10 +371,21 @@ class PeerMachine(Machine):
             self._trained = msgspec.structs.replace(self._trained, is_news=False)
         self._trained_at_s = self._core.now
         self._pace.trained(self._trained.iterations, self._trained.train_s)
-        self._round_trained()
+        self._has_diverged, self._has_exchanged = self._trained.loss_g == math.inf, False
+        self._trade.trained(self._trained.iterations)
+        if late := self._trade.take_late():
+            self._enter(Cause.TRAINED)
+            self._mix(late)
+        else:
+            self._exchange()
 
-    def _round_trained(self) -> None:
-        self._exchange()
+    def _exchange(self) -> None:
+        """Sends this node's networks to neighbors after a round, and merges theirs when it can."""
+        self._has_exchanged, ready = True, self._neighborhood.ready()
+        if self._settings.groups and not self._reason:
+            self._lonely_rounds += not ready
+            if self._trade.is_due(ready, is_news=self._trained.is_news):
+                self._trade.send(ready, self._next_round())
         if self._trade.is_waiting:
             self._enter(Cause.SWAP_DUE)
         else:
@@ -360,6 +400,7 @@ class PeerMachine(Machine):
         self._mix_if_swapped()
 
     def _mix_arrivals(self, cause: Cause) -> None:
+        self._round = max(self._round, self._trade.rounds_over)
         self._enter(cause)
         self._lonely_rounds += self._trade.is_alone
         self._mix(self._trade.take(self._next_round()))
@@ -389,14 +430,6 @@ class PeerMachine(Machine):
         else:
             self._begin()
 
-    def _exchange(self) -> None:
-        """Sends this node's weights to neighbors after a round, unless they have barely changed."""
-        ready = self._neighborhood.ready()
-        if self._settings.groups and not ready:
-            self._lonely_rounds += 1
-        if self._settings.groups and ready and self._trained.is_news:
-            self._trade.send(ready, self._next_round())
-
     def _mix(self, mix: do.Mix | None) -> None:
         self._mixing = mix
         if mix is not None:
@@ -414,12 +447,12 @@ class PeerMachine(Machine):
             self._exchanges.mixed(arrival, weight=weight, round=self._next_round(), base=base)
         if self.phase is Phase.CONCLUDING:
             self._go_on_concluding()
-        else:
-            self._round_mixed(mix)
-
-    def _round_mixed(self, mix: do.Mix) -> None:
+            return
         self._trade.mixed(mix)
-        self._finish_round()
+        if self._has_exchanged:
+            self._finish_round()
+        else:
+            self._exchange()
 
     def _finish_round(self) -> None:
         self._round, self._round_end = self._round + 1, None
@@ -450,11 +483,14 @@ class PeerMachine(Machine):
 
     def _end_training(self) -> None:
         self._trade.finish()
-        self._score()
+        if self._mean is None:
+            self._score()
+        else:
+            self._keep()  # a failure in the last step must not lose the training
 
     def _ends_early(self) -> bool:
         """Returns whether a last step follows although the iterations are not complete."""
-        return self._pace.is_out_of_time
+        return self._pace.is_out_of_time or (self._mean is not None and self._patience.is_over)
 
     def _score(self) -> None:
         self._wants_scores = False
@@ -469,7 +505,10 @@ class PeerMachine(Machine):
             self._train(cause)
 
     def _kept(self) -> None:
-        self._train(Cause.KEPT)
+        if self._mean is not None and self._is_finished():
+            self._score()
+        else:
+            self._train(Cause.KEPT)
 
     def _save_soon(self) -> None:
         if self.phase is Phase.PAUSED:
@@ -478,7 +517,10 @@ class PeerMachine(Machine):
             self._cut()
 
     def _scoring_done(self, event: ev.ScoringDone) -> None:
-        last = self._last
+        last, mean = self._last, self._mean
+        if mean is not None and mean.is_over and mean.failure and not self._reason:
+            self._failure = mean.failure
+            self._hint = "check the links, and start all nodes again with `--resume`"
         after = last.settings.name if last is not None and last.is_over else None
         round_ = self._round + (last.round if last is not None else 0)
         self._last_scores = ScoreStatistics.of(event, round=round_, iterations=self._iterations)
@@ -509,10 +551,17 @@ class PeerMachine(Machine):
     # -- the last step -----------------------------------------------------------------------------
 
     def _settle(self) -> None:
-        assert self._last_step is not None
         self._enter(Cause.LAST_STEP)
-        self._last_step.settle()
-        self._begin_if_settled()
+        if self._last_step is not None:
+            self._last_step.settle()
+            self._begin_if_settled()
+            return
+        assert self._mean is not None
+        assert isinstance(self._trade, FreshPairs)
+        self._enter(Cause.BEGUN)
+        progress = None if self._has_diverged else self._trade.progress[0]
+        self._mean.begin(progress, self.used_s(self._core.now), self._trade.slowest_transfer_s)
+        self._end_round_of_last_step()
 
     def _begin_if_settled(self) -> None:
         last = self._last_step
@@ -535,18 +584,30 @@ class PeerMachine(Machine):
         last = self._settings.last_step
         assert last is not None
         is_paced = last.is_paced or self._settings.is_paced
-        if is_paced and any(map(self._exchanges.is_sending, last.groups)):
+        if self._mean is not None:
+            self._set_timer(ROUND_TIMER, last.round_s)
+            self._go_on_concluding()
+        elif is_paced and any(map(self._exchanges.is_sending, last.groups)):
             self._set_timer(ROUND_TIMER, last.round_s)
         else:
             self._is_due = True
             self._go_on_concluding()
 
     def _go_on_concluding(self) -> None:
-        """Advances the vote or averaging that follows training, as far as running jobs allow.
+        """Advances the last step as far as running jobs allow, and ends it if that is due."""
+        if self._mean is not None:
+            self._advance_mean(self._mean)
+        else:
+            self._advance_rounds()
 
-        It scores the next candidate model, and starts the next round or ends the step if that is
-        due.
-        """
+    def _advance_mean(self, mean: LastMean) -> None:
+        if self._mixing is None and not self._reason:
+            self._mix(mean.advance(self._next_round()))
+        if self._mixing is None and (self._reason or mean.is_over):
+            self._conclude()
+
+    def _advance_rounds(self) -> None:
+        """Scores the next candidate model, and starts the next round if that is due."""
         last = self._last_step
         assert last is not None
         if not self._reason:
@@ -607,7 +668,7 @@ class PeerMachine(Machine):
 
     def _peer_state(self) -> PeerState:
         exchanges, pace = self._exchanges, self._pace
-        return PeerState(
+        state = PeerState(
             round=self._round,
             iterations=self._iterations,
             clock=self._core.clock,
@@ -618,6 +679,7 @@ class PeerMachine(Machine):
             decided=exchanges.decided,
             used_s=pace.used_s if pace.limit.is_set else msgspec.UNSET,
         )
+        return self._trade.remembered(state)
 
     def _restore(self, state: PeerState) -> None:
         settings = self._settings
@@ -644,6 +706,7 @@ class PeerMachine(Machine):
         if settings.weighting is not None:
             settings.weighting.recall(state.weight)
         self._exchanges.recall(state.sent, state.met, state.decided)
+        self._trade.recall(state)
 
     # -- shutdown and peers ------------------------------------------------------------------------
 
@@ -657,6 +720,8 @@ class PeerMachine(Machine):
         self._trade.let_go(now=self.phase is Phase.CLOSED)
         if self._last_step is not None:
             self._last_step.discard("finished")
+        if self._mean is not None:
+            self._mean.let_go()
 
     def _is_away(self) -> bool:
         return bool(self._reason) or self._wants_pause or self._is_finished()
@@ -670,6 +735,13 @@ class PeerMachine(Machine):
             return True
         if isinstance(message, Readiness):
             return self._trade.hear(link, message, is_away=self._is_away())
+        if isinstance(message, Offer) and isinstance(self._trade, FreshPairs):
+            is_busy = self.phase is Phase.SCORING and self._pace.limit.is_set
+            return self._trade.offered(link.peer, message, is_away=is_busy or self._is_away())
+        if isinstance(message, Branch) and self._mean is not None:
+            is_held_up = self.phase is Phase.PAUSED or self._is_degraded
+            self._mean.hear(link.peer, message, answers=not is_held_up)
+            return True
         last = self._last_step
         return last is not None and isinstance(message, News) and last.hear(link, message)
 
@@ -687,13 +759,18 @@ class PeerMachine(Machine):
             self._gifts.welcomed()
         if self._last_step is not None:
             self._last_step.greeted(link)
+        if self._mean is not None:
+            self._mean.welcomed(link.peer)
 
     def _left(self, link: Link) -> None:
         if self._last_step is not None:
             self._last_step.trained((link.peer,))
+        self._trade.left(link.peer)
 
     def _lost(self, peer: str) -> None:
         self._trade.lost(peer)
+        if self._mean is not None:
+            self._mean.lost(peer)
 
     def _spoiled(self, link: Link, reason: str) -> None:
         del reason
@@ -709,6 +786,10 @@ class PeerMachine(Machine):
         if arrival.purpose == "gift":
             is_due = self.phase is Phase.GATHERING and not self._reason
             return self._gifts.unwanted(arrival) if is_due else "not_asked"
+        if self._mean is not None and arrival.purpose in OF_THE_MEAN:
+            return self._mean.unwanted(arrival)
+        if self._settings.pairing is not None and arrival.purpose == "mix":
+            return self._trade.unwanted(arrival)
         if arrival.purpose not in KEPT:
             return ""
         if self.phase is Phase.SWAPPING:  # a swap in progress is completed first
@@ -719,16 +800,22 @@ class PeerMachine(Machine):
 
     def _accepted(self, out: Outgoing) -> None:
         self._trade.accepted(out)
+        if self._mean is not None and out.purpose in OF_THE_MEAN:
+            self._mean.answered(out, "")
 
     def _returned(self, out: Outgoing, reason: str) -> None:
-        del reason
-        self._trade.returned(out)
+        self._trade.refused(out, reason)
+        if self._mean is not None and out.purpose in OF_THE_MEAN:
+            self._mean.answered(out, reason or "refused")
 
     def _take(self, arrival: Arrival, link: Link) -> None:
         del link
         if arrival.purpose == "gift":
             self._enter(Cause.GIVEN)
             self._gifts.take(arrival)
+            return
+        if self._mean is not None and arrival.purpose in OF_THE_MEAN:
+            self._mean.keep(arrival, self._next_round())
             return
         if arrival.purpose not in ("judge", "adopt"):
             self._trade.keep(arrival)

@@ -8,6 +8,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._lanes import Lanes
@@ -36,7 +37,8 @@ class Held(NamedTuple):
 class Strategy(ABC):
     """Base class of the ways in which a gossip node exchanges weights with its neighbors.
 
-    After each round of training, the node calls `send`, `take`, `mixed` and `go_on` in that order.
+    After each round of training, the node calls `trained`, `take_late`, `send`, `take`, `mixed` and
+    `go_on` in that order.
     """
 
     __slots__ = ("core", "exchanges", "neighborhood", "settings")
@@ -58,10 +60,30 @@ class Strategy(ABC):
         assert {*peers} <= {*ready}, f"the draw chose {peers}, some of whom are not ready"
         return peers
 
+    def begin(self, rounds: int) -> None:
+        """Called when training begins, after so many `rounds` that are over already."""
+        del rounds
+
+    def trained(self, iterations: int) -> None:
+        """Called when a round of this length has been trained."""
+        del iterations
+
+    def take_late(self) -> Mix | None:
+        """Returns any merge that must come before the node sends its networks."""
+        return None
+
+    def is_due(self, ready: Sequence[str], *, is_news: bool) -> bool:
+        """Returns whether to `send` after a round. Networks that barely changed are no news."""
+        return bool(ready) and is_news
+
     def send(self, ready: Sequence[str], round: int) -> None:
-        """Sends weights after a round of training. `ready` lists the connected peers and is not
-        empty."""
+        """Sends weights after a round of training. `ready` lists the connected peers."""
         del ready, round
+
+    @property
+    def rounds_over(self) -> int:
+        """The rounds that are over before the current one, if the node may skip some."""
+        return 0
 
     @property
     def held(self) -> Held:
@@ -137,6 +159,15 @@ class Strategy(ABC):
         """Called when a peer refuses the weights that this node sent."""
         del out
 
+    def refused(self, out: Outgoing, reason: str) -> None:
+        """Does what `returned` does, knowing the reason."""
+        del reason
+        self.returned(out)
+
+    def left(self, peer: str) -> None:
+        """Called when a peer announces that it is about to stop."""
+        del peer
+
     def welcomed(self, link: Link) -> None:
         """Called when a peer accepts this node's handshake, also after a reconnection."""
         del link
@@ -157,6 +188,14 @@ class Strategy(ABC):
         """Drops received weights at shutdown. With `now`, also stops
         waiting for acknowledgments."""
         del now
+
+    def remembered(self, state: PeerState) -> PeerState:
+        """Returns the node's state for a checkpoint, with that of the strategy."""
+        return state
+
+    def recall(self, state: PeerState) -> None:
+        """Restores what `remembered` has added."""
+        del state
 
     def held_bytes(self) -> int:
         """Returns the size in bytes of the received weights that the strategy itself is holding."""
