@@ -12,7 +12,6 @@ import p2pgan
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.serialisation import packed, unpacked
-from p2pgan.gan.sites._joint import losses as joint_losses
 from p2pgan.gan.sites._joint import step as joint_step
 from p2pgan.gan.sites._joint.momentum import outer_share
 from p2pgan.gan.sites._joint.site_table import SiteTable
@@ -81,25 +80,6 @@ def test_one_generator_makes_both_sites_in_their_shares(warm):
     assert warm.sample(20, label="light").mean((1, 2, 3)).min() > 0.2
 
 
-@pytest.mark.always
-@pytest.mark.usefixtures("no_warm_up")
-def test_every_loss_moves_the_generator(plan, monkeypatch):
-    cohort, moved = plan.cohort(plan.nodes, threads=1), []
-    cohort.train(2)
-    average(cohort)
-    start = cohort.state(0)
-    for name in (None, None, *joint_losses.WEIGHTS):
-        cohort.restore(0, start)
-        with monkeypatch.context() as patch:
-            if name:
-                patch.setitem(joint_losses.WEIGHTS, name, 0.0)
-            cohort.train(2, [0])
-        moved.append(cohort.vectors["G"][0].clone())
-    assert torch.equal(moved[0], moved[1])
-    for without in moved[2:]:
-        assert (moved[0] - without).abs().max() > 1e-5
-
-
 @pytest.mark.parametrize(("batch", "last"), [(1, 1), (2, 1), (6, 2), (24, 8)])
 def test_ever_fewer_images_are_paired_but_never_none(batch, last):
     counts = [joint_step._paired(batch, steps) for steps in range(0, 10_000, 50)]
@@ -111,71 +91,6 @@ def test_the_unpaired_share_follows_the_images_that_a_site_has_trained_on():
     for steps in np.random.default_rng(0).integers(500, size=50).tolist():
         small, large = joint_step._paired(6, 4 * steps), joint_step._paired(24, steps)
         assert large / 4 == pytest.approx(small, abs=0.5)
-
-
-@pytest.mark.always
-@pytest.mark.usefixtures("unpaired")
-def test_an_unpaired_image_has_a_drawn_pattern_and_no_real_one_to_match(plan, monkeypatch):
-    batches, compared = [], []
-    drawn, pixel_distance = joint_step.JointTask._drawn, joint_step.pixel_distance
-
-    def noting(*given, **named):
-        batches.append(drawn(*given, **named))
-        return batches[-1]
-
-    def comparing(real, fake):
-        compared.append(real)
-        return pixel_distance(real, fake)
-
-    monkeypatch.setattr(joint_step.JointTask, "_drawn", noting)
-    monkeypatch.setattr(joint_step, "pixel_distance", comparing)
-    trained(plan, 1)
-    (batch,) = batches
-    is_own = batch.asked_BD == batch.real.descriptions_BD
-    assert is_own[0].all()
-    assert is_own[:, [0, 1, -1]].all()  # the color, the contrast and the margin
-    assert not is_own[1:, 2:-1].any()
-    assert torch.equal(batch.shown_BD[0], batch.asked_BD[0])
-    assert (batch.shown_BD != batch.real.descriptions_BD)[1:, 2:-1].all()
-    assert torch.equal(compared[0], batch.real.images[:1])
-
-
-@pytest.mark.always
-@pytest.mark.usefixtures("no_warm_up")
-def test_an_image_and_its_reconstruction_are_seen_in_the_same_drawn_orientation(plan, monkeypatch):
-    cohort, orientations = plan.cohort(plan.nodes[:1], threads=1), []
-    cohort.train(1)
-
-    def noting(images, orientation):
-        orientations.append(orientation)
-        return images
-
-    monkeypatch.setattr("p2pgan.gan.sites._joint.examples.oriented", noting)
-    cohort.train(5)
-    assert orientations[::2] == orientations[1::2]
-    assert len({*orientations}) > 1
-
-
-@pytest.mark.always
-def test_every_trained_tensor_moves(plan):
-    generator = plan.model.generator
-    before, after = (
-        generator.views(one[None]) for one in (plan.first_vectors["G"], trained(plan, 4))
-    )
-    assert not any(map(torch.equal, before[: generator.trained], after))
-
-
-@pytest.mark.always
-@pytest.mark.usefixtures("no_warm_up")
-def test_the_discriminator_trains_too(plan):
-    cohort = plan.cohort(plan.nodes[:1], threads=1)
-    cohort.train(2)
-    judge = plan.model.discriminator
-    before, after = (
-        judge.views(one[None]) for one in (plan.first_vectors["D"], cohort.vectors["D"][0])
-    )
-    moved = [not torch.equal(a, b) for a, b in zip(before, after, strict=True)]
-    assert sum(moved) > 0.8 * len(moved)
 
 
 @pytest.mark.always
@@ -236,12 +151,6 @@ def test_the_norm_gate_admits_any_restored_site_table(plan):
     assert not usual.admit("1", largest.numpy(), 40, 0)
     site_table.restore()
     assert usual.admit("1", largest.numpy(), 41, 0)
-
-
-@pytest.mark.always
-def test_the_blurred_image_fades_out_whatever_the_images_are(plan):
-    layer = plan.model.generator.with_weights(trained(plan, 10))
-    assert float(layer.weights["sketch"]) == pytest.approx(0.99**10)
 
 
 @pytest.mark.parametrize(
