@@ -25,6 +25,9 @@ _TIMEOUTS: Final = 2.2
 _REMEMBERED_S: Final = 300.0
 """How long a silent hub is not asked again, so that a command waits for it only once."""
 
+_BUSY_TIMEOUTS: Final = 30
+"""For how many timeouts in all the client may pause because the hub says that it is busy."""
+
 _PROGRESS_S, _POLL_S = 20.0, 0.05
 _ATTEMPTS: Final = 5
 _BYTES_MAX: Final = 2**30
@@ -89,6 +92,8 @@ class _Download:
         self._is_given_up = False
         self._is_busy = False
         """Whether the hub has last answered with an error, after which the client pauses."""
+        self._pause_s = 0
+        """The pause that the hub has then asked for."""
 
     def complete(self, repository: str) -> None:
         """Returns once the file is in the cache, or raises `UnavailableError` or `OSError`."""
@@ -107,12 +112,15 @@ class _Download:
             raise self._error
 
     def _watch(self, thread: threading.Thread) -> None:
-        heard_s = told_s = time.monotonic()
-        seen = None
+        heard_s = told_s = now_s = time.monotonic()
+        seen, busy_s = None, 0.0
         while thread.is_alive():
-            now_s = time.monotonic()
+            before_s, now_s = now_s, time.monotonic()
             if self._is_busy:
                 self._part.touch()
+                busy_s += now_s - before_s
+            if max(busy_s, self._pause_s) > _BUSY_TIMEOUTS * self._timeout_s:
+                raise UnavailableError(f"{self._host} says that it is busy", "try again later")
             with suppress(FileNotFoundError):
                 stat = self._part.stat()
                 if seen != (stat.st_size, stat.st_mtime_ns):
@@ -203,6 +211,8 @@ class _Download:
 
     def _note(self, response: Any) -> None:
         self._is_busy = response.is_error
+        pause = response.headers.get("Retry-After", "") if response.is_error else ""
+        self._pause_s = int(pause[:9]) if pause.isdecimal() else 0
 
 
 def _first_sentence(error: Exception) -> str:
