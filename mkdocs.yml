@@ -62,6 +62,7 @@ nav:
       - results/performance.md
   - Reference:
       - reference/commands.md
+      - reference/outcome.md
       - reference/python.md
       - reference/configuration.md
       - reference/defaults.md

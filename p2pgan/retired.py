@@ -7,6 +7,7 @@ from typing import Any
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
 from p2pgan.config.run import RunConfig
+from p2pgan.daemon.startup import NodePlan, earlier_records
 from p2pgan.data.images import _labels
 from p2pgan.data.images._rules import changed_rules
 from p2pgan.data.images.tree import ImageEntry, ImageTree
@@ -14,6 +15,7 @@ from p2pgan.library._comparing import Planner, as_stored
 from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import Algorithm
+from p2pgan.record._outcome import MEETINGS
 from p2pgan.run import compatibility
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import Say
@@ -95,3 +97,8 @@ def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], Imag
         described = _labels.with_tables(tree, (), notes)
     pairs = zip(tree.files, described.files, strict=True)
     return {after.inside: after for before, after in pairs if after is not before} or None
+
+
+def had_met(plan: NodePlan) -> bool:
+    """Returns whether a daemon was in contact with a peer before it was restarted."""
+    return any(isinstance(record.body, MEETINGS) for record in earlier_records(plan))

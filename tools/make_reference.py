@@ -83,12 +83,11 @@ stdout, while progress and warnings go to stderr. `topology` is an older name fo
 A command exits with one of these statuses:
 
 - 0: It succeeded, or `node start` saved and left after SIGTERM or Ctrl-C.
-- 1: A value was bad or the command failed, and stderr says why. This includes a generator that has
-  diverged, and in `train` or a study one that has collapsed.
+- 1: A value was bad or the command failed, and stderr says why. This includes a run whose
+  [outcome](outcome.md) is `failed`, as when its generator has diverged.
 - 2: A command, option or argument is unknown or missing.
-- 3: `node start` finished without ever meeting a neighbor. A node with its own images also exits
-  with 3 if one of its neighbors never came or left early, or if a restarted site has trained too
-  little. `audit --fail-on` does so on that verdict.
+- 3: A run is `incomplete`: a node never met a neighbor, or the result lacks a site's own images.
+  `audit --fail-on` exits with 3 on that verdict.
 - 130: `train`, `simulate`, `compare` or `up` saved and stopped after SIGTERM or Ctrl-C, or a second
   Ctrl-C ended `node start` without saving.
 """

@@ -3,10 +3,12 @@
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
+import msgspec
 import typer
 
 from p2pgan.cli.completion import assignments, values_of
@@ -21,7 +23,9 @@ from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.library.grids import DEFAULTS as DEFAULTS
 from p2pgan.library.grids import SEEDS_MAX as SEEDS_MAX
 from p2pgan.library.grids import GivenAxes, base_of, grid_from
+from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.numbers import GROUPED, ambiguous
+from p2pgan.text.wording import count_text, names_text
 
 if TYPE_CHECKING:
     from p2pgan.comparison._design import Design
@@ -153,6 +157,25 @@ def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
         sys.stdout.write(results.json)
     else:
         typer.echo("\n".join([results.overview, *map(str, results.paths)]))
+    typer.echo("\n".join(map(printable, _outcome_lines(directory))), err=json)
+
+
+def _outcome_lines(directory: "ComparisonDirectory") -> list[str]:
+    """Returns how the runs have ended. A failed run is a result, and fails no comparison."""
+    from p2pgan.inspect._stored_outcome import outcome_in
+
+    runs: dict[str, list[str]] = {}
+    for cell in directory.read().cells:
+        state = "missing"
+        with suppress(P2PGanError, msgspec.ValidationError):
+            state = outcome_in(directory.run(cell).read_summary()).state
+        runs.setdefault(state, []).append(cell.run)
+    finished = (
+        f"{len(runs.get('finished', ()))} of {count_text(sum(map(len, runs.values())), 'run')}"
+    )
+    others = (f"; {state}: {names_text(runs[state])}" for state in runs if state != "finished")
+    following = f"next: p2pgan dashboard {shell_word(directory.path)}"
+    return ["", f"outcome: {finished} finished{''.join(others)}", following]
 
 
 def _unfinished(failed: int, directory: "ComparisonDirectory") -> P2PGanError:

@@ -3,7 +3,7 @@
 import os
 import signal
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -12,7 +12,7 @@ import typer
 
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.terminal import say
-from p2pgan.text.escaping import shell_word
+from p2pgan.text.escaping import printable, shell_word
 
 
 @contextmanager
@@ -39,8 +39,30 @@ def second_interrupt_exits(command: str) -> Iterator[None]:
         on_first_interrupt.reset(token)
 
 
+def print_ending(
+    summary: Mapping[str, Any], run: Path, *, as_json: bool, more: Sequence[str] = ()
+) -> None:
+    """Prints the outcome and the next command, or else `more` commands; on stderr beside JSON."""
+    from p2pgan.config.scorers import OF_SINGLE
+    from p2pgan.inspect._named import site_names
+    from p2pgan.inspect._stored_outcome import outcome_in
+    from p2pgan.record._closing import next_command, outcome_lines, with_names
+    from p2pgan.record.rundir import RunDirectory
+
+    outcome = outcome_in(summary)
+    lines = ["", *outcome_lines(with_names(outcome, site_names(RunDirectory(run))))]
+    if more:
+        lines += ["next:", *(f"  {command}" for command in more)]
+    elif outcome.state != "interrupted":  # `exit_unless_well` then says how to continue
+        generates = summary.get("scorer") not in OF_SINGLE and summary.get("real", {}).get(
+            "samples"
+        )
+        lines.append(f"next: {next_command(outcome, run, summary['model'] if generates else '')}")
+    typer.echo("\n".join(map(printable, lines)), err=as_json)
+
+
 def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_told: bool) -> None:
-    """Exits with status 130 if the run was interrupted, and with 1 if it has no usable result.
+    """Exits with the status of the run's outcome, unless that is 0.
 
     Args:
         summary: the content of the run's `summary.json`.
@@ -48,11 +70,10 @@ def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_
         run: the run directory.
         is_told: whether to print how to resume an interrupted run.
     """
-    if summary["interrupted"]:
-        if is_told:
-            say(f"continue with: p2pgan {command} --resume {shell_word(run)}")
-        raise typer.Exit(EXIT_INTERRUPTED)
-    is_untrained = summary.get("minutes") and not summary["iterations"]
-    are_apart = (summary.get("final") or {}).get("apart")
-    if is_untrained or are_apart or "diverged" in summary.get("unusable", {}).values():
-        raise typer.Exit(1)
+    from p2pgan.inspect._stored_outcome import outcome_in
+
+    outcome = outcome_in(summary)
+    if outcome.state == "interrupted" and is_told:
+        say(f"continue with: p2pgan {command} --resume {shell_word(run)}")
+    if outcome.status:
+        raise typer.Exit(outcome.status)

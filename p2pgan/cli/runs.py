@@ -18,11 +18,10 @@ from p2pgan.text.escaping import printable, shell_word
 
 if TYPE_CHECKING:
     from p2pgan.record.rundir import RunDirectory
+    from p2pgan.record.schema import RunOutcome
 
 LATEST: Final = Path("latest")
 """Stands for the latest run, unless a file or folder has that name."""
-
-_ENDS: Final = {"finished": "finished", "stopped": "interrupted"}
 
 
 def runs(
@@ -62,6 +61,7 @@ class _Row(msgspec.Struct):
     iterations: int | None = None
     verdict: str | None = None
     fid: float | None = None
+    fingerprint: str | None = None
     loss: float | msgspec.UnsetType | None = msgspec.UNSET
 
 
@@ -70,6 +70,8 @@ def _row(run: "RunDirectory") -> _Row:
 
     If the run's files cannot be read, the row has the state `damaged`.
     """
+    from p2pgan.inspect._stored_outcome import outcome_in, outcome_of
+
     path = str(run)
     written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()
     with suppress(P2PGanError, LookupError, TypeError, msgspec.ValidationError):
@@ -77,7 +79,7 @@ def _row(run: "RunDirectory") -> _Row:
             facts = run.read_run_toml() | _logged_facts(run)
         elif run.summary.is_file():
             facts = run.read_summary()
-            facts["state"] = "interrupted" if facts["interrupted"] else "finished"
+            facts |= _outcome_facts(outcome_of(run) or outcome_in(facts))
             facts["verdict"] = facts.get("verdict", {}).get("title")
             key = metrics_of(facts.get("scorer", ""))["fid"].title.lower()
             facts[key] = facts["scores"]["fid"]["mean"] if facts["scores"] else None
@@ -91,7 +93,7 @@ def _has_only_logs(run: "RunDirectory") -> bool:
     """Returns whether a run has logs of daemons, and no summary that is as recent as they are."""
     if not set(run.event_files()) - {run.events}:
         return False
-    from p2pgan.dashboard.state.watched import is_summed_up
+    from p2pgan.record._recency import is_summed_up
 
     return not is_summed_up(run)
 
@@ -99,23 +101,24 @@ def _has_only_logs(run: "RunDirectory") -> bool:
 def _logged_facts(run: "RunDirectory") -> dict[str, Any]:
     """Returns the state, progress and score of daemons, as `logs summary` finds them."""
     from p2pgan.daemon._lock import is_locked
+    from p2pgan.inspect._stored_outcome import outcome_of
     from p2pgan.inspect.summary import read_summary
 
     summary, history = read_summary(run)
-    if is_live := any(is_locked(run, node) for node in history.seen):
-        state = "running"
-    elif {"failed", "refused", "diverged"} & {*history.ends.values()}:
-        state = "failed"
-    else:
-        state = _ENDS.get(history.standing(is_live=False), "killed")
+    is_live = any(is_locked(run, node) for node in history.seen)
+    outcome = None if is_live else outcome_of(run, history)
     verdict = history.verdict(is_live=is_live)
     score = metrics_of(summary.scorer)["fid"].title.lower()
     return {
-        "state": state,
+        **(_outcome_facts(outcome) if outcome else {"state": "running" if is_live else "killed"}),
         "iterations": summary.iterations,
         "verdict": verdict.title,
         score: verdict.fid and verdict.fid.mean,
     }
+
+
+def _outcome_facts(outcome: "RunOutcome") -> dict[str, Any]:
+    return {"state": outcome.state, "fingerprint": outcome.fingerprint}
 
 
 def _cells(row: _Row) -> tuple[object, ...]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import msgspec
 import typer
 
-from p2pgan.cli.ending import exit_unless_well, second_interrupt_exits
+from p2pgan.cli.ending import exit_unless_well, print_ending, second_interrupt_exits
 from p2pgan.cli.options import (
     RESUME_HELP,
     DataOption,
@@ -159,10 +159,12 @@ def _resume(
             json=json,
             pictures=pictures,
         )
-    elif is_first:
-        print_results(
-            run.directory, run.directory.read_summary(), as_json=json, with_pictures=False
-        )
+        return
+    summary = run.directory.read_summary()
+    if is_first:
+        print_results(run.directory, summary, as_json=json, with_pictures=False)
+        print_ending(summary, run.directory.path, as_json=json)
+    exit_unless_well(summary, "simulate", run.directory.path, is_told=False)
 
 
 def _play(
@@ -199,6 +201,7 @@ def _play(
         directory, summary = finished.directory, finished.summary
         if ranks.is_first:
             print_results(directory, summary, as_json=json, with_pictures=pictures)
+            print_ending(summary, directory.path, as_json=json)
         # If a process exited early, `torchrun` would kill the one that is still drawing.
         ranks.agree(False)
     is_told = ranks.is_first and directory.state.is_file()

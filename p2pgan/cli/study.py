@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pgan.cli._withdraw import YesOption, confirm
+from p2pgan.cli.ending import print_ending
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED, ended_by_interrupt
 from p2pgan.cli.options import RUN_OPTIONS, JsonOption, Sources, with_sources
@@ -332,8 +333,10 @@ def _run(
 ) -> None:
     with ended_by_interrupt():
         from p2pgan.daemon.process import leave_process
+        from p2pgan.inspect._stored_outcome import outcome_in
         from p2pgan.library import study
         from p2pgan.library._study_end import withdraw_end
+        from p2pgan.record._problems import warnings_of
         from p2pgan.run.images import unheard
         from p2pgan.study.site import run_site
 
@@ -358,17 +361,20 @@ def _run(
         leave_process(EXIT_INTERRUPTED)
     _print_status(study.status(path))
     summary = folder.directory.read_summary()
-    if summary["unusable"]:
-        for line in summary["warnings"]:
-            _say(f"warning: {line}")
-    if plan.model.objective is None:
-        word += _code_options(sources, ["model"])
-        typer.echo(f"\nnext:\n  p2pgan sample {word} --count 1000 --out samples")
-        typer.echo(f"  p2pgan export {word} --out generator.pt2")
-    else:
-        typer.echo(f"\nnext:\n  p2pgan logs summary {word}")
+    outcome = outcome_in(summary)
+    for line in warnings_of(
+        one for one in outcome.problems if one.code in summary["unusable"].values()
+    ):
+        _say(f"warning: {line}")
+    word += _code_options(sources, ["model"])
+    uses = [
+        f"p2pgan sample {word} --count 1000 --out samples",
+        f"p2pgan export {word} --out generator.pt2",
+    ]
+    is_gan = plan.model.objective is None
+    print_ending(summary, path, as_json=False, more=uses if is_gan else ())
     sys.stdout.flush()
-    leave_process(1 if summary["unusable"] else 0)
+    leave_process(outcome.status)
 
 
 def _say(line: str) -> None:

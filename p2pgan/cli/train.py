@@ -7,8 +7,7 @@ from typing import Annotated
 import typer
 
 from p2pgan.cli._paths import images_path
-from p2pgan.cli.ending import second_interrupt_exits
-from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.ending import exit_unless_well, print_ending, second_interrupt_exits
 from p2pgan.cli.options import (
     RUN_OPTIONS,
     JsonOption,
@@ -76,19 +75,16 @@ def train(
     print_results(directory, summary, as_json=json, with_pictures=False)
     if is_own(summary["model"]):
         run += f" --model {shell_word(sources.options.get('model') or 'FILE.py:NAME')}"
-    lines = [
-        f"{directory.path / COMPARISON}  (shows real images)",
-        "",
-        "next:",
-        f"  p2pgan sample {run} --count 1000 --out samples",
-        f"  p2pgan audit {run}",
-        f"  p2pgan export {run} --out generator.pt2",
+    commands = [
+        f"p2pgan sample {run} --count 1000 --out samples",
+        f"p2pgan audit {run}",
+        f"p2pgan export {run} --out generator.pt2",
     ]
     if summary["interrupted"]:
-        lines.append(f"  p2pgan train --resume {run}")
+        commands.append(f"p2pgan train --resume {run}")
     elif not stored_config(directory).privacy.is_on:  # a private run has spent its budget
-        lines.append(f"  p2pgan train --resume {run} --minutes 20")
+        commands.append(f"p2pgan train --resume {run} --minutes 20")
     if not json:
-        typer.echo("\n".join(map(printable, lines)))
-    if summary["interrupted"] or summary.get("unusable"):
-        raise typer.Exit(EXIT_INTERRUPTED if summary["interrupted"] else 1)
+        typer.echo(printable(f"{directory.path / COMPARISON}  (shows real images)"))
+    print_ending(summary, directory.path, as_json=json, more=commands)
+    exit_unless_well(summary, "train", directory.path, is_told=False)

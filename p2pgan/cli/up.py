@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.cli.ending import exit_unless_well
+from p2pgan.cli.ending import exit_unless_well, print_ending
 from p2pgan.cli.options import (
     RESUME_HELP,
     DataOption,
@@ -93,9 +93,8 @@ def up(
     if ended.failed and not ended.interrupted:
         names, count = ", ".join(f"`{node}`" for node in ended.failed), ended.summary["nodes"]
         typer.echo(f"p2pgan: {len(ended.failed)} of {count} nodes failed: {names}", err=True)
-        raise typer.Exit(1)
-    summary = ended.summary | {"interrupted": ended.interrupted}
-    exit_unless_well(summary, "up", ended.directory.path, is_told=True)
+    print_ending(ended.summary, ended.directory.path, as_json=json)
+    exit_unless_well(ended.summary, "up", ended.directory.path, is_told=True)
 
 
 def _config_and_directory(

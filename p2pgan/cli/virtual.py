@@ -6,7 +6,7 @@ from tempfile import TemporaryDirectory
 import typer
 from rich.console import Console
 
-from p2pgan.cli.ending import exit_unless_well
+from p2pgan.cli.ending import exit_unless_well, print_ending
 from p2pgan.cli.show import print_results
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
@@ -36,13 +36,14 @@ def run_virtual(
     If `out` is a `RunDirectory`, that run is resumed. Otherwise a new run is started.
 
     Raises:
-        typer.Exit: with status 130 if it was interrupted, or 1 if a generator has diverged.
+        typer.Exit: with the status of the run's outcome, unless that is 0.
     """
     finished = starting.run_virtual(config, out, tracking, name=name)
     pictures = with_pictures and (
         isinstance(config, Experiment) or config.virtual.train == "networks"
     )
     print_results(finished.directory, finished.summary, as_json=as_json, with_pictures=pictures)
+    print_ending(finished.summary, finished.directory.path, as_json=as_json)
     exit_unless_well(finished.summary, "simulate", finished.directory.path, is_told=True)
     return finished.directory
 

@@ -47,6 +47,12 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
     """Size limit in MB of the recording of a node's protocol events that `p2pgan logs replay`
     reads; 0: no recording. A busy node writes about 1 MB a minute."""
 
+    may_differ: Annotated[tuple[str, ...], LATER] = ()
+    """Settings or tables, such as `train.learning_rate_g`, in which this node's neighbors may
+    differ from it on purpose. Both ends of a link need them."""
+    inherit: Annotated[bool, LATER] = False
+    """Whether a node that starts in an empty folder may take the result of a run that its neighbors
+    have finished. It always catches up with a run that is still training."""
     readers: tuple[str, ...] = ()
     """Ids of the key holders who may fetch this node's log (`p2pgan logs fetch`); `*`: everyone who
     may connect; empty: nobody. Logged losses reveal more about the data than the networks do."""

@@ -129,7 +129,7 @@ def told_settings(config: RunConfig) -> str:
     """
     tables = to_tables(without_places(config))
     _drop_unset(tables, config, ADDED)
-    for key in ("defaults", "revision", "site"):
+    for key in ("site",) if config.revision > 7 else ("site", "defaults", "revision"):
         del tables[key]
     if (config.revision > 6 or config.site.aspect) and (form := form_to_tell(config.site)):
         tables["site"] = form

@@ -25,6 +25,7 @@ _PURPOSES: Final = {
     Phase.SWAPPING: "to exchange networks",
     Phase.SETTLING: "to finish training",
     Phase.CONCLUDING: "to take the last step",
+    Phase.CONFIRMING: "to confirm the result",
     Phase.ASSEMBLING: "to take work",
     Phase.COLLECTING: "to deliver work",
     Phase.WAITING: "to send work",

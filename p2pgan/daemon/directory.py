@@ -141,12 +141,26 @@ def share_directory(
         _make_shared(experiment, directory, run)
         if start is not None:
             save(directory.start, start, experiment.model)
+    if resume:
+        _check_same_overlay(whole_overlay(experiment), directory)
     if resume and name_of(directory) == run and is_there(directory.node_events(node)):
         extend_daemons(experiment, directory, node)
     _check_same_run(experiment.config, directory, run)
     _check_log(directory, node, resume=resume)
     _follow_addresses(whole_overlay(experiment), directory)
     return directory
+
+
+def _check_same_overlay(given: Overlay, directory: RunDirectory) -> None:
+    """Raises `ConfigError` if an overlay differs from the run's in more than its addresses."""
+    stored = overlay_files.read(directory.overlay_json)
+    keys = {node: key for node, key in given.public_keys.items() if key}
+    if given.adjacency != stored.adjacency or not keys.items() <= stored.public_keys.items():
+        raise ConfigError(
+            message="cannot change the nodes, edges or keys of the overlay when resuming",
+            at=f"--resume {directory}",
+            hint="leave `--overlay` out, or change only its addresses; a further node can `--join`",
+        )
 
 
 def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:

@@ -140,7 +140,8 @@ def settings_of(charter: Charter) -> dict[str, Any]:
     Raises:
         ConfigError: if the run's generator has no room for a node that was not in its overlay.
     """
-    tables = as_continued(tables_of(charter.config, "the run's settings"))
+    # Members tell their revision from 8 on, and a newcomer of revision 7 suits all earlier ones.
+    tables = {"revision": 7, **as_continued(tables_of(charter.config, "the run's settings"))}
     if not model_kind(str(tables.get("model"))).traits.admits_newcomers:
         raise ConfigError(
             message="this run's generator has a part for each of its first nodes, and none for a "

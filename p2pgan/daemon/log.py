@@ -2,29 +2,30 @@
 
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import msgspec
 
 from p2pgan import optional
 from p2pgan.daemon._waits import Waits
-from p2pgan.daemon.absences import Absences
 from p2pgan.daemon.startup import NodePlan, Say, earlier_records, restores_checkpoint
-from p2pgan.errors import RecordError
+from p2pgan.errors import CheckpointError, RecordError
+from p2pgan.node._facts import new_facts
 from p2pgan.node.saving import Resumption
 from p2pgan.protocol.instructions import Record
 from p2pgan.record import schema
+from p2pgan.record._outcome import Facts, assess
+from p2pgan.record._problems import warnings_of
 from p2pgan.record._repeats import Repeats
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, CheckpointRestored
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results._conclusion import conclude
 from p2pgan.run.start import attacks, first_record
-from p2pgan.types import COORDINATOR
-
-MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
-"""Records that prove contact with a neighbor."""
 
 SUSPICIONS_BORNE: Final = 3
 """Number of false suspicions after which `ADVICE` is printed; one false death also suffices."""
@@ -53,25 +54,22 @@ class Log:
         self._writer, self._directory, self._say = writer, directory, say
         self._teller = optional.sentences.Teller()
         self._repeats = Repeats(say, time.monotonic)
-        self._saved, self.is_site = "", False
+        self._saved = ""
         self._slow: SlowLinks | None = None
         self._hint = ""
         """What to say at the first refusal that an earlier release could explain."""
-        self.has_met = False
-        """Whether this process has been in contact with any peer."""
-        self.absences = Absences(())
-        self.warnings: list[str] = []
-        """What the node has warned of when it stopped."""
+        self._node, self._facts = "", Facts({})
+        self._conclude: Callable[[Facts], schema.RunOutcome] = assess
+        self.outcome: schema.RunOutcome | None = None
+        """How the run has ended for this node; `None` until it has stopped."""
 
     def __call__(self, record: Record) -> None:
         body = record.body
-        self.has_met |= isinstance(body, MEETINGS)
-        self.absences.add(body)
-        if isinstance(body, schema.NodeStopped) and body.reason == "finished" and self.is_site:
-            warnings = [*(body.warnings or ()), *self.absences.warnings()]
-            body = msgspec.structs.replace(body, warnings=warnings or None)
+        self._facts.tell(self._node, body)
         if isinstance(body, schema.NodeStopped):
-            self.warnings = body.warnings or []
+            self.outcome = outcome = self._assessed(body)
+            self._write(outcome, record.clock)
+            body = msgspec.structs.replace(body, warnings=warnings_of(outcome.problems) or None)
         if isinstance(body, schema.CheckpointSaved | schema.SamplesSaved | CheckpointRestored):
             body = msgspec.structs.replace(
                 body, path=os.path.relpath(body.path, self._directory.path)
@@ -126,16 +124,19 @@ class Log:
         self._write(restored, clock=0)
 
     def expect(self, neighbors: Iterable[str], plan: NodePlan, experiment: Experiment) -> None:
-        """Starts counting the rounds in which each of `neighbors` is absent.
+        """Starts collecting the facts that decide the node's outcome, with those in its log."""
+        self._node, self._facts = plan.node, new_facts(experiment, {plan.node: [*neighbors]})
+        self._facts.is_daemon = True
+        self._conclude = partial(conclude, experiment, self._directory, nodes=[plan.node])
+        for record in earlier_records(plan):
+            self._facts.tell(plan.node, record.body)
 
-        If the nodes bring their own images, absences lead to warnings at the end, and a resumed
-        node also counts those in its existing log.
-        """
-        is_peer = experiment.system.is_owner(plan.node) and plan.node != COORDINATOR
-        self.absences, self.is_site = Absences(neighbors), is_peer and bool(experiment.images_told)
-        if self.is_site:
-            for record in earlier_records(plan):
-                self.absences.add(record.body)
+    def _assessed(self, stop: schema.NodeStopped) -> schema.RunOutcome:
+        """Returns the outcome. It describes the checkpoint only if the node has just saved that."""
+        if stop.reason not in ("aborted", "failed", "refused"):
+            with suppress(CheckpointError):
+                return self._conclude(self._facts)
+        return assess(self._facts)
 
     def _write(self, body: Body, clock: int) -> None:
         try:
@@ -160,11 +161,6 @@ class Log:
 def _may_be_of_release(body: Body) -> bool:
     """Returns whether a record is a refusal without a known cause, as between two releases."""
     return isinstance(body, schema.PeerRefused) and body.reason in _OF_DEFAULTS and not body.detail
-
-
-def had_met(plan: NodePlan) -> bool:
-    """Returns whether the node was in contact with a peer before it was restarted."""
-    return any(isinstance(record.body, MEETINGS) for record in earlier_records(plan))
 
 
 class SlowLinks:

@@ -31,6 +31,9 @@ from p2pgan.types import Net
 POLL_MAX_S: Final = 1.0
 """Maximum time that one poll waits; signals and the trainer wake the loop earlier."""
 
+_STANDSTILL_S: Final = 5.0
+"""A longer time between two polls is taken for a freeze of the process or its machine."""
+
 LINKS_S: Final = 1.0
 """Interval between checks of the links."""
 
@@ -71,7 +74,7 @@ class NodeLoop:
         self._health: Health | None = None
         self._is_stalled = False
         self._machine, self._host = machine, Host(machine, around)
-        self._begun_s = clock()
+        self._begun_s = self._polled_s = clock()
         self._pid = 0
         self._meter = WaitMeter(self._begun_s)
         self._reach, self._links_s = Reach(), self._begun_s
@@ -140,9 +143,11 @@ class NodeLoop:
             pid=pid, address=self._transport.address, control=self._transport.control
         )
         self._host.feed([started])
+        self._polled_s = self._clock()
         self._publish_health()
         while self._host.ended is None:
             events = self._poll()
+            self._check_clock()
             self._host.feed(events)
             for done in self._trainer.outcomes():
                 self._host.take(done)
@@ -170,6 +175,12 @@ class NodeLoop:
         while self._transport.relayed[0] and not self._requests and self._clock() < until_s:
             self._poll()
             self._publish_health()
+
+    def _check_clock(self) -> None:
+        """Tells the state machine if the whole process has stood still since the last poll."""
+        before_s, self._polled_s = self._polled_s, self._clock()
+        if self._polled_s - before_s > _STANDSTILL_S:
+            self._host.feed([ev.Thawed(lost_s=self._polled_s - before_s - POLL_MAX_S)])
 
     def _check_trainer(self) -> None:
         """Tells the state machine when the training thread stalls or recovers."""

@@ -20,7 +20,7 @@ from p2pgan import optional
 from p2pgan.daemon._local import keep_local
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
-from p2pgan.daemon.log import Log, had_met
+from p2pgan.daemon.log import Log
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.startup import (
@@ -35,34 +35,30 @@ from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
-from p2pgan.gan.checkpoint import load
 from p2pgan.gan.sites._shared.lanes import LANES_MAX
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
 from p2pgan.overlay import files as overlay_files
 from p2pgan.protocol import events as ev
+from p2pgan.record._closing import next_command, outcome_lines
+from p2pgan.record._problems import INCOMPLETE, INTERRUPTED, SUCCEEDED, warnings_of
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import RunOutcome
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run._guarantee import recorded
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from p2pgan.run.results._gaps import Gaps, gaps_of
-from p2pgan.text.escaping import shell_word
+from p2pgan.text.escaping import printable, shell_word
 from p2pgan.types import COORDINATOR
 
-EXIT_DONE: Final = 0
-EXIT_INTERRUPTED: Final = 130
+EXIT_DONE: Final = SUCCEEDED
+EXIT_INTERRUPTED: Final = INTERRUPTED
 """Exit status of an aborted node; a graceful stop gives `EXIT_DONE`."""
 
 _DIVERGED: Final = "diverged"
 
-EXIT_ALONE: Final = 3
+EXIT_ALONE: Final = INCOMPLETE
 """Exit status of a node that finished alone, or without a neighbor whose images it needs."""
-
-_OTHER_IMAGES: Final = (
-    "warning: this node's slot of the generator holds other images than its own, from an earlier "
-    "start or from a node that lists the overlay in another order; start all nodes anew"
-)
 
 ABORTED: Final = "aborted"
 """The stop reason after a second interrupt."""
@@ -175,10 +171,11 @@ def _run_locked(
         _close(trainer, transport, ended)
     if tape.problem:
         say(f"warning: the recording for `p2pgan logs replay` is incomplete: {tape.problem}")
-    is_done = ended.reason == "finished" and not ended.failure
-    if parts.neighbors and is_done and _lacks_others(plan, experiment, log, say):
-        return EXIT_ALONE
-    return _status(ended, plan, say)
+    assert log.outcome is not None, "a node logs its stop"
+    _tell(log.outcome, ended, plan, experiment, say)
+    if log.outcome.state == "failed":
+        _raise_error(ended, plan, say)
+    return log.outcome.status
 
 
 def _stop_if_diverged(
@@ -191,39 +188,6 @@ def _stop_if_diverged(
     is_worker = experiment.algorithm.has_coordinator and plan.node != COORDINATOR
     if health.is_diverged and not is_worker and health.standing != "ending":
         loop.wish(ev.StopRequested(reason=_DIVERGED))
-
-
-def _lacks_others(plan: NodePlan, experiment: Experiment, log: Log, say: Say) -> bool:
-    """Warns about missing nodes, and returns whether their absence invalidates the result."""
-    if not (log.has_met or had_met(plan)):
-        say("warning: no neighbor ever connected, so the generator learned only this node's images")
-        return True
-    if log.is_site and plan.config.final == "none" and experiment.algorithm.mixed:
-        say("each site's generator differs a little; `--final average` at all nodes avoids that")
-    for line in log.warnings:
-        say(f"warning: {line}")
-    gaps = _gaps(plan, experiment)
-    for line in gaps.warnings:
-        say(line)
-    return gaps.lacks_site or (log.is_site and log.absences.spoil_result)
-
-
-def _gaps(plan: NodePlan, experiment: Experiment) -> Gaps:
-    """Returns what the saved generator has not learned, if it tells sites apart."""
-    table, path = experiment.size_table, RunDirectory(plan.directory).checkpoint(plan.node)
-    is_shared = "G" in experiment.algorithm.mixed or experiment.algorithm.is_split
-    if table is None or not (
-        is_shared and experiment.system.is_owner(plan.node) and path.is_file()
-    ):
-        return Gaps([])
-    model, vector_V = experiment.model, load(path, experiment.model).vectors["G"]
-    slots = {node: table.slot(node) for node in experiment.nodes}
-    classes = experiment.class_names if experiment.config.train.conditional else ()
-    gaps = gaps_of(experiment.config, model, vector_V, slots, classes)
-    has_images = plan.node in experiment.shards
-    if has_images and model.family.has_other_images(experiment.setup([plan.node]), vector_V):
-        return Gaps([*gaps.warnings, _OTHER_IMAGES], lacks_site=True)
-    return gaps
 
 
 def _log_server(
@@ -313,7 +277,29 @@ def _ready_line(plan: NodePlan, transport: Transport) -> str:
     )
 
 
-def _status(ended: Ended, plan: NodePlan, say: Say) -> int:
+def _tell(
+    outcome: RunOutcome, ended: Ended, plan: NodePlan, experiment: Experiment, say: Say
+) -> None:
+    """Prints the node's last lines, apart from an error that `_raise_error` raises."""
+    is_raised = outcome.state == "failed"
+    told = (one for one in outcome.problems if not (is_raised and one.text == ended.failure))
+    for line in warnings_of(told):
+        say(f"warning: {printable(line)}")
+    is_site = experiment.images_told and experiment.system.peers([plan.node])
+    is_mixed = experiment.algorithm.mixed and len(experiment.nodes) > 1
+    if ended.reason == "finished" and is_site and is_mixed and plan.config.final == "none":
+        say("each site's generator differs a little; `--final average` at all nodes avoids that")
+    for line in outcome_lines(outcome):
+        say(line)
+    if outcome.state == "interrupted":
+        say("next: continue with the same command and `--resume`")
+    else:
+        model = experiment.model.name if experiment.model.objective is None else ""
+        say(f"next: {next_command(outcome, plan.directory, model)}")
+
+
+def _raise_error(ended: Ended, plan: NodePlan, say: Say) -> None:
+    """Raises the error that has ended the node, if one has."""
     at = f"node `{plan.node}` of run `{plan.run}`"
     if ended.reason == "refused":
         raise RemoteProtocolError(
@@ -338,6 +324,3 @@ def _status(ended: Ended, plan: NodePlan, say: Say) -> int:
             "or use this run's best networks with `p2pgan sample --checkpoint best`"
         )
         raise P2PGanError(message="the training has diverged", at=at, hint=hint)
-    if ended.reason in ("interrupted", "terminated"):
-        say("continue with the same command and `--resume`")
-    return EXIT_INTERRUPTED if ended.reason == ABORTED else EXIT_DONE

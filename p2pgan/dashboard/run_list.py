@@ -25,8 +25,10 @@ from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import WatchedRun, is_live, is_summed_up
 from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.inspect._study import as_trained, has_rotated
 from p2pgan.record.rundir import Log, RunDirectory, event_files
+from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import RunVerdict
 
 T = TypeVar("T")
@@ -45,7 +47,7 @@ class RunRow(msgspec.Struct, kw_only=True):
 
     name: str
     state: str = "unread"
-    """A `RunStatus`, or `diverged`, `unread` or `unreadable`."""
+    """A `RunStatus`, or `failed`, `incomplete`, `diverged`, `unread` or `unreadable`."""
     note: str = ""
     """Time left, nodes in trouble, or why it is unreadable."""
     begun_s: float = 0.0
@@ -124,6 +126,7 @@ class _Entry:
                 row.picture = file.name if (file := thumbnail_of(log)) else ""
                 if is_over:
                     self._take_summary(_as(_Summary, log.read_summary(), log.summary))
+                    self._take_outcome(outcome_of(log))
         except (P2PGanError, OSError) as error:
             self._fail(error)
 
@@ -172,8 +175,13 @@ class _Entry:
         row.state, row.iterations, row.fid = seen.standing, seen.iterations, seen.fid
         if seen.trend == "diverged" and seen.standing != "running":
             row.state = "diverged"
+        self._take_outcome(seen.outcome)
         notes = [f"{len(nodes)} {trouble}" for trouble, nodes in seen.troubles.items()]
         row.note = " · ".join([seen.time, *notes] if seen.left_s else notes)
+
+    def _take_outcome(self, outcome: RunOutcome | None) -> None:
+        if outcome and outcome.state in ("failed", "incomplete") and self.row.state != "diverged":
+            self.row.state = outcome.state
 
     def _fail(self, error: Exception) -> None:
         self.row.state, self.row.note = "unreadable", str(error)

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 import msgspec
 import numpy as np
@@ -68,6 +68,9 @@ class Checkpoint:
     """The state of a user's `Task` that the node does not exchange; empty for other models."""
     withdrawn_slots: tuple[int, ...] = ()
     """The slots of the sites that were erased from this checkpoint."""
+    outcome: dict[str, Any] | None = None
+    """The fields of the record `run_outcome`, if the run has ended with these networks. Only
+    `about_of` reads it back, so networks that are loaded and changed are never saved with it."""
 
     @property
     def generator(self) -> Tensor:
@@ -120,6 +123,7 @@ class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
     """The structure of a user's networks, used to report how other networks differ."""
     rating: Rating | msgspec.UnsetType = msgspec.UNSET
     withdrawn_slots: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
+    outcome: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
 
 
 def about_of(path: Path) -> CheckpointHeader | None:
@@ -165,6 +169,7 @@ def encode(checkpoint: Checkpoint, model: Model) -> bytes:
         outline=model.outline or msgspec.UNSET,
         rating=checkpoint.rating or msgspec.UNSET,
         withdrawn_slots=checkpoint.withdrawn_slots or msgspec.UNSET,
+        outcome=checkpoint.outcome or msgspec.UNSET,
     )
     metadata = {METADATA_KEY: msgspec.json.encode(about).decode()}
     return safetensors.torch.save(tensors, metadata)

@@ -17,10 +17,12 @@ from p2pgan.inspect._diagnosis.evidence import Evidence
 from p2pgan.inspect._diagnosis.findings import Diagnosis
 from p2pgan.inspect._diagnosis.timings import Timings
 from p2pgan.inspect._named import ids_in
+from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.inspect._study import has_rotated
 from p2pgan.inspect.troubles import NodeTroubles, Troubles
 from p2pgan.inspect.vectors.accounts import OpenVector, OpenVectors
 from p2pgan.inspect.vectors.exchanges import NodeTraffic, VectorTally, tally
+from p2pgan.record._problems import warnings_of
 from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.recognition import Recognitions
 from p2pgan.record.rundir import Log, RunDirectory, skimmed_gulps
@@ -36,6 +38,7 @@ from p2pgan.record.schema import (
     Quality,
     Record,
     RoundFinished,
+    RunOutcome,
     RunStarted,
     Scores,
     Tally,
@@ -197,6 +200,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     hostile: list[str] = []
     """The attackers, whose scores are left out of all means."""
     verdict: RunVerdict = RunVerdict()
+    outcome: RunOutcome | None = None
+    """How the run has ended; `None` while it runs, or if its log breaks off."""
     study: StudySite | None = None
     metrics: dict[str, dict[str, float]] = {}
     """The mean, deviation and range over the nodes of each metric of a user's task."""
@@ -235,7 +240,7 @@ class Reader(Protocol):
 
 
 def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> RunSummary:
-    """Summarizes a run directory or a single log file, reading the log only once.
+    """Summarizes a run directory or a single log file.
 
     Args:
         others: further consumers, whose `add` is called with every record.
@@ -245,13 +250,22 @@ def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> 
         RecordError: if the log cannot be read.
         ConfigError: if the log does not hold the configuration, and `run.toml` cannot be read.
     """
-    return read_summary(log, *others, vectors=vectors)[0]
+    summary, history = read_summary(log, *others, vectors=vectors)
+    outcome = outcome_of(log, history)
+    if outcome is None:
+        return summary
+    # The outcome has judged what single nodes have warned of, and words it for all of them.
+    told = {printable(line) for lines in history.warnings.values() for line in lines}
+    told |= {printable(problem.text) for problem in outcome.problems}
+    others = [line for line in summary.warnings if line not in told]
+    warnings = dict.fromkeys([*others, *map(printable, warnings_of(outcome.problems))])
+    return msgspec.structs.replace(summary, outcome=outcome, warnings=[*warnings])
 
 
 def read_summary(
     log: Log, *others: Reader, vectors: VectorTally | None = None
 ) -> tuple[RunSummary, RunHistory]:
-    """Like `summarise`, but also returns the `RunHistory` that was built from the log."""
+    """Like `summarise`, but returns the log's `RunHistory` in place of assessing its outcome."""
     vectors = vectors or VectorTally(ids=ids_in(log))
     collected, timings = _Collected(vectors), Timings()
     for records in _batches(log):
@@ -269,8 +283,9 @@ def read_summary(
         rotates=has_rotated(log, collected.config),
         diagnosis=diagnose(Evidence(log, timings, collected.history, vectors)),
     )
-    # The warnings at the end hold unless the run has advanced since.
-    lines = result.get("warnings") if result.get("iterations") == summary.iterations else None
+    # The warnings of an older summary hold unless the run has advanced since.
+    is_current = result.get("iterations") == summary.iterations
+    lines = result.get("warnings") if is_current and "outcome" not in result else None
     lines = [printable(str(line)) for line in lines] if isinstance(lines, list) else []
     summary.warnings.extend(line for line in lines if line not in summary.warnings)
     with suppress(OSError, ValueError):

@@ -6,7 +6,8 @@ from p2pgan.library.run import Run
 
 def with_warnings(run: Run) -> Run:
     """Issues the warnings of a run that has just ended, and returns the run."""
-    warn("; ".join(run.summary["warnings"]))
+    for line in run.summary["warnings"]:
+        warn(line)
     if run.interrupted:
         warn(f"interrupted; what was trained so far is in {run.path}")
     return run

@@ -1,27 +1,52 @@
-"""Warns of what a stored generator has not learned."""
+"""Warns those who use a stored generator of how its run has ended, and of what it lacks."""
 
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from p2pgan.errors import P2PGanError
+from p2pgan.gan.checkpoint import about_of
 from p2pgan.inspect._named import site_names
+from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.record._problems import warnings_of
 from p2pgan.record._withdrawn import withdrawn
+from p2pgan.record.schema import RunOutcome
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.images import Say
 from p2pgan.run.results._gaps import gaps_of
 from p2pgan.run.results.saved import Run
+from p2pgan.text.escaping import printable
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 
+_OF_THE_WEIGHTS: Final = ("young", "lacks_site", "unknown_classes")
+"""The problems that are read from the networks anew, since a checkpoint may be an earlier one."""
+
 
 def warn_if_unfinished(run: Run, nodes: list[str], say: Say) -> None:
-    """Warns if the generators of `nodes` are too young, or lack a site or a class."""
-    if not run.config.model or is_own(run.config.model) or not run.model.sites:
-        return
-    slots = _slots(run)
-    found = (
-        gaps_of(run.config, run.model, run.checkpoint(node).generator, slots, run.class_names)
-        for node in nodes
-    )
-    for line in dict.fromkeys(line for gaps in found for line in gaps.warnings):
-        say(line)
+    """Warns if the run has not succeeded, and of what the generators of `nodes` lack."""
+    problems, outcome = [], _outcome(run, nodes)
+    if outcome and outcome.state in ("failed", "incomplete"):
+        say(f"warning: the outcome of this generator's run is `{outcome.state}`")
+        problems += [one for one in outcome.problems if one.code not in _OF_THE_WEIGHTS]
+    if run.config.model and not is_own(run.config.model) and run.model.sites:
+        slots = _slots(run)
+        for generator_P in (run.checkpoint(node).generator for node in nodes):
+            problems += gaps_of(run.config, run.model, generator_P, slots, run.class_names)
+    for line in warnings_of(problems):
+        say(f"warning: {printable(line)}")
+
+
+def _outcome(run: Run, nodes: list[str]) -> RunOutcome | None:
+    """Returns the outcome that a node has stored with its last checkpoint, or else the run's."""
+    with suppress(P2PGanError, msgspec.ValidationError):
+        header = about_of(run.directory.checkpoint(nodes[0]))
+        if header and header.outcome:
+            return msgspec.convert(header.outcome, RunOutcome)
+        return outcome_of(run.directory)
+    return None
 
 
 def _slots(run: Run) -> dict[str, int]:

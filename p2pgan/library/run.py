@@ -32,6 +32,7 @@ from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.modules.task_network import TaskNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect._named import site_names
+from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.inspect.summary import summarise
 from p2pgan.library import generators
 from p2pgan.library.argument_types import Images, ModelLike
@@ -42,7 +43,7 @@ from p2pgan.library.generators import check_export, label_of, write_export
 from p2pgan.library.paths import PathLike, absolute, data_dir
 from p2pgan.pixels import Floats
 from p2pgan.record.rundir import RunDirectory, skimmed
-from p2pgan.record.schema import Scores
+from p2pgan.record.schema import RunOutcome, Scores
 from p2pgan.run.own_code.loading import admit
 from p2pgan.run.results import saved
 from p2pgan.run.results.best_node import taken
@@ -160,6 +161,14 @@ class Run:
         if directory.summary.is_file():
             return self._worded(directory.read_summary())
         return self._worded(summarise(directory).to_dict())
+
+    @property
+    def outcome(self) -> RunOutcome | None:
+        """How the run has ended: its `state`, `status`, `fingerprint`, `missing` and `problems`.
+
+        It is `None` while the run goes on, and if it was killed.
+        """
+        return outcome_of(self._saved.directory)
 
     @property
     def interrupted(self) -> bool:

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Unpack
@@ -11,12 +10,11 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
 from p2pgan.config.values import check
-from p2pgan.errors import CheckpointError, ConfigError, RecordError
+from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
 from p2pgan.library._resolving import only_warnings
 from p2pgan.library._run_warnings import with_warnings
 from p2pgan.library._timed_lockstep import check_open_length, fitted, without_minutes
-from p2pgan.library._unfinished import warn_if_unfinished
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import survey_run
 from p2pgan.library.paths import PathLike, absolute, temporary
@@ -32,7 +30,6 @@ from p2pgan.protocol._time_limit import Chore
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.images import Say
 from p2pgan.run.results import saved, sheets
-from p2pgan.run.results.best_node import taken
 from p2pgan.sim.interrupt import deferred_sigterm
 from p2pgan.sim.lockstep._time_limit import WallLimit
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -128,9 +125,6 @@ def train_sites(
     finished = run_lockstep(forecast.experiment, place, tracking, is_shown, watch=watch)
     previews.draw()
     sheets.draw_comparison(forecast.experiment, finished.directory)
-    run = saved.Run.open(finished.directory.path)
-    with suppress(CheckpointError, RecordError):  # the summary reports a run without a result
-        warn_if_unfinished(run, [taken(run, None).node], say if is_shown else warn)
     return finished.directory
 
 

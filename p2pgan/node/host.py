@@ -19,6 +19,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Chunk, Credit, Message, Nets, VectorAck
+from p2pgan.record._problems import warnings_of
 from p2pgan.record.schema import Body, Evaluated, PeerRefused, Traffic
 from p2pgan.types import Net
 
@@ -382,6 +383,8 @@ class Host:
         """Returns the fields of a record that the state machine cannot know."""
         if record.kind == "round_finished" and (self._metrics or self._parts):
             return {"metrics": self._metrics, "parts": self._parts}
+        if record.kind == "node_stopped":
+            return {"warnings": warnings_of(record.fields.get("problems", ())) or None}
         if record.kind == "vector_mixed":
             return self._details.pop(record.fields["exchange"], {})
         return {}
@@ -404,6 +407,8 @@ class Host:
 
     def _obey_about_vectors(self, instruction: do.SendVector | do.Resend | do.Forget) -> None:
         match instruction:
+            case do.SendVector(purpose="result"):  # an encoding would round it once more
+                self._send_vector(instruction, self._snapshot["G"])
             case do.SendVector():
                 data = instruction.data or self._own(instruction.nets)
                 if self._attacker is not None:

@@ -86,6 +86,10 @@ class NodeWork:
         """Returns the part of the generator that this round has trained, with its iterations."""
         return None
 
+    def fingerprint(self) -> str:
+        """Returns the fingerprint of a peer's generator in its last step, and else nothing."""
+        return ""
+
     def merge_details(self) -> Mapping[str, Mapping[str, Any]]:
         """Returns further log fields for the messages of the last `mix` or `adopt`, by their id."""
         return {}
@@ -381,4 +385,4 @@ def _saving(work: NodeWork, job: do.Save) -> JobDone:
         path = work.save(job.state)
     except CheckpointError as error:
         return JobDone(event=ev.SavingFailed(text=str(error)), error=error)
-    return JobDone(event=ev.SavingDone(path=str(path or "")))
+    return JobDone(event=ev.SavingDone(path=str(path or ""), fingerprint=work.fingerprint()))

@@ -253,6 +253,8 @@ def _as_logged(instruction: Plain) -> Plain:
             logged = {name: value for name, value in fields.items() if value is not None}
             if kind == "vector_returned":
                 logged.pop("bytes", None)
+            if kind == "node_stopped":  # versions report the same end in different words
+                logged = {name: logged[name] for name in logged.keys() - {"warnings", "problems"}}
             return ["Record", kind, logged, clock]
     return instruction
 
@@ -298,6 +300,7 @@ def machine(birth: TapeHeader, ask: Ask) -> Machine:
         checkpoint=Path(),
         boot=birth.boot,
         resumption=_resumption(birth, experiment),
+        is_fresh=birth.is_fresh,
     )
     return machine_of(
         listening(machine_inputs(experiment, overlay, seat, _company(birth)).settings, ask)

@@ -1,7 +1,7 @@
 """Summarizes a daemon run or a virtual-time run, using only its logs and checkpoints."""
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Any
 
 import torch
@@ -11,17 +11,17 @@ from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.inspect.summary import gate_warnings, read_summary
 from p2pgan.mixing.averaging import consensus_distance
+from p2pgan.node._facts import new_facts
+from p2pgan.node.roles import neighbors_of, whole_overlay
 from p2pgan.node.saving import ledger_beside, read_ledger
-from p2pgan.protocol.gossip._progress import lag_warning, unsent_warning
-from p2pgan.record.rundir import RunDirectory, records_of
-from p2pgan.record.schema import Agreed, Scores, VectorSent
+from p2pgan.record._outcome import Facts
+from p2pgan.record.rundir import RunDirectory, records_of, skimmed
+from p2pgan.record.schema import Agreed, Problem, Scores, VectorSent
 from p2pgan.record.traffic import measure
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.results._agreement import nodes_apart, warnings_of
 from p2pgan.run.results.summary import LastStep, Outcome, Standing, summary
-from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR, Net
 
 
@@ -33,6 +33,7 @@ def sum_up(
     interrupted: bool,
     busy_s: float | None = None,
     counted: Collection[str] | None = None,
+    _problems: Sequence[Problem] = (),
 ) -> dict[str, Any]:
     """Summarizes a finished run from its logs and checkpoints, as the content of `summary.json`.
 
@@ -44,6 +45,7 @@ def sum_up(
         wall_s: the run's duration in seconds, including startup.
         busy_s: seconds spent on training and exchanging; `None` takes them from the logs.
         counted: the nodes included in the consensus distance; `None` means all honest nodes.
+        _problems: those that the logs do not show.
     Raises:
         RecordError, CheckpointError: if a log or a checkpoint cannot be read.
     """
@@ -81,28 +83,16 @@ def sum_up(
         epsilon=epsilon_of(design, directory),
         kinds=measure(directory).kinds,
         history=history,
+        facts=_logged_facts(design, directory),
+        problems=_problems,
     )
     base = summary(directory, design, outcome)
-    if design.config.minutes and not (logged.iterations or interrupted):
-        base["warnings"].append("nothing was trained within the time limit; give more `--minutes`")
-    finished = [node.node for node in standing if node.stopped == "finished"]
     if outcome.last_step is not None and not interrupted:
-        base["final"]["apart"] = nodes_apart(design, directory, finished)
-        base["warnings"] += warnings_of(base["final"]["apart"])
-    dead = [node.node for node in logged.nodes if node.stopped == "crash"]
-    if dead and design.config.minutes:  # no count of iterations shows that they are incomplete
-        warning = f"{names_text(dead)} failed for good, so the result may lack some data"
-        base["warnings"].append(warning)
-    for warning_of in (lag_warning, unsent_warning):
-        if named := [one for one in finished if warning_of([one]) in history.warnings.get(one, ())]:
-            base["warnings"].append(warning_of(named))
+        apart = (one["nodes"] for one in base["outcome"]["problems"] if one["code"] == "apart")
+        base["final"]["apart"] = [node for nodes in apart for node in nodes]
     return {
         **base,
-        "warnings": [
-            *base["warnings"],
-            *history.warnings.get(COORDINATOR, ()),
-            *gate_warnings(logged.too_large),
-        ],
+        "warnings": [*base["warnings"], *gate_warnings(logged.too_large)],
         **({"minutes": design.config.minutes} if design.config.minutes else {}),
         "node_iterations": {
             node.node: node.iterations for node in logged.nodes if node.node != COORDINATOR
@@ -113,6 +103,14 @@ def sum_up(
         ),
         "unaccounted": len(logged.unaccounted),
     }
+
+
+def _logged_facts(plan: RunPlan, directory: RunDirectory) -> Facts:
+    overlay = whole_overlay(plan)
+    facts = new_facts(plan, {node: neighbors_of(plan, overlay, node) for node in overlay.nodes})
+    for record in skimmed(directory):
+        facts.add(record)
+    return facts
 
 
 def epsilon_of(design: RunPlan, directory: RunDirectory) -> float | None:

@@ -8,7 +8,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import numpy as np
 
@@ -180,10 +180,15 @@ def sealed_with(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
     return SealedState(machine=state, draws=positions(streams)).encode()
 
 
+_OF_A_SITE: Final = ("batch_size", "attack", "allow_disconnected")
+"""The shared settings that a site may choose for itself. A GPU has another batch by default."""
+
+
 def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
     """Returns the identity that a node presents in a handshake."""
     # Earlier revisions leave out the fallback and the settings, so that their recordings replay.
     is_fallback = plan.model.kind.traits.is_fallback and plan.config.revision > 5
+    is_compared = plan.config.revision > 7 and not plan.system.hubs  # a coordinator has a digest
     return Identity(
         node=place.node,
         run=place.run,
@@ -196,6 +201,7 @@ def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
         settings=plan.listed_settings,
         lists_settings=plan.config.revision > 6 and isinstance(plan, Experiment),
         scorer=plan.scorer_name if plan.sums_bytes else "",
+        may_differ=(*_OF_A_SITE, *plan.config.daemon.may_differ) if is_compared else None,
     )
 
 
@@ -291,6 +297,8 @@ def peer_settings(
         is_again=resumption is not None,
         is_site=bool(design.images_told and design.algorithm.groups) and config.revision > 2,
         is_paced=design.model.kind.traits.is_paced,
+        stops_clock=config.revision > 7,
+        is_fresh=seat.is_fresh if config.revision > 7 else None,
         trusts_time=config.robust.is_trusting,
         paces_links=design.model.kind.traits.is_paced and config.revision > 6,
         last_step=_last_step(design, overlay, seat.node, draws.judges),
@@ -372,6 +380,9 @@ def _last_step(
         return None
     around = overlay.adjacency
     daemon = config.daemon
+    result_bytes = 4 * plan.codecs["G"].values if config.revision > 7 else 0
+    # Under a robust rule, no single node may decide the result.
+    result: Literal["first", "near"] = "first" if config.robust.is_trusting else "near"
     if config.final == "average":
         return LastStepSettings(
             name="average",
@@ -381,6 +392,8 @@ def _last_step(
             wait_s=daemon.final_wait_s,
             round_s=daemon.final_round_s,
             is_paced=config.revision > 6,
+            result_bytes=result_bytes,
+            result="same" if plan.is_paired else "near" if config.defaults == "plain" else result,
         )
     schedule = optional.last_step.Schedule(plan.rehearsed_rounds)
     return LastStepSettings(
@@ -394,4 +407,6 @@ def _last_step(
         wait_s=daemon.final_wait_s,
         round_s=daemon.final_round_s,
         is_paced=config.revision > 6,
+        result_bytes=result_bytes,
+        result=result,
     )

@@ -350,6 +350,8 @@ class NodePlace:
     """A random id that distinguishes this start of the node from all others."""
     resumption: Resumption | None = None
     """The checkpoint to resume from; `None` for a fresh start."""
+    is_fresh: bool = False
+    """Whether the user has begun a run with this start, and not asked to resume one."""
     random: Callable[[int], bytes] = urandom
     """The source of secret random bytes. The run's seed cannot serve, since all members know it."""
     keys: NodeKeys | None = None

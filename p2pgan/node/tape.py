@@ -190,6 +190,7 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
     """The saved state that the machine resumed from, if any."""
     gives_sums: bool | None = None
     """Whether the node contributes to the summed test statistics; `None` if the run sums none."""
+    is_fresh: bool = False
 
     @classmethod
     def of(
@@ -218,6 +219,7 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
             known=known,
             sealed=seat.resumption.sealed.encode() if seat.resumption is not None else None,
             gives_sums=experiment.gives_sums(seat.node) if experiment.sums_bytes else None,
+            is_fresh=seat.is_fresh,
         )
 
 

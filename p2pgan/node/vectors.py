@@ -112,7 +112,7 @@ def inspection(
     usual: dict[Hashable, UsualNorms] = {}
 
     def inspect(arrival: Arrival, round: int) -> str:
-        if arrival.purpose in OPAQUE:
+        if arrival.purpose in OPAQUE or arrival.purpose == "result":  # that is not encoded
             return ""
         try:
             values, begin = np.frombuffer(arrival.data, "<f4") if read is None else read(arrival), 0

@@ -24,6 +24,15 @@ FINAL_TRIES: Final = 4
 S = TypeVar("S")
 
 
+class Vote(msgspec.Struct, frozen=True, kw_only=True):
+    """Says that a checkpoint holds the generator that its node has voted for at the end."""
+
+    length: tuple[int, float]
+    """The run's iterations and time limit. A run that is extended needs a new vote."""
+    holders: list[str]
+    is_fetched: bool
+
+
 class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     """The protocol state that a gossip node saves in a checkpoint, such as
     its progress counters."""
@@ -44,6 +53,9 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     """The latest answers to each sender's retransmitted vectors."""
     used_s: float | msgspec.UnsetType = msgspec.UNSET
     """For how long the run has trained, if it has a time limit."""
+    vote: Vote | msgspec.UnsetType = msgspec.UNSET
+    is_fresh: bool | msgspec.UnsetType = msgspec.UNSET
+    """Whether the user has begun a run with the node's first start."""
     progress: int | msgspec.UnsetType = msgspec.UNSET
     """How much training the networks of a paired node hold."""
 
@@ -70,7 +82,7 @@ class CheckpointSchedule:
     A value of 0 turns that trigger off. Under a time limit, slow checkpoints come less often.
     """
 
-    __slots__ = ("_by_time", "_every", "_every_s", "_failed", "is_wanted", "problem")
+    __slots__ = ("_by_time", "_every", "_every_s", "_failed", "fingerprint", "is_wanted", "problem")
 
     def __init__(self, every: int, every_s: float, *, _is_timed: bool = False) -> None:
         self._every, self._every_s = every, every_s
@@ -79,6 +91,8 @@ class CheckpointSchedule:
         """Failures in a row."""
         self.is_wanted = False
         """Whether a checkpoint was requested."""
+        self.fingerprint = ""
+        """That of the generator in the last checkpoint, once the training is over."""
         self.problem = ""
         """Why the last save failed, or an empty string."""
 

@@ -239,6 +239,8 @@ class SavingDone(WorkDone, frozen=True, kw_only=True):
 
     path: str
     """The path of the checkpoint; empty if there was nothing to save."""
+    fingerprint: str = ""
+    """The fingerprint of the saved generator, once the training is over."""
 
 
 class SavingFailed(WorkDone, frozen=True, kw_only=True):
@@ -279,6 +281,12 @@ class CheckpointRequested(Event, frozen=True, kw_only=True):
 
 class ScoresRequested(Event, frozen=True, kw_only=True):
     """The operator asks for the generator to be scored now."""
+
+
+class Thawed(Event, frozen=True, kw_only=True):
+    """The whole process has stood still for `lost_s` seconds, as after SIGSTOP."""
+
+    lost_s: float
 
 
 class WorkStalled(Event, frozen=True, kw_only=True):

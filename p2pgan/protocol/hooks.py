@@ -9,6 +9,7 @@ from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Message
 from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.vectors.exchanges import Outgoing
+from p2pgan.record.schema import Problem
 
 
 class Hooks:
@@ -80,9 +81,13 @@ class Hooks:
     def _held_bytes(self) -> int:
         return 0
 
-    def _warnings(self) -> list[str]:
-        """Returns warnings about the result, for the record of the node's stop."""
+    def _problems(self) -> list[Problem]:
+        """Returns what limits the result, for the record of the node's stop."""
         return []
+
+    def _lose_time(self, lost_s: float) -> None:
+        """Leaves the last `lost_s` seconds, in which the node stood still, out of its time."""
+        del lost_s
 
     def used_s(self, now: float) -> float:
         """Returns how much of the run's time limit has passed."""

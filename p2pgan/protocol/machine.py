@@ -182,6 +182,8 @@ class Machine(Hooks, ABC):
             case ev.VectorReplaced():
                 self._exchanges.replaced(event.peer, event.exchange)
                 self._close_if_drained()
+            case ev.Thawed():
+                self._lose_time(event.lost_s)
             case ev.WorkStalled():
                 self._stalled(event)
             case ev.PauseRequested() | ev.ResumeRequested() | ev.ScoresRequested():
@@ -303,6 +305,7 @@ class Machine(Hooks, ABC):
 
     def _record_saved(self, event: ev.SavingDone) -> None:
         self._saves.done(self._core.now)
+        self._saves.fingerprint = event.fingerprint
         if event.path:
             self._core.log(schema.CheckpointSaved(path=event.path, iterations=self._iterations))
 
@@ -349,10 +352,16 @@ class Machine(Hooks, ABC):
                 reason=self._reason,
                 iterations=self._iterations,
                 rounds=self._round,
-                warnings=self._warnings() or None,
+                problems=[*self._failures(), *self._problems()] or None,
             )
         )
         self._core.emit(do.Close(reason=self._reason, failure=self._failure, hint=self._hint))
+
+    def _failures(self) -> list[schema.Problem]:
+        """Returns the error that ends the node, if any. Only a last step fails after training."""
+        code = {"refused": "refused", "finished": "apart"}.get(self._reason, "failed")
+        nodes, text = [self._core.us.node], self._failure
+        return [schema.Problem(code=code, nodes=nodes, text=text, remedy=self._hint)] * bool(text)
 
     # -- peers -------------------------------------------------------------------------------------
 

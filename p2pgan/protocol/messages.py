@@ -146,6 +146,7 @@ Purpose = Literal[
     "masked",
     "images",
     "sums",
+    "result",
 ]
 """The purpose of a vector.
 
@@ -154,6 +155,7 @@ Purpose = Literal[
 - `pair`, `answer`: the request and the reply of AD-PSGD.
 - `swap`: replaces the receiver's network, which is sent in return.
 - `judge`, `adopt`: a candidate of the last step, to be scored, or adopted if it is better.
+- `result`: the generator that a run has ended with, as float32, for a node that missed the end.
 - `gift`: the initial networks for a newcomer.
 - `images`: generated training images, a byte per value.
 - `sums`: statistics of test images, masked for one node or plain for a total.
@@ -229,6 +231,11 @@ Rows = Annotated[tuple[Member, ...], msgspec.Meta(max_length=MAX_RUMORS)]
 TableDigest = Annotated[bytes, msgspec.Meta(max_length=TABLE_DIGEST_BYTES)]
 
 
+Stage = Literal["new", "trained", "done"]
+"""`new`: the sender of a `Hello` has begun a run, and has never got networks from the receiver.
+`trained`: it was started again after its training. `done`: it then also had a result."""
+
+
 class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
     """Opens the handshake on a connection: identifies the sender and lists settings that must
     match."""
@@ -260,6 +267,7 @@ class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
         Annotated[tuple[tuple[Name, Name], ...], msgspec.Meta(max_length=MAX_LISTED)] | UnsetType
     ) = UNSET
     """The keys and values of the shared settings that are not plain, to explain a refusal."""
+    stage: Stage | UnsetType = UNSET
 
 
 class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):
@@ -415,6 +423,27 @@ class Branch(_Message, frozen=True, kw_only=True, tag="branch"):
     """The number of nodes in the sender's branch, or in the mean once it is done."""
     asks: bool = False
     """Whether the sender wants the receiver's `Branch`."""
+
+
+class Confirm(_Message, frozen=True, kw_only=True, tag="confirm"):
+    """Tells which generator the sender has saved after the last step, and who else holds it."""
+
+    state: Literal["busy", "wants", "ready", "voted", "sure"]
+    """`busy`: it has yet to save one. `wants`: it has none that may be the group's result. `ready`:
+    it waits for the first node's vote. `sure`: a majority has voted for its generator."""
+    fingerprint: Annotated[str, msgspec.Meta(max_length=64, pattern=r"\A[0-9a-f]*\Z")] = ""
+    """Empty if the last step leaves the nodes' generators slightly different."""
+    holders: Annotated[bytes, msgspec.Meta(max_length=MAX_LOG_BYTES)] = b""
+    """A bit for each member, in the order of their ids, that has voted as the sender has, or that
+    is ready too."""
+    roster: Mark = 0
+    """A checksum of those ids."""
+    source: Annotated[str, msgspec.Meta(max_length=MAX_NAME_CHARS, pattern=_PRINTABLE)] = ""
+    """The neighbor that should send its generator."""
+    idle_s: Seconds = 0.0
+    """For how long the sender has known of no node that is on its way to a vote."""
+    asks: bool = False
+    """Whether the sender wants the receiver's `Confirm`."""
 
 
 _ClassName = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_CHARS)]
@@ -758,6 +787,7 @@ Message = (
     | Readiness
     | Offer
     | Branch
+    | Confirm
     | Summing
     | Inquire
     | Invitation

@@ -24,6 +24,8 @@ class Phase(Enum):
     """Has finished training, and waits for the other nodes before the last step."""
     CONCLUDING = "concluding"
     """Runs the last step, in which the nodes agree on one model or average theirs."""
+    CONFIRMING = "confirming"
+    """Has saved its result, and learns whether a majority of the nodes holds the same."""
     ADOPTING = "adopting"
     """Loads received networks: the best pair, the coordinator's model, or a discriminator."""
     ASSEMBLING = "assembling"
@@ -172,6 +174,7 @@ TRANSITIONS: Final = _table(
             Cause.KEPT: Phase.TRAINING,
             Cause.PAUSED: Phase.PAUSED,
             Cause.SCORE_DUE: Phase.SCORING,
+            Cause.LAST_STEP: Phase.CONFIRMING,
             **_WORKS,
         },
         Phase.SETTLING: {
@@ -182,6 +185,12 @@ TRANSITIONS: Final = _table(
             Cause.CHOSEN: Phase.ADOPTING,
             Cause.SCORE_DUE: Phase.SCORING,
             **_WORKS,
+        },
+        Phase.CONFIRMING: {
+            Cause.CHOSEN: Phase.ADOPTING,
+            Cause.KEEP_DUE: Phase.KEEPING,
+            Cause.FINISHED: Phase.SAVING,
+            **_STOPS,
         },
         Phase.ADOPTING: {
             Cause.GATHERED: Phase.TRAINING,

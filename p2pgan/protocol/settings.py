@@ -279,6 +279,10 @@ PURPOSES: Final[Mapping[str, frozenset[Purpose]]] = {
 """The vector purposes that each exchange strategy uses during training."""
 
 
+_SILENCE_MIN_S: Final = 10.0
+_WAITS_MAX: Final = 30
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LastStepSettings:
     """The settings of the last step, in which nodes merge their models after training."""
@@ -301,6 +305,21 @@ class LastStepSettings:
     """Time between two rounds."""
     is_paced: bool = False
     """Whether a round lasts until its transfers have ended, even if those of training do not."""
+    result_bytes: int = 0
+    """The size of the generator as float32; 0 if the nodes do not confirm their result."""
+    result: Literal["same", "first", "near"] = "near"
+    """`same`: the step gives all nodes the same bytes. `first`: they then take those of the first
+    node. `near`: they keep their own, nearly equal networks."""
+
+    @property
+    def silence_s(self) -> float:
+        """For how long a node waits for one that gives no sign of life."""
+        return max(self.wait_s, _SILENCE_MIN_S)
+
+    @property
+    def limit_s(self) -> float:
+        """For how long it waits for one that answers, but makes no progress."""
+        return _WAITS_MAX * self.silence_s
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -442,6 +461,10 @@ class PeerSettings(NodeSettings):
     that share a slow link would all be late. Such a link thus lengthens the period, and the rounds
     of the last step.
     """
+    stops_clock: bool = False
+    """Whether the time in which the node is paused is left out of the time limit."""
+    is_fresh: bool | None = None
+    """Whether the user has begun a run with this start; `None` if handshakes do not tell that."""
     trusts_time: bool = True
     """Whether the node believes a neighbor that says how much of the time limit has passed."""
     paces_links: bool = False
@@ -504,6 +527,8 @@ class PeerSettings(NodeSettings):
         if purpose == "gift":
             is_new = self.around is not None and self.around.is_new
             return (self.gift_nets,) if is_new or self.fetches_if_late else ()
+        if purpose == "result":
+            return (("G",),) if self.last_step and self.last_step.result_bytes else ()
         if purpose == "swap":
             return (self.swap.nets,) if self.swap is not None else ()
         step = self.last_step
@@ -525,6 +550,8 @@ class PeerSettings(NodeSettings):
         purpose, common = chunk.purpose, self.common
         groups = self.groups_for(purpose)
         size = self.bytes_of(chunk.nets) if chunk.nets in groups else 0
+        if self.last_step and size and purpose == "result":
+            size = self.last_step.result_bytes
         if self.encoded_max and purpose == "mix":
             size = min(chunk.total_bytes, self.encoded_max)
         expected = Expected(

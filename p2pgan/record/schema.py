@@ -98,6 +98,19 @@ class NodeStarted(Body, frozen=True, kw_only=True):
     """Control address that `p2pgan node status` uses (daemons)."""
 
 
+class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Something that has gone wrong in a run, or that limits its result."""
+
+    code: str
+    """The kind of problem, such as `alone` or `diverged`. The page on outcomes lists them."""
+    nodes: list[str] = []
+    """Nodes that it concerns."""
+    text: str = ""
+    """What happened. In a node's own report, it is left out if the code says everything."""
+    remedy: str = ""
+    """What to do about it."""
+
+
 class NodeStopped(Body, frozen=True, kw_only=True):
     """A node stopped cleanly. Without this record, the node is still running or was killed."""
 
@@ -109,6 +122,39 @@ class NodeStopped(Body, frozen=True, kw_only=True):
     """Rounds that it finished."""
     warnings: list[str] | None = None
     """Warnings about the result, for example that an absent site's images are missing."""
+    problems: list[Problem] | None = None
+    """What the node has noticed itself, and any error that has ended it."""
+
+
+OutcomeState = Literal["finished", "incomplete", "failed", "interrupted"]
+
+
+class RunOutcome(Body, frozen=True, kw_only=True):
+    """How the run has ended. A daemon logs this for itself, and a simulation for all its nodes.
+    The summary and the last checkpoint hold it too."""
+
+    state: OutcomeState
+    """`finished`: the run has succeeded. `incomplete`: it has ended without a part of its group."""
+    status: int
+    """Exit status of the command."""
+    fingerprint: str | None = None
+    """Start of the SHA-256 of the generator's weights, of the most common one if they differ."""
+    confirmed: list[str]
+    """Nodes that are known to have finished with exactly that generator."""
+    sites: list[str]
+    """Nodes whose training is in the result, as far as is known."""
+    missing: list[str]
+    """Nodes that never came, were lost or were left out."""
+    iterations: int
+    """Iterations trained; the most of any node."""
+    iterations_asked: int | None = None
+    """Iterations that the run should train, unless it has a time limit."""
+    trained_s: float | None = None
+    """Seconds of training, if the run has a time limit."""
+    asked_s: float | None = None
+    """That limit."""
+    problems: list[Problem]
+    """Its problems, the worst first. A finished run may have some too."""
 
 
 class NodeDegraded(Body, frozen=True, kw_only=True):
@@ -396,6 +442,22 @@ class Averaged(Body, frozen=True, kw_only=True):
     """Neighbors that have not confirmed that they hold the same mean."""
 
 
+class Confirmed(Body, frozen=True, kw_only=True):
+    """After the last step, the nodes have told each other which generator they have saved. It is
+    the group's result if more than half of the members hold it."""
+
+    fingerprint: str | None = None
+    """Fingerprint of this node's generator; left out unless the last step makes exact copies."""
+    holders: int
+    """Number of nodes that are known to hold it; 0 if the step had too few nodes to ask."""
+    members: int
+    """Number of nodes in the run."""
+    nodes: list[str]
+    """The first hundred of the holders."""
+    is_fetched: bool | None = None
+    """Whether the node had missed the last step, and has fetched the result from a neighbor."""
+
+
 class Scores(Body, frozen=True, kw_only=True):
     """The node's generator was scored."""
 
@@ -576,6 +638,7 @@ AnyBody = (
     RunStarted
     | NodeStarted
     | NodeStopped
+    | RunOutcome
     | NodeDegraded
     | PeerJoined
     | LinkChanged
@@ -598,6 +661,7 @@ AnyBody = (
     | StatisticsShared
     | Agreed
     | Averaged
+    | Confirmed
     | Scores
     | Evaluated
     | Quality

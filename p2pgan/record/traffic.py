@@ -47,6 +47,7 @@ DIRECTIONS: dict[str, Direction] = {
     "judge": "node to node",
     "adopt": "node to node",
     "gift": "node to node",
+    "result": "node to node",
     "sums": "node to node",
 }
 """The direction of each kind of vector, with the kinds of a training round first. All other kinds

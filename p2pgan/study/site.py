@@ -4,7 +4,7 @@ import secrets
 import shutil
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cached_property, partial
@@ -26,10 +26,12 @@ from p2pgan.node.saving import NodePlace, Resumption, SealedState
 from p2pgan.protocol._time_limit import SAVING_SHARE, Chore
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.record import schema
+from p2pgan.record._problems import warnings_of
 from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.scores import mean_fid
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run import _guarantee
+from p2pgan.run._fingerprint import fingerprint_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results._erasure import Erasure
 from p2pgan.run.results._gaps import gaps_of
@@ -333,12 +335,16 @@ class _Site:
                 reason = f"the images of {names_text(bare)} have no usable labels"
             self._say(f"warning: the generator takes no label, because {reason}")
 
-    def _stopped(self, reason: str, warnings: list[str] | None = None) -> None:
+    def _stopped(self, reason: str, problems: Sequence[schema.Problem] = ()) -> None:
         iterations, rounds = self._made, -(-self._made // self._plan.exchange_every)
         self._record_traffic()
         self._record(
             schema.NodeStopped(
-                reason=reason, iterations=iterations, rounds=rounds, warnings=warnings
+                reason=reason,
+                iterations=iterations,
+                rounds=rounds,
+                warnings=warnings_of(problems) or None,
+                problems=[*problems] or None,
             )
         )
 
@@ -720,23 +726,41 @@ class _Site:
         self._finished = number
         with self._lock:
             self._publish()
-            warnings = [*result_warnings(self._report), *self._schedule.shortfalls(result)]
-            warnings += self._outdated_parts(numbers(result.generator))
-            gaps = self._gaps(generator_P)
-        for line in (*(f"warning: {line}" for line in warnings), *gaps):
-            self._say(line)
-        self._stopped("finished", warnings or None)
-        self._sum_up(time.monotonic() - self._start_s)
+            notes = [
+                *result_warnings(self._report),
+                *self._outdated_parts(numbers(result.generator)),
+            ]
+            problems = [schema.Problem(code="note", text=line) for line in notes]
+            shortfalls = self._schedule.shortfalls(result)
+            problems += [schema.Problem(code="counts_little", text=line) for line in shortfalls]
+            problems += self._gaps(generator_P)
+            rows = [row for row in self._report["members"] if not row["is_removed"]]
+        for line in warnings_of(problems):
+            self._say(f"warning: {line}")
+        holders = [row["name"] for row in rows if row["confirmed"]]
+        self._record(
+            schema.Confirmed(
+                fingerprint=fingerprint_of(generator_P),
+                holders=len(holders),
+                members=len(rows),
+                nodes=holders,
+            )
+        )
+        self._stopped("finished", problems)
+        summary = self._sum_up(time.monotonic() - self._start_s)
+        self._record(msgspec.convert(summary["outcome"], schema.RunOutcome))
 
-    def _gaps(self, generator_P: Tensor) -> list[str]:
-        """Returns the warnings about what the result has not learned."""
+    def _gaps(self, generator_P: Tensor) -> list[schema.Problem]:
+        """Returns what the result has not learned. Its members may agree to end without a site."""
         plan, members = self._plan, self._replica.members
         if not study_family(plan).REPORTS_GAPS:
             return []
         table = members.size_table(plan.model.sites)
         slots = {site: table.slot(site) for site in members.current if site not in self._withdrawn}
         classes = plan.class_names if plan.config.train.conditional else ()
-        return gaps_of(plan.config, plan.model, generator_P, slots, classes).warnings
+        gaps = gaps_of(plan.config, plan.model, generator_P, slots, classes)
+        lesser = {"lacks_site": "died", "outdated_site": "counts_little"}
+        return [msgspec.structs.replace(one, code=lesser.get(one.code, one.code)) for one in gaps]
 
     def _outdated_parts(self, generator_P: Tensor) -> list[str]:
         """Returns a line if the site that proposed the result had missed many turns of a part."""
@@ -749,9 +773,11 @@ class _Site:
         remedy = "a short `p2pgan study extend` brings them in"
         return [f"a part of the result lacks {lost:,} iterations, because {cause}; {remedy}"]
 
-    def _sum_up(self, wall_s: float) -> None:
+    def _sum_up(self, wall_s: float) -> dict[str, Any]:
         directory = self._folder.directory
-        directory.write_summary(sum_up(self._plan, directory, wall_s=wall_s, interrupted=False))
+        summary = sum_up(self._plan, directory, wall_s=wall_s, interrupted=False)
+        directory.write_summary(summary)
+        return summary
 
     def _stay(self, stop: threading.Event, wait_s: float) -> None:
         """Keeps this site online after the study, so that other sites can fetch the final

@@ -68,7 +68,8 @@ def test_train_fails_on_an_unusable_generator_and_offers_more_time_only_without_
     directory, monkeypatch, summary, noise, expected, advice
 ):
     directory.run_toml.write_text(f"privacy.noise = {noise}")
-    directory.write_summary({"model": "mlp-digits", "interrupted": False, "unusable": {}} | summary)
+    usual = {"model": "mlp-digits", "dataset": "sites:a", "interrupted": False, "unusable": {}}
+    directory.write_summary(usual | summary)
     monkeypatch.setattr("p2pgan.library.training.train_sites", lambda *_: directory)
     result = CliRunner().invoke(app, ["train"], catch_exceptions=False)
     assert result.exit_code == expected
@@ -81,7 +82,11 @@ def test_train_fails_on_an_unusable_generator_and_offers_more_time_only_without_
 def test_up_fails_if_a_node_has_failed(directory, monkeypatch, failed, interrupted, expected):
     ended = SimpleNamespace(
         directory=directory,
-        summary={"nodes": 2},
+        summary={
+            "nodes": 2,
+            "interrupted": interrupted,
+            "failed": dict.fromkeys(failed, "killed"),
+        },
         failed=failed,
         interrupted=interrupted,
         aborted=False,

@@ -121,6 +121,7 @@ def test_daemons_are_listed_by_their_logs_rather_than_an_old_summary(reason, sta
     directory.events.unlink()
     bodies = [
         schema.NodeStarted(),
+        schema.PeerJoined(peer="1"),
         schema.RoundFinished(round=2, iterations=40),
         schema.Scores(round=2, iterations=40, fid=7.0, ms=2.0, samples=9),
         *([schema.NodeStopped(reason=reason, iterations=40, rounds=2)] if reason else []),

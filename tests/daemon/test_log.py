@@ -13,6 +13,7 @@ from p2pgan.errors import RecordError
 from p2pgan.protocol.instructions import Record
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.sim.virtual.standin import stand_in
 
 VECTOR = {"peer": "1", "round": 1, "nets": ["G", "D"], "exchange": "0.x.1"}
 
@@ -60,7 +61,8 @@ def test_records_are_written_as_bodies_and_some_are_shown(
     writer = Written()
     write, said = log(writer)
     write(Record(kind=kind, fields=fields, clock=8))
-    ((body, clock),) = writer.bodies
+    *_, (body, clock) = writer.bodies
+    assert len(writer.bodies) == 1 + (kind == "node_stopped"), "its outcome comes before a stop"
     assert clock == 8
     assert {name: getattr(body, name) for name in fields} == fields
     assert bool(said) == (line is not None)
@@ -128,30 +130,25 @@ def test_only_a_peer_that_was_connected_all_the_time_counts(story, times):
 
 
 @pytest.mark.parametrize(
-    ("node", "images", "reason", "is_warned"),
+    ("node", "reason", "earlier", "codes"),
     [
-        ("0", "own", "finished", True),
-        ("0", "own", "interrupted", False),
-        ("0", "", "finished", False),
-        ("coordinator", "own", "finished", False),
+        ("0", "finished", [], ["alone", "absent"]),
+        ("0", "finished", [schema.NodeStarted(), schema.PeerJoined(peer="1")], []),
+        ("0", "interrupted", [], []),
     ],
 )
-def test_only_a_finished_site_adds_absent_neighbors_to_its_warnings(
-    log, node, images, reason, is_warned
+def test_a_stop_is_logged_with_the_outcome_of_all_starts(
+    log, tmp_path, monkeypatch, node, reason, earlier, codes
 ):
-    writer = Written()
-    write, _ = log(writer)
-    write.expect(["b"], Mock(node=node, resume=False), Mock(images_told=images))
-    write(Record.of(schema.NodeStopped(reason=reason, iterations=1, rounds=1, warnings=["own"]), 1))
-    assert write.warnings == writer.bodies[0][0].warnings
-    assert [line[:9] for line in write.warnings] == ["own", "`b` never"][: 1 + is_warned]
-
-
-def test_a_resumed_site_remembers_the_neighbors_in_its_earlier_log(log, monkeypatch):
-    monkeypatch.setattr("p2pgan.daemon.log.earlier_records", lambda _: [Mock(body=JOINED)])
-    write, _ = log(Written())
-    write.expect(["b"], Mock(node="0"), Mock(images_told="own"))
-    assert not write.absences.spoil_result
+    records = [Mock(body=body) for body in earlier]
+    monkeypatch.setattr("p2pgan.daemon.log.earlier_records", lambda _: records)
+    write, _ = log(writer := Written())
+    write.expect(["1"], Mock(node=node), stand_in(RunConfig(nodes=2)))
+    write(Record.of(schema.NodeStopped(reason=reason, iterations=1, rounds=1), 1))
+    (outcome, _), (stop, _) = writer.bodies
+    assert outcome == write.outcome
+    assert [problem.code for problem in outcome.problems] == codes
+    assert len(stop.warnings or ()) == len(codes)
 
 
 def test_a_flush_that_fails_is_a_warning(log):

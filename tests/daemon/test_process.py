@@ -39,7 +39,7 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import PeerJoined
+from p2pgan.record.schema import NodeStarted, NodeStopped, PeerJoined, Problem
 from p2pgan.run.prepare import prepare
 from tests.daemon.plans import CONFIG, addressed, experiment_of, plan_of
 from tests.daemon.statistics import health_of
@@ -60,7 +60,8 @@ def test_a_node_runs_logs_scores_and_saves(tmp_path: Path) -> None:
     kinds = [record["kind"] for record in logged(tmp_path)]
     assert kinds[:2] == ["run_started", "node_started"]
     assert kinds.count("round_finished") == 3
-    assert kinds[-4:] == ["scores", "samples_saved", "checkpoint_saved", "node_stopped"]
+    assert kinds[-5:-2] == ["scores", "samples_saved", "checkpoint_saved"]
+    assert kinds[-2:] == ["run_outcome", "node_stopped"]
     saved = next(record for record in logged(tmp_path) if record["kind"] == "checkpoint_saved")
     assert saved["path"] == "nodes/0/checkpoint.safetensors"
     assert (tmp_path / saved["path"]).is_file()
@@ -342,7 +343,7 @@ def test_a_node_that_never_met_a_neighbor_says_so_however_often_it_starts(tmp_pa
         said = []
         plan = plan_of(addressed(tmp_path), tmp_path, resume=resume)
         assert process.run_node(plan, said.append) == process.EXIT_ALONE
-        assert "no neighbor" in said[-1]
+        assert any(line.startswith("warning: no neighbor") for line in said)
 
 
 @pytest.fixture(scope="module")
@@ -356,11 +357,20 @@ def shell(pair, tmp_path, monkeypatch):
     loop, transport, trainer, said = Mock(), Mock(), Mock(), []
 
     def loop_of(machine, transport, trainer, log, chunk_bytes):
+        loop.log = log
+        log(Record.of(NodeStarted(), 1))
         log(Record.of(PeerJoined(peer="1"), 1))
         return loop
 
     def run(ended, meanwhile=lambda: None):
-        loop.run = lambda pid: (meanwhile(), ended)[1]
+        def stop(pid):
+            meanwhile()
+            problems = [Problem(code="apart", text=ended.failure)] if ended.failure else None
+            body = NodeStopped(reason=ended.reason, iterations=1, rounds=1, problems=problems)
+            loop.log(Record.of(body, 2))
+            return ended
+
+        loop.run = stop
         return process.run_node(plan_of(pair, tmp_path), said.append, pair)
 
     monkeypatch.setattr(process, "NodeLoop", loop_of)
@@ -374,7 +384,7 @@ def shell(pair, tmp_path, monkeypatch):
 )
 def test_the_reason_of_an_end_decides_the_status_the_advice_and_the_farewell(shell, reason, status):
     assert shell.run(Ended(reason=reason)) == status
-    assert ("`--resume`" in shell.said[-1]) == (reason == "terminated")
+    assert ("`--resume`" in shell.said[-1]) == (reason != "finished")
     assert shell.loop.relay_on.called == (reason == "finished")
     is_abrupt = reason == "aborted"
     shell.trainer.close.assert_called_once_with(0 if is_abrupt else process.TRAINER_CLOSE_S)
@@ -417,15 +427,3 @@ def test_a_node_is_stopped_when_it_diverges_unless_it_is_ending_already(shell):
 def test_only_a_second_interrupt_aborts(shell, numbers, requests):
     shell.run(Ended(reason="stopped"), lambda: [signal.getsignal(n)(n, None) for n in numbers])
     assert [call.args[0] for call in shell.loop.wish.call_args_list] == requests
-
-
-@pytest.mark.parametrize(
-    ("is_site", "is_spoiled", "status"), [(True, True, 3), (True, False, 0), (False, True, 0)]
-)
-def test_an_absent_neighbor_fails_the_node_only_if_its_images_are_needed(
-    shell, monkeypatch, is_site, is_spoiled, status
-):
-    log = Mock(is_site=is_site, warnings=["absent"], absences=Mock(spoil_result=is_spoiled))
-    monkeypatch.setattr(process, "Log", lambda *_: log)
-    assert shell.run(Ended(reason="finished")) == status
-    assert "warning: absent" in shell.said

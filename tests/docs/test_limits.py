@@ -33,6 +33,7 @@ OWN: Final = {
     "COPIES_MAX",
     "PATH_BYTES_MAX",
     "_FOR_A_NEIGHBOR_MAX",
+    "_SENDINGS_MAX",
     "_UNTRIED_MAX",
 } | {*("CATCH_UP_MAX", "_BACKOFF_MAX", "_LATE_MAX", "_LEAD_MAX", "_SKIPS_MAX", "_REFUSALS_MAX")}
 """Bounds of what a node does by itself."""

@@ -17,12 +17,14 @@ from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.inspect.summary import summarise
 from p2pgan.node.results import consensus, epsilon_of, last_step, sum_up
 from p2pgan.node.saving import ledger_beside
-from p2pgan.protocol.gossip._progress import lag_warning, unsent_warning
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     Agreed,
     Body,
+    NodeStarted,
     NodeStopped,
+    PeerJoined,
+    Problem,
     RoundFinished,
     Scores,
     VectorReceived,
@@ -242,37 +244,38 @@ def test_only_counted_nodes_decide_the_least_iterations(experiment, directory):
     assert summary["least_iterations"] == 40
 
 
-@pytest.mark.parametrize("warning_of", [lag_warning, unsent_warning])
-def test_the_same_warning_of_several_nodes_becomes_one(experiment, tmp_path, warning_of):
+@pytest.mark.parametrize("code", ["fell_behind", "unsent"])
+def test_the_same_problem_of_several_nodes_becomes_one(experiment, tmp_path, code):
     directory = RunDirectory(tmp_path)
     directory.run_toml.write_text("")
     for node in "01":
-        warnings = [warning_of([node])]
-        log(
-            directory,
-            node,
-            NodeStopped(reason="finished", iterations=40, rounds=2, warnings=warnings),
-        )
+        problems = [Problem(code=code, nodes=[node])]
+        stop = NodeStopped(reason="finished", iterations=40, rounds=2, problems=problems)
+        log(directory, node, PeerJoined(peer="10"[int(node)]), stop)
     summary = sum_up(experiment, directory, wall_s=9.0, interrupted=False)
-    assert summary["warnings"] == [warning_of(["0", "1"])]
+    (problem,) = [one for one in summary["outcome"]["problems"] if one["code"] == code]
+    assert problem["nodes"] == ["0", "1"]
+    assert sum(problem["text"] in line for line in summary["warnings"]) == 1
 
 
 @pytest.mark.parametrize(
-    ("minutes", "interrupted", "reason", "iterations", "warned"),
+    ("minutes", "interrupted", "reason", "iterations", "codes"),
     [
-        (1.0, False, "finished", 0, ["nothing was trained"]),
-        (1.0, True, "interrupted", 0, []),
-        (1.0, False, "crash", 20, ["failed for good"]),
-        (None, False, "crash", 0, []),
+        (1.0, False, "finished", 0, {"untrained"}),
+        (1.0, True, "interrupted", 0, set()),
+        (1.0, False, "finished", 20, {"died"}),
+        (None, False, "finished", 0, {"died"}),
     ],
 )
-def test_a_run_with_a_time_limit_warns_of_no_training_and_of_dead_nodes(
-    experiment, tmp_path, minutes, interrupted, reason, iterations, warned
+def test_a_run_names_its_dead_nodes_and_a_time_limit_without_training(
+    experiment, tmp_path, minutes, interrupted, reason, iterations, codes
 ):
     directory = RunDirectory(tmp_path)
     directory.run_toml.write_text("")
-    log(directory, "0", NodeStopped(reason=reason, iterations=iterations, rounds=0))
+    stop = NodeStopped(reason=reason, iterations=iterations, rounds=0)
+    log(directory, "0", NodeStarted(), PeerJoined(peer="1"), stop)
+    log(directory, "1", NodeStarted(), PeerJoined(peer="0"), *[stop] * ("died" not in codes))
     config = msgspec.structs.replace(experiment.config, minutes=minutes)
     timed = dataclasses.replace(experiment, config=config)
-    text = " ".join(sum_up(timed, directory, wall_s=9.0, interrupted=interrupted)["warnings"])
-    assert [one for one in ("nothing was trained", "failed for good") if one in text] == warned
+    problems = sum_up(timed, directory, wall_s=9.0, interrupted=interrupted)["outcome"]["problems"]
+    assert {one["code"] for one in problems} - {"absent"} == codes

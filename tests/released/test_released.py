@@ -340,6 +340,6 @@ def test_a_stored_daemon_goes_on(stored: Path) -> None:
 
 
 def test_a_released_newcomer_knows_every_key_that_it_takes_over():
-    told = flat(tables_of(told_settings(RunConfig()), "charter"))
+    told = flat(tables_of(told_settings(RunConfig(revision=7)), "charter"))
     passed_over = ("daemon.", "engine.", "samples.", "score.")
     assert {key for key in told if not key.startswith(passed_over)} <= {*RELEASED["0.1.0"]["keys"]}

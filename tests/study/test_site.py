@@ -16,7 +16,9 @@ from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.models import model
 from p2pgan.gan.sites._family import Family
 from p2pgan.record import schema
+from p2pgan.record._outcome import Facts, assess
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._fingerprint import fingerprint_of
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.study import site as site_module
 from p2pgan.study._warnings import status_warnings
@@ -480,8 +482,10 @@ def test_a_result_is_saved_before_it_is_noted_and_its_shortfalls_are_logged(alon
         alone.logged.append("saved")
 
     alone._replica.contribute(ONES, 9)
+    outcome = assess(Facts({}))
     vars(alone).update(
-        dict.fromkeys(("_record_traffic", "_sum_up"), Mock()),
+        _record_traffic=Mock(),
+        _sum_up=lambda _: {"outcome": msgspec.to_builtins(outcome)},
         _withdrawn=set(),
         _score=lambda *_: (None, None),
         _save=save,
@@ -490,8 +494,10 @@ def test_a_result_is_saved_before_it_is_noted_and_its_shortfalls_are_logged(alon
     alone._finish(Result(words(ONES), {"a": 10, "b": 10, "c": 4}), 2)
     assert alone._finished == alone._folder.read("finished.json", int) == 2
     warnings = ["`c` has contributed only 4 of 10 iterations"]
-    stopped = schema.NodeStopped(reason="finished", iterations=9, rounds=3, warnings=warnings)
-    assert alone.logged == ["saved", stopped]
+    saved, confirmed, stopped, last = alone.logged
+    assert (saved, last, confirmed.fingerprint) == ("saved", outcome, fingerprint_of(ONES))
+    assert (stopped.reason, stopped.iterations, stopped.rounds) == ("finished", 9, 3)
+    assert (stopped.warnings, stopped.problems[0].code) == (warnings, "counts_little")
 
 
 def test_a_round_is_contributed_with_its_time_and_logged_and_saved_when_due(alone):

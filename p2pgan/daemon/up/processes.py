@@ -17,7 +17,6 @@ import msgspec
 from p2pgan.config.daemon import DaemonConfig, http_place
 from p2pgan.config.toml import flat, to_tables
 from p2pgan.config.values import check_least
-from p2pgan.daemon.process import EXIT_ALONE
 from p2pgan.daemon.startup import NodePlan
 from p2pgan.daemon.up import children
 from p2pgan.daemon.up.children import ChildPlan, grace_s, guard
@@ -26,14 +25,15 @@ from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.inspect.progress import time_left_s
 from p2pgan.inspect.terminal.sentences import MergedView, node_name
 from p2pgan.node.roles import whole_overlay
+from p2pgan.record._problems import is_lasting
 from p2pgan.record.reader import Follower, in_time
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, Scores
+from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, RunOutcome, Scores
 from p2pgan.record.scores import mean_fid, moment_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import place_of
 from p2pgan.run.own_code.loading import sources_of
-from p2pgan.text.wording import count_text
+from p2pgan.text.wording import count_text, printable
 from p2pgan.types import COORDINATOR
 
 WINDOW_S: Final = 60.0
@@ -141,6 +141,8 @@ class Child:
     is_up: bool = False
     iterations: int = 0
     scores: Scores | None = None
+    outcome: RunOutcome | None = None
+    """What its latest process has logged at its end."""
     gone_s: float | None = None
     """The time at which the node ended; `None` while it runs, even if restarted by hand."""
     first_round: tuple[int, float] | None = None
@@ -162,6 +164,11 @@ class Child:
         """
         first, first_s = self.first_round or (self.iterations, 0.0)
         return time_left_s(self.iterations - first, total - first, self.round_s - first_s)
+
+    @property
+    def lasting(self) -> str:
+        """Its worst problem, if it has failed in a way that a restart cannot mend."""
+        return self.outcome.problems[0].text if self.outcome and is_lasting(self.outcome) else ""
 
     @property
     def is_over(self) -> bool:
@@ -267,6 +274,7 @@ class NodeProcesses:
         )
         process.start()
         child.process, child.is_up, child.again_at_s = process, False, None
+        child.outcome = None
         if self._sent_signal is not None:
             _signal(child, self._sent_signal)
 
@@ -351,8 +359,8 @@ class NodeProcesses:
         child.process, child.gone_s = None, time.monotonic()
         asked = self._kill_at_s is not None
         expected = {0, 130, -signal.SIGTERM, -signal.SIGINT} if asked else {0}
-        if code == EXIT_ALONE:  # the node finished, so a restart would change nothing
-            self.failed[child.node] = "it never met a neighbor, or lost one early"
+        if child.lasting:  # a restart would change nothing
+            self.failed[child.node] = printable(child.lasting)
             say(f"{node_name(child.node)} failed: {self.failed[child.node]}")
         elif code not in expected:
             view.narrator.explain(child.node)
@@ -507,6 +515,8 @@ def _note(child: Child, record: Record) -> None:
             child.first_round = None
         case NodeStopped():
             child.gone_s = time.monotonic()
+        case RunOutcome():
+            child.outcome = record.body
         case RoundFinished():
             child.iterations, child.round_s = record.body.iterations, record.time_s
             child.used_s = record.body.used_s or 0.0

@@ -33,6 +33,7 @@ from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import Problem
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.run.resume import extend_daemons
@@ -188,6 +189,11 @@ def up(
         directory,
         wall_s=time.monotonic() - start_s,
         interrupted=family.is_interrupted,
+        _problems=[
+            Problem(code="process_failed", nodes=[node], text=f"`{node}` failed: {cause}")
+            for node, cause in family.failed.items()
+            if not any(child.node == node and child.lasting for child in family.children)
+        ],
     )
     result |= {
         "failed": dict(family.failed),

@@ -20,8 +20,10 @@ from p2pgan.inspect.liveness import STATUSES, Status
 from p2pgan.inspect.progress import left_text, time_left_s
 from p2pgan.inspect.report.verdict import TITLES, RunStatus
 from p2pgan.inspect.summary import result_of
+from p2pgan.record._problems import warnings_of
 from p2pgan.record.history import figure_in
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import SWAP_HINT as SWAP_HINT
 from p2pgan.record.verdict import Ranked, Trend
 from p2pgan.text.wording import duration_text
@@ -76,6 +78,7 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     """Nodes that completed their training."""
     warnings: list[str]
     """The warnings of the summary, once the run is over, and what to try."""
+    outcome: RunOutcome | None = None
 
 
 def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = time.time) -> Glance:
@@ -84,18 +87,19 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
     With `at_s=None` it returns the current status; `clock` gives the current Unix time.
     """
     look = _Look(run, at_s, clock())
-    verdict, stored = (
-        look.verdict,
-        look.summary.get("warnings") if look.standing != "running" else None,
-    )
+    verdict, is_over = look.verdict, look.standing in ("finished", "stopped")
+    outcome = run.outcome if is_over and not run.is_live else None
+    stored = look.summary.get("warnings") if look.standing != "running" else None
     warnings = [str(line) for line in stored] if isinstance(stored, list) else []
+    warnings = [*dict.fromkeys([*warnings_of(outcome.problems if outcome else ()), *warnings])]
     remedy = verdict.remedy
     if remedy and look.standing != "running":  # a live run would be diagnosed for every frame
         remedy = run.diagnosed.current().advice(remedy)
     time_text, time_note = look.times()
     return Glance(
         standing=look.standing,
-        title=TITLES[look.standing],
+        title=outcome.state.capitalize() if outcome else TITLES[look.standing],
+        outcome=outcome,
         iterations=look.iterations,
         total=look.total,
         share=look.share,

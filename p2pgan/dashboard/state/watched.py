@@ -31,16 +31,20 @@ from p2pgan.dashboard.state.rows import BEFORE, thinned
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
 from p2pgan.inspect._named import site_names
+from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.inspect._study import as_trained
 from p2pgan.inspect.algorithms import as_used
 from p2pgan.inspect.pictures import file_inside
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
+from p2pgan.record._recency import LAST_WORDS_S as LAST_WORDS_S
+from p2pgan.record._recency import is_summed_up as is_summed_up
+from p2pgan.record._recency import last_written_s
 from p2pgan.record.order import LogMerger
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import Log, RunDirectory, event_files
-from p2pgan.record.schema import Record
+from p2pgan.record.schema import Record, RunOutcome
 from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
@@ -145,9 +149,6 @@ QUIET_S: Final = 300.0
 QUIET_ROUNDS: Final = 3
 """It must also be idle for this many rounds: a simulation writes nothing during one."""
 
-LAST_WORDS_S: Final = 10.0
-"""Records may follow the summary for this long; later ones mean that the run was resumed."""
-
 
 class WatchedRun:
     """A run that the dashboard has open: it follows the log and builds the data for the browser.
@@ -167,6 +168,15 @@ class WatchedRun:
         self._made = 0, curves(self.timeline, 0)
         """The number of records that the cached curves cover, and those curves."""
         self._order = LogMerger(is_growing=True)
+        self._outcome: tuple[int, RunOutcome | None] = -1, None
+        """The number of records at the latest assessment, and its result."""
+
+    @property
+    def outcome(self) -> RunOutcome | None:
+        """How the run has ended, if it has. Ask only once its log has stopped growing."""
+        if self._outcome[0] != self.timeline.count:
+            self._outcome = self.timeline.count, outcome_of(self.log)
+        return self._outcome[1]
 
     @property
     def is_live(self) -> bool:
@@ -356,27 +366,8 @@ def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:
     It is not if it has written its summary, or if its log has been idle for both `QUIET_S` seconds
     and `QUIET_ROUNDS` rounds of `round_s` seconds each.
     """
-    is_quiet = now_s - _last_written_s(log) >= max(QUIET_S, QUIET_ROUNDS * round_s)
+    is_quiet = now_s - last_written_s(log) >= max(QUIET_S, QUIET_ROUNDS * round_s)
     return not (is_quiet or is_summed_up(log))
-
-
-def is_summed_up(log: Log) -> bool:
-    """Returns whether a run has ended by writing `summary.json`, and has not been resumed since."""
-    if not isinstance(log, RunDirectory) or not log.summary.is_file():
-        return False
-    return _last_written_s(log) <= log.summary.stat().st_mtime + LAST_WORDS_S
-
-
-def _last_written_s(log: Log) -> float:
-    return max(map(_written_s, event_files(log)), default=0.0)
-
-
-def _written_s(log: Path) -> float:
-    """Returns a log file's modification time, or its folder's if the file is just being rotated."""
-    try:
-        return log.stat().st_mtime
-    except FileNotFoundError:
-        return log.parent.stat().st_mtime
 
 
 def _overlay_of(log: Log) -> Overlay | None:

@@ -95,13 +95,14 @@ function learning({ verdict, trend, tone, fid, first_fid, lowest_fid, real_fid }
   return { name: titled("Learning (lower FID is better)"), big: [verdict], note, tone };
 }
 
-function progress({ standing, title, iterations, total, share }) {
+function progress({ standing, outcome, title, iterations, total, share }) {
+  const state = outcome?.status && outcome.state !== "interrupted" ? outcome.state : standing;
   const bar = element("progress", { value: share.toFixed(3), "aria-label": "Progress" });
   return {
     name: title,
     big: [count(iterations), element("small", {}, `${total ? ` of ${count(total)}` : ""} iterations`)],
     note: total || share ? [bar, ` ${Math.floor(100 * share)}%`] : [],
-    tone: { silent: "bad", stopped: "warn" }[standing],
+    tone: { silent: "bad", failed: "bad", stopped: "warn", incomplete: "warn" }[state],
   };
 }
 

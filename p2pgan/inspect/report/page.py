@@ -36,6 +36,7 @@ from p2pgan.inspect.report.mixed import mixed
 from p2pgan.inspect.report.verdict import diverged_of, state_of, verdict
 from p2pgan.inspect.summary import RunSummary, result_of, summarise
 from p2pgan.inspect.vectors.exchanges import VectorTally
+from p2pgan.record._closing import outcome_lines
 from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
 from p2pgan.record.recognition import FORGOTTEN
@@ -200,6 +201,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         facts=_facts(as_trained(summary.settings, rotates=summary.rotates)),
         sites=site_names(log).values(),
         verdict=stands,
+        outcome=outcome_lines(summary.outcome) if summary.outcome else [],
         states=states,
         now=now,
         tiles=tiles(summary, result, collected),

@@ -42,7 +42,8 @@ def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_ove
     standing = summary.verdict.standing
     if standing in ("running", "silent"):
         standing = "running" if not is_over and silent_s < SILENT_AFTER_S else "silent"
-    return Verdict(standing=standing, title=TITLES[standing], told=_told(standing, summary, last))
+    title = summary.outcome.state.capitalize() if summary.outcome else TITLES[standing]
+    return Verdict(standing=standing, title=title, told=_told(standing, summary, last))
 
 
 class Learning(msgspec.Struct, frozen=True, kw_only=True):

@@ -16,6 +16,7 @@ from p2pgan.inspect._diagnosis.findings import Diagnosis
 from p2pgan.inspect._study import as_trained, sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
+from p2pgan.record._closing import outcome_lines
 from p2pgan.text.wording import (
     bytes_text,
     count_text,
@@ -68,7 +69,7 @@ def summary_text(
     """
     times = summary.diagnosis.table(None if every_node else NODES_MAX)
     parts = [
-        "\n".join(_head(summary)),
+        "\n".join([*_head(summary), *(outcome_lines(summary.outcome) if summary.outcome else ())]),
         "\n".join(_diagnosis(summary.diagnosis)),
         "\n".join(f"{WARNING}{printable(warning)}" for warning in summary.warnings),
         "\n".join((*_scores(summary), *_vectors(summary, reasons or {}), *_others(summary))),

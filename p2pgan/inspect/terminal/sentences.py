@@ -9,10 +9,13 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal
 
+import msgspec
+
 from p2pgan.inspect._named import Names, renamed
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.liveness import Liveness
 from p2pgan.inspect.terminal.tail import fields_of, head_of, plain
+from p2pgan.record._closing import outcome_lines
 from p2pgan.record._repeats import Repeats
 from p2pgan.record.recognition import FORGOTTEN
 from p2pgan.record.schema import (
@@ -22,6 +25,7 @@ from p2pgan.record.schema import (
     NodeStopped,
     PeerLost,
     Record,
+    RunOutcome,
 )
 from p2pgan.text.wording import bytes_text, count_text, number_text, printable
 from p2pgan.types import COORDINATOR
@@ -345,6 +349,11 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
                 took = "ended without a mean, with the networks of a single node"
             others = ", ".join(map(node_name, fields.get("unconfirmed") or ()))
             return f"warning: {took}, which {others} did not confirm" if others else took
+        case "confirmed":
+            how = "fetched the result; " if fields.get("is_fetched") else ""
+            return f"{how}{fields['holders']} of {fields['members']} nodes hold the same generator"
+        case "run_outcome":
+            return outcome_lines(msgspec.convert(fields, RunOutcome))[0]
         case "agreed":
             return f"adopted the networks of {node_name(fields['origin'])}"
         case "overlay_changed":

@@ -32,7 +32,7 @@ from p2pgan.types import COORDINATOR, Net
 Vector = npt.NDArray[np.float64]
 """A probe vector. It is shared, so it is never modified. Missing trailing values count as zeros."""
 
-NOT_MIXED: Final = frozenset({"judge", "adopt", "move"})
+NOT_MIXED: Final = frozenset({"judge", "adopt", "result", "move"})
 """Purposes that are ignored: they belong to the last step or to MD-GAN."""
 
 PAIRS: Final = frozenset({"pair", "answer"})

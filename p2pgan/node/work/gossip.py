@@ -15,7 +15,7 @@ from torch import Tensor
 
 from p2pgan import optional
 from p2pgan._devices import to_device
-from p2pgan.compression.formats import words
+from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Losses, Trainees
@@ -34,6 +34,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
+from p2pgan.run._fingerprint import fingerprint_of
 from p2pgan.run._merging import Details, MergeNotes, RowKeeper, details_of, mixer_of, versions_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
@@ -336,6 +337,11 @@ class CohortWork(ScoredWork):
 
         Adam's moments are overwritten too if the run sends them.
         """
+        if arrival.purpose == "result":
+            self._own("G").copy_(numbers(arrival.data))
+            self._set_aside = {}  # a longer run goes on from the group's generator
+            self._follow()
+            return
         before = self._versions()
         self._replace(arrival)
         if arrival.purpose == "adopt" and self._experiment.is_paired and "G" in arrival.nets:
@@ -420,6 +426,9 @@ class CohortWork(ScoredWork):
         if self._ledger is not None:
             self._ledger.settle()
         return path
+
+    def fingerprint(self) -> str:
+        return fingerprint_of(self._scored.detach()) if self._is_published else ""
 
     def checkpoint(self, state: bytes = b"") -> Checkpoint:
         """Returns an unsaved checkpoint with copies of the networks and the training state.

@@ -322,6 +322,9 @@ class CoordinatorMachine(Machine):
     def used_s(self, now: float) -> float:
         return self._limit.used_s(now)
 
+    def _lose_time(self, lost_s: float) -> None:
+        self._limit.skip(lost_s, self._core.now)
+
     def _start_clock(self) -> None:
         limit, now = self._limit, self._core.now
         if limit.is_set:
@@ -623,30 +626,38 @@ class CoordinatorMachine(Machine):
         elif self._limit.is_set and self.phase is not Phase.GATHERING:
             self._tell_time(link.peer)
 
-    def _warnings(self) -> list[str]:
+    def _problems(self) -> list[schema.Problem]:
         """Names the workers that were often left out, or of whose work little was used."""
         if self._settings.pacing is None or self._reason != "finished":
             return []
-        faults, most = [], max(self._work.values(), default=0)
+        faults, most = {}, max(self._work.values(), default=0)
         for worker, asked in self._requests.items():
             used, absences = self._contributions[worker], self._absences[worker]
             if not used or 2 * used < asked - 1:  # the end may cut off one request
-                faults.append(
+                faults[worker] = (
                     f"most of the work of `{worker}` was not used: it was asked "
                     f"{count_text(asked, 'time')}, and {used or 'none'} of its answers came in "
                     "time and passed the checks"
                 )
             elif absences > max(1, _ABSENT_SHARE * self._round):
-                faults.append(
+                faults[worker] = (
                     f"`{worker}` was not used in {absences} of {self._round} rounds: it took far "
                     "longer to answer than expected"
                 )
             elif self._limit.is_set and (work := self._work[worker]) < _WORK_SHARE * most:
-                faults.append(
+                faults[worker] = (
                     f"`{worker}` has contributed only {count_text(work, 'iteration')}, against "
                     f"{most} of the fastest worker"
                 )
-        return [f"{fault}, so the result may lack its data" for fault in faults]
+        return [
+            schema.Problem(
+                code="counts_little",
+                nodes=[worker],
+                text=f"{fault}, so the result may lack its data",
+                remedy="check its machine and its link",
+            )
+            for worker, fault in faults.items()
+        ]
 
     def _let_go(self) -> None:
         for debtor in self._debtors.values():

@@ -22,13 +22,14 @@ from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._pace import SLACK, Pace
-from p2pgan.protocol.gossip._progress import ROUND, Lag, discount, lag_warning, unsent_warning
+from p2pgan.protocol.gossip._progress import ROUND, Lag, discount
 from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Strategy
 from p2pgan.protocol.instructions import CancelTimer, Forget, Mix, Send, SetTimer
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_SECONDS, Offer, OfferState, Speed
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
+from p2pgan.record.schema import Problem
 
 _TIMER: Final = "meeting"
 
@@ -528,14 +529,14 @@ class FreshPairs(Strategy):
                 self._send_away(key)
         self.let_go(now=False)
 
-    def warnings(self, rounds: int, lead: int | None) -> list[str]:
+    def problems(self, rounds: int, lead: int | None) -> list[Problem]:
         """Judges a node that has finished. `lead` is the progress that the last mean has shown."""
         own, limit, us = self.progress[0], self._pace.limit, [self.core.us.node]
         if limit.is_set and self.lag.is_lasting(own, own if lead is None else lead, limit.limit_s):
-            return [lag_warning(us)]
+            return [Problem(code="fell_behind", nodes=us)]
         is_due = limit.is_set or rounds >= _ROUNDS_TO_MEET
         is_alone = self.neighborhood.links and not self.lag.has_merged
-        return [unsent_warning(us)] if is_due and is_alone else []
+        return [Problem(code="unsent", nodes=us)] if is_due and is_alone else []
 
     def let_go(self, *, now: bool) -> None:
         del now

@@ -34,11 +34,6 @@ OF_THE_MEAN: Final = ("average", "adopt")
 _ASK_S: Final = 2.0
 """The interval at which a node asks the neighbors that it waits for. They answer at once."""
 
-_SILENCE_MIN_S: Final = 10.0
-
-_WAITS_MAX: Final = 30
-"""The step is given up after so many times `wait_s`, or the time of training if that is longer."""
-
 _REFUSALS_MAX: Final = 3
 
 _NEGLIGIBLE: Final = 0.003
@@ -95,16 +90,12 @@ class LastMean:
         self._is_sound, self._transfer_s = progress is not None, transfer_s
         self._weight, self._progress = float(self._is_sound), progress or 0
         self._began_s = self._asked_s = self._core.now
-        self._until_s = self._began_s + max(_WAITS_MAX * self._silence_s, trained_s)
+        self._until_s = self._began_s + max(self.settings.limit_s, trained_s)
         self._begin_tree(attempt=0)
 
     def _begin_tree(self, attempt: int) -> None:
         us, progress = self._core.us.node, self._progress
         self._own = Branch(clock=0, state="summing", root=us, attempt=attempt, progress=progress)
-
-    @property
-    def _silence_s(self) -> float:
-        return max(self.settings.wait_s, _SILENCE_MIN_S)
 
     # -- events ------------------------------------------------------------------------------------
 
@@ -180,7 +171,7 @@ class LastMean:
 
     def _present(self) -> list[str]:
         """Returns the connected neighbors that answer, and that have not refused our networks."""
-        since_s, present = self._core.now - self._silence_s - self._transfer_s, []
+        since_s, present = self._core.now - self.settings.silence_s - self._transfer_s, []
         for peer in self._neighborhood.ready():
             branch = self._branches.get(peer)
             heard_s = max(self._heard_s.get(peer, 0.0), self._began_s)
@@ -288,6 +279,11 @@ class LastMean:
 
     def end(self) -> None:
         self.is_over, self.round = True, 1
+
+    @property
+    def participants(self) -> int:
+        """The number of nodes whose networks are in the mean that this node holds."""
+        return _mean_of(self._own)[0]
 
     def let_go(self) -> None:
         self.held = None

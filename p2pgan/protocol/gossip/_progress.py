@@ -5,10 +5,7 @@ mean of their progress. Networks that are `d` rounds behind count `1 / (1 + d)²
 merge with an equal partner sets no node back by more than a quarter of a round.
 """
 
-from collections.abc import Sequence
 from typing import Final
-
-from p2pgan.text.wording import names_text
 
 ROUND: Final = 1000
 
@@ -55,18 +52,3 @@ class Lag:
             return True
         taken = self._taken + behind - max(self._largest, min(missed, behind))
         return taken > max(_TAKEN_MIN, _TAKEN_SHARE * self.trained)
-
-
-def lag_warning(nodes: Sequence[str]) -> str:
-    return (
-        f"the training of {names_text(nodes)} counts little in the result, because other networks "
-        "were far ahead; check for slow links and outages, and if the machines are unequal, use "
-        "`--iterations` in place of `--minutes`"
-    )
-
-
-def unsent_warning(nodes: Sequence[str]) -> str:
-    return (
-        f"{names_text(nodes)} exchanged no networks during the training; train for longer, lower "
-        "`--exchange-every`, or check the links"
-    )

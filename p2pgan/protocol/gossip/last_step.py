@@ -4,7 +4,8 @@ A node that finishes training floods `Trained`. The first node that knows all ha
 whose wait ends, floods the start. From then on a timer paces the rounds.
 
 The wait times out only for dead nodes, not for slow ones. A waiting node that sees a connected
-neighbor still training floods `Waits` now and then, which restarts the wait everywhere.
+neighbor still training floods `Waits` now and then, which restarts the wait everywhere. A neighbor
+that has sent no networks for `limit_s`, or for as long as this node has trained, counts as dead.
 
 If the nodes agree on a pair (a generator with its discriminator), each received pair is either
 scored in its turn, or kept if the `Voter` finds it better. If they average, each round is an
@@ -47,9 +48,9 @@ class LastStep:
     held only if the nodes vote.
     """
 
-    __slots__ = ("_alive_s", "_asked", "_core", "_draw", "_exchanges", "_neighborhood", "_queue",
-                 "_trained", "_waits", "begun", "held", "is_over", "judging", "members", "round",
-                 "rows", "settings")  # fmt: skip
+    __slots__ = ("_alive_s", "_asked", "_core", "_draw", "_exchanges", "_is_early", "_limit_s",
+                 "_neighborhood", "_queue", "_since_s", "_trained", "_waits", "begun", "held",
+                 "is_over", "judging", "members", "round", "rows", "settings")  # fmt: skip
 
     def __init__(
         self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
@@ -65,6 +66,10 @@ class LastStep:
         self._trained: set[str] = set()
         self._alive_s = 0.0
         """When a node, this one included, was last seen training."""
+        self._since_s, self._limit_s = 0.0, self.settings.limit_s
+        """When the node began its current wait, and for how long a hung neighbor may prolong it."""
+        self._is_early = False
+        """Whether a neighbor had finished the step before this node was halfway through it."""
         self._waits: dict[str, int] = {}
         """The highest `Waits.count` of each node."""
         self.begun = False
@@ -112,10 +117,11 @@ class LastStep:
             if untold or has_begun:
                 self._say_trained(peer, sorted(untold))
 
-    def settle(self) -> None:
+    def settle(self, _trained_s: float = 0.0) -> None:
         """Announces that this node has finished training, and starts waiting for
         the other nodes."""
-        self._alive_s = self._core.now
+        self._alive_s = self._since_s = self._core.now
+        self._limit_s = max(self._limit_s, _trained_s)
         self._set_wait()
         self.trained((self._core.us.node,))
 
@@ -129,11 +135,16 @@ class LastStep:
         if silent_s >= wait_s:
             return True
         us, links = self._core.us.node, self._neighborhood.links
-        sees = any(link.is_ready and peer not in self._trained for peer, link in links.items())
+        training = (link for link in links.values() if link.peer not in self._trained)
+        sees = any(link.is_ready and not self._hangs(link) for link in training)
         if sees and silent_s > wait_s / PARTS_OF_WAIT / 2:  # otherwise it was just reported
             self._waited(us, self._waits.get(us, 0) + 1)
         self._set_wait()
         return False
+
+    def _hangs(self, link: Link) -> bool:
+        heard_s = max(self._since_s, self._exchanges.moved_s(link.peer))
+        return link.stage == "done" or self._core.now > heard_s + self._limit_s
 
     def _set_wait(self) -> None:
         at_s = self._core.now + self.settings.wait_s / PARTS_OF_WAIT
@@ -209,8 +220,22 @@ class LastStep:
         If the nodes vote, it also chooses the neighbors that will score this node's model.
         """
         self.trained((), begun=True)
+        self._since_s = self._core.now
         if self.settings.voter is not None:
             self._asked = tuple(self.settings.judges(self._neighborhood.ready()))
+
+    def may_wait(self) -> bool:
+        """Returns whether a round may still be put off for a transfer that is under way."""
+        return self._core.now < self._since_s + self._limit_s
+
+    def overtaken(self) -> None:
+        """Notes that a neighbor has finished the step."""
+        self._is_early |= not self.is_over and 2 * self.round < self.settings.rounds
+
+    @property
+    def participants(self) -> int:
+        """The number of nodes with which this one has taken the step."""
+        return 0 if self._is_early else len(self._trained)
 
     def has_ended(self) -> bool:
         """Returns whether the final merge of models has run all its rounds, or all neighbors have

@@ -8,6 +8,7 @@ networks.
 When its iterations or its time are over, it scores, takes any last step, saves and leaves.
 `phases.TRANSITIONS` is its transition table. The peer holds two parts: its exchange, which is a
 `Strategy`, and its last step, which is played in rounds (`LastStep`) or along a tree (`LastMean`).
+A third part then confirms that the node holds the group's result (`Confirmation`).
 """
 
 import math
@@ -20,13 +21,13 @@ from p2pgan import optional
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.checkpoints import PeerState, decoded
+from p2pgan.protocol.checkpoints import PeerState, Vote, decoded
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.gossip._confirmation import Confirmation
 from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import OF_THE_MEAN, LastMean
 from p2pgan.protocol.gossip._pace import Pace
-from p2pgan.protocol.gossip._progress import unsent_warning
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
@@ -36,6 +37,7 @@ from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import (
     MAX_COUNT,
     Branch,
+    Confirm,
     Elapsed,
     Fetch,
     Message,
@@ -75,10 +77,11 @@ class PeerMachine(Machine):
 
     TRANSITIONS = TRANSITIONS
 
-    __slots__ = ("_asked", "_gifts", "_has_diverged", "_has_exchanged", "_has_trained", "_is_cut",
-                 "_is_due", "_last", "_last_scores", "_last_step", "_mean", "_mixing", "_pace",
-                 "_patience", "_round_end", "_settings", "_trade", "_trained", "_trained_at_s",
-                 "_wants_pause", "_wants_scores")  # fmt: skip
+    __slots__ = ("_asked", "_confirmation", "_gifts", "_has_diverged", "_has_exchanged",
+                 "_has_trained", "_is_cut", "_is_due", "_is_fresh", "_last", "_last_scores",
+                 "_last_step", "_mean", "_mixing", "_pace", "_patience", "_round_end", "_settings",
+                 "_skips_to_end", "_trade", "_trained", "_trained_at_s", "_wants_pause",
+                 "_wants_scores")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
         super().__init__(settings, settings)
@@ -112,8 +115,34 @@ class PeerMachine(Machine):
         """The training of the current round so far."""
         self._trained_at_s = 0.0
         self._mixing: do.Mix | None = None
+        self._confirmation = self._new_confirmation()
+        self._skips_to_end = False
+        """Whether the node was started again only to hand out or to fetch the run's result."""
+        self._is_fresh = bool(settings.is_fresh)
         if settings.state:
             self._restore(decoded(settings.state, PeerState))
+        if settings.is_fresh is not None:
+            self._tell_stage()
+
+    def _new_confirmation(self) -> Confirmation | None:
+        step = self._settings.last_step
+        if step is None or not step.result_bytes:
+            return None
+        confirmation = Confirmation(self._core, step, self._neighborhood, self._exchanges)
+        confirmation.is_again = self._settings.is_again
+        if self._attachment is not None:
+            confirmation.rows = self._attachment.membership.rows
+        return confirmation
+
+    def _tell_stage(self) -> None:
+        """Lets handshakes keep a new run apart from a finished one of the same name."""
+        neighborhood, exchanges = self._neighborhood, self._exchanges
+        if self._skips_to_end:
+            neighborhood.stage = lambda peer: "done"
+        elif self._settings.state and self._is_finished():
+            neighborhood.stage = lambda peer: "trained"
+        elif self._is_fresh:
+            neighborhood.stage = lambda peer: None if peer in exchanges.met else "new"
 
     def _new_strategy(self) -> Strategy:
         settings, links = self._settings, (self._neighborhood, self._exchanges)
@@ -166,6 +195,8 @@ class PeerMachine(Machine):
             self._begin_if_wait_is_over()
         elif name == ROUND_TIMER and self.phase is Phase.CONCLUDING:
             self._end_round_of_last_step()
+        elif name == ROUND_TIMER and self.phase is Phase.CONFIRMING:
+            self._confirm()
         elif name == _OVERTIME_TIMER:
             if self.phase is Phase.TRAINING and self._asked > 1:  # an iteration cannot be cut
                 self._cut()
@@ -179,9 +210,15 @@ class PeerMachine(Machine):
         self._begin_if_settled()
         if self._mean is not None and self.phase is Phase.CONCLUDING:
             self._go_on_concluding()
+        elif self.phase is Phase.CONFIRMING:
+            self._go_on_confirming()
 
     def _gathered_if_settled(self) -> None:
-        waits = self.phase is Phase.GATHERING and not self._gifts.is_wanted
+        if self.phase is Phase.GATHERING and self._confirmation is not None:
+            links = self._neighborhood.links.values()
+            self._skips_to_end |= any(link.is_ready and link.stage == "done" for link in links)
+        is_waiting = self._gifts.is_wanted and not self._skips_to_end
+        waits = self.phase is Phase.GATHERING and not is_waiting
         if waits and self._neighborhood.is_settled():
             self._core.emit(do.CancelTimer(name=GATHER_TIMER))
             self._begin()
@@ -209,6 +246,8 @@ class PeerMachine(Machine):
         self._pace.begin(self._core.now)
         if self._attachment is not None:
             self._attachment.begin()
+        if self._skips_to_end and self._last is not None:
+            self._last.end()
         if self._is_finished():
             self._trade.finish()
             self._score()
@@ -224,7 +263,7 @@ class PeerMachine(Machine):
             self._core.emit(do.StopTraining())
         elif self.phase is Phase.SWAPPING:
             self._hurry()
-        elif self.phase is Phase.PAUSED:
+        elif self.phase in (Phase.PAUSED, Phase.CONFIRMING):
             self._save(Cause.HALTED)
         elif self.phase is Phase.SETTLING:
             self._core.emit(do.CancelTimer(name=optional.last_step_machine.SETTLE_TIMER))
@@ -253,22 +292,25 @@ class PeerMachine(Machine):
             self._watch_limit()
             self._tell_time(self._neighborhood.links.values())
 
+    def _lose_time(self, lost_s: float) -> None:
+        self._pace.limit.skip(lost_s, self._core.now)
+
     def _watch_limit(self) -> None:
         if self._pace.limit.is_set and self.phase is Phase.TRAINING:
             self._set_timer(_OVERTIME_TIMER, self._pace.until_cut_s(self._core.now))
 
-    def _warnings(self) -> list[str]:
+    def _problems(self) -> list[schema.Problem]:
         settings = self._settings
         if self._reason != "finished":
             return []
         if isinstance(self._trade, FreshPairs):
-            return self._trade.warnings(self._round, self._mean.lead if self._mean else None)
+            return self._trade.problems(self._round, self._mean.lead if self._mean else None)
         if not (settings.groups and self._neighborhood.links and self._pace.is_out_of_time):
             return []
         # Gifts and shared statistics count as sent too, but only a whole round is pushed.
         has_no_round = self._iterations < settings.exchange_every and self._last is None
         is_unsent = has_no_round or not self._exchanges.sent
-        return [unsent_warning([self._core.us.node])] if is_unsent else []
+        return [schema.Problem(code="unsent", nodes=[self._core.us.node])] if is_unsent else []
 
     # -- requests from the operator ----------------------------------------------------------------
 
@@ -304,6 +346,8 @@ class PeerMachine(Machine):
 
     def _waits_for(self) -> list[str]:
         last = self._last
+        if self._confirmation is not None and self.phase is Phase.CONFIRMING:
+            return self._confirmation.waits_for()
         if last is not None and self.phase in (Phase.SETTLING, Phase.CONCLUDING):
             return last.waits_for()
         return self._trade.waits_for() if self.phase is Phase.SWAPPING else []
@@ -323,6 +367,8 @@ class PeerMachine(Machine):
                 self._judging_done(event)
             case Phase.ADOPTING, ev.AdoptingDone() if self._gifts.is_wanted:
                 self._gift_adopted()
+            case Phase.ADOPTING, ev.AdoptingDone() if self._is_fetching:
+                self._result_adopted()
             case Phase.ADOPTING, ev.AdoptingDone():
                 self._adopting_done()
             case Phase.SCORING, ev.ScoringDone():
@@ -337,8 +383,11 @@ class PeerMachine(Machine):
             return
         if self._wants_pause:
             self._enter(Cause.PAUSED)
+            if self._settings.stops_clock:
+                self._pace.limit.hold(self._core.now)
             return
         self._enter(cause)
+        self._pace.limit.start(self._core.now)
         self._is_cut = False
         job = do.Train
         if self._round_end is None:
@@ -490,7 +539,8 @@ class PeerMachine(Machine):
 
     def _ends_early(self) -> bool:
         """Returns whether a last step follows although the iterations are not complete."""
-        return self._pace.is_out_of_time or (self._mean is not None and self._patience.is_over)
+        is_impatient = self._mean is not None and self._patience.is_over
+        return self._pace.is_out_of_time or is_impatient or self._skips_to_end
 
     def _score(self) -> None:
         self._wants_scores = False
@@ -505,7 +555,11 @@ class PeerMachine(Machine):
             self._train(cause)
 
     def _kept(self) -> None:
-        if self._mean is not None and self._is_finished():
+        if self._confirmation is not None and self._last is not None and self._last.is_over:
+            self._enter(Cause.LAST_STEP)
+            self._confirmation.begin(None if self._saves.problem else self._saves.fingerprint)
+            self._confirm()
+        elif self._mean is not None and self._is_finished():
             self._score()
         else:
             self._train(Cause.KEPT)
@@ -517,10 +571,7 @@ class PeerMachine(Machine):
             self._cut()
 
     def _scoring_done(self, event: ev.ScoringDone) -> None:
-        last, mean = self._last, self._mean
-        if mean is not None and mean.is_over and mean.failure and not self._reason:
-            self._failure = mean.failure
-            self._hint = "check the links, and start all nodes again with `--resume`"
+        last = self._last
         after = last.settings.name if last is not None and last.is_over else None
         round_ = self._round + (last.round if last is not None else 0)
         self._last_scores = ScoreStatistics.of(event, round=round_, iterations=self._iterations)
@@ -534,26 +585,36 @@ class PeerMachine(Machine):
             self._end_training()
         elif self._is_finished() and last is not None and not last.is_over:
             self._settle()
+        elif self._is_finished() and self._confirmation is not None:
+            self._keep()  # a vote must survive a crash
         elif self._is_finished():
-            self._trade.finish()  # others may have ended while we scored
-            self._reason = "finished"
-            self._save(Cause.FINISHED)
+            self._finish()
         else:
             self._keep_or_train(Cause.SCORED)
+
+    def _finish(self) -> None:
+        is_confirmed = self._confirmation is not None and self._confirmation.is_sure
+        if self._mean is not None and self._mean.failure and not is_confirmed:
+            self._failure = self._mean.failure
+            self._hint = "check the links, and start all nodes again with `--resume`"
+        self._trade.finish()  # others may have ended while we scored
+        self._reason = "finished"
+        self._save(Cause.FINISHED)
 
     def _is_finished(self) -> bool:
         settings = self._settings
         is_over = self._last_step is None and (self._trade.is_over or self._patience.is_over)
         is_trained = self._iterations >= settings.iterations and self._round_end is None
         has_all_rounds = self._round >= settings.rounds or not self._pace.is_regular
-        return (is_trained and has_all_rounds) or is_over or self._pace.is_out_of_time
+        is_cut_off = self._pace.is_out_of_time or self._skips_to_end
+        return (is_trained and has_all_rounds) or is_over or is_cut_off
 
     # -- the last step -----------------------------------------------------------------------------
 
     def _settle(self) -> None:
         self._enter(Cause.LAST_STEP)
         if self._last_step is not None:
-            self._last_step.settle()
+            self._last_step.settle(self._core.now - self._started_s)
             self._begin_if_settled()
             return
         assert self._mean is not None
@@ -583,7 +644,8 @@ class PeerMachine(Machine):
     def _end_round_of_last_step(self) -> None:
         last = self._settings.last_step
         assert last is not None
-        is_paced = last.is_paced or self._settings.is_paced
+        may_wait = self._last_step is not None and self._last_step.may_wait()
+        is_paced = may_wait and (last.is_paced or self._settings.is_paced)
         if self._mean is not None:
             self._set_timer(ROUND_TIMER, last.round_s)
             self._go_on_concluding()
@@ -658,6 +720,37 @@ class PeerMachine(Machine):
         self._last.record()
         if self._reason:
             self._save(Cause.HALTED)
+            return
+        if self._confirmation is not None:
+            self._confirmation.concluded(self._last.participants)
+        self._score()
+
+    # -- confirming the result ---------------------------------------------------------------------
+
+    def _confirm(self) -> None:
+        assert self._last is not None
+        self._set_timer(ROUND_TIMER, self._last.settings.round_s)
+        self._go_on_confirming()
+
+    def _go_on_confirming(self) -> None:
+        assert self._confirmation is not None
+        action = self._confirmation.advance(self._next_round())
+        if action == "save":
+            self._keep()
+        elif action == "end":
+            self._core.emit(do.CancelTimer(name=ROUND_TIMER))
+            self._confirmation.record()
+            self._finish()
+
+    @property
+    def _is_fetching(self) -> bool:
+        return self._confirmation is not None and self._confirmation.arrival is not None
+
+    def _result_adopted(self) -> None:
+        assert self._confirmation is not None
+        self._confirmation.adopted(self._next_round())
+        if self._reason:
+            self._save(Cause.HALTED)
         else:
             self._score()
 
@@ -678,8 +771,16 @@ class PeerMachine(Machine):
             met=exchanges.met,
             decided=exchanges.decided,
             used_s=pace.used_s if pace.limit.is_set else msgspec.UNSET,
+            is_fresh=self._is_fresh or msgspec.UNSET,
         )
+        if (ending := self._confirmation) is not None and ending.has_vote:
+            vote = Vote(length=self._length, holders=ending.holders, is_fetched=ending.is_fetched)
+            state = msgspec.structs.replace(state, vote=vote)
         return self._trade.remembered(state)
+
+    @property
+    def _length(self) -> tuple[int, float]:
+        return self._settings.iterations, self._settings.limit_s
 
     def _restore(self, state: PeerState) -> None:
         settings = self._settings
@@ -707,6 +808,10 @@ class PeerMachine(Machine):
             settings.weighting.recall(state.weight)
         self._exchanges.recall(state.sent, state.met, state.decided)
         self._trade.recall(state)
+        self._is_fresh = bool(state.is_fresh)
+        if self._confirmation is not None and state.vote and state.vote.length == self._length:
+            self._confirmation.recall(state.vote.holders, is_fetched=state.vote.is_fetched)
+            self._skips_to_end = True
 
     # -- shutdown and peers ------------------------------------------------------------------------
 
@@ -722,6 +827,8 @@ class PeerMachine(Machine):
             self._last_step.discard("finished")
         if self._mean is not None:
             self._mean.let_go()
+        if self._confirmation is not None:
+            self._confirmation.let_go(self._reason)
 
     def _is_away(self) -> bool:
         return bool(self._reason) or self._wants_pause or self._is_finished()
@@ -738,9 +845,16 @@ class PeerMachine(Machine):
         if isinstance(message, Offer) and isinstance(self._trade, FreshPairs):
             is_busy = self.phase is Phase.SCORING and self._pace.limit.is_set
             return self._trade.offered(link.peer, message, is_away=is_busy or self._is_away())
+        answers = not (self.phase is Phase.PAUSED or self._is_degraded)
         if isinstance(message, Branch) and self._mean is not None:
-            is_held_up = self.phase is Phase.PAUSED or self._is_degraded
-            self._mean.hear(link.peer, message, answers=not is_held_up)
+            # A node that is confirming sends no networks for the mean, so none may wait for it.
+            is_past = self._skips_to_end or self.phase is Phase.CONFIRMING
+            self._mean.hear(link.peer, message, answers=answers and not is_past)
+            return True
+        if isinstance(message, Confirm) and self._confirmation is not None:
+            self._confirmation.hear(link.peer, message, answers=answers)
+            if self._last_step is not None and message.state in ("voted", "sure"):
+                self._last_step.overtaken()
             return True
         last = self._last_step
         return last is not None and isinstance(message, News) and last.hear(link, message)
@@ -761,6 +875,8 @@ class PeerMachine(Machine):
             self._last_step.greeted(link)
         if self._mean is not None:
             self._mean.welcomed(link.peer)
+        if self._confirmation is not None:
+            self._confirmation.welcomed(link.peer)
 
     def _left(self, link: Link) -> None:
         if self._last_step is not None:
@@ -786,6 +902,9 @@ class PeerMachine(Machine):
         if arrival.purpose == "gift":
             is_due = self.phase is Phase.GATHERING and not self._reason
             return self._gifts.unwanted(arrival) if is_due else "not_asked"
+        if self._confirmation is not None and arrival.purpose == "result":
+            is_due = self.phase is Phase.CONFIRMING
+            return self._confirmation.unwanted(arrival) if is_due else "not_asked"
         if self._mean is not None and arrival.purpose in OF_THE_MEAN:
             return self._mean.unwanted(arrival)
         if self._settings.pairing is not None and arrival.purpose == "mix":
@@ -814,6 +933,10 @@ class PeerMachine(Machine):
             self._enter(Cause.GIVEN)
             self._gifts.take(arrival)
             return
+        if self._confirmation is not None and arrival.purpose == "result":
+            self._enter(Cause.CHOSEN)
+            self._confirmation.take(arrival)
+            return
         if self._mean is not None and arrival.purpose in OF_THE_MEAN:
             self._mean.keep(arrival, self._next_round())
             return
@@ -828,6 +951,7 @@ class PeerMachine(Machine):
     def _held_bytes(self) -> int:
         last = self._last
         judged = last.held_bytes() if last is not None else 0
+        judged += self._confirmation.held_bytes() if self._confirmation is not None else 0
         return judged + self._gifts.held_bytes() + self._trade.held_bytes()
 
     def validate(self) -> None:

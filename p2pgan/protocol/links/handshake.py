@@ -49,6 +49,7 @@ what rejects other networks.
 
 OTHER_MODELS: Final = "the models differ"
 OTHER_NETWORKS: Final = "the networks differ"
+OTHER_RUNS: Final = "the runs differ"
 OTHER_VIEWS: Final = "`membership.views` differs"
 """Prefixes of refusal texts that say more than their code, and are therefore logged."""
 
@@ -106,6 +107,8 @@ class Link:
     """The scorer that the neighbor named in its `Hello`."""
     round: int = 0
     """The neighbor's round, as its `Welcome` said."""
+    stage: str = ""
+    """The stage of its run that the neighbor named in its `Hello`, if any."""
     is_older: bool = False
     """Whether only this node's `Hello` lists settings, so the neighbor may not know `Elapsed`."""
 
@@ -168,6 +171,8 @@ class Identity:
     settings: Listed = ()
     lists_settings: bool = False
     """Whether its `Hello` has the `settings`. Otherwise they only explain its own refusals."""
+    may_differ: tuple[str, ...] | None = None
+    """The settings and tables in which a peer may differ; `None` if the run's name decides."""
 
     @property
     def outline_hashes(self) -> bytes:
@@ -207,6 +212,34 @@ def check_hello(hello: Hello, us: Identity, link: Link | None) -> Refusal | None
         return identity_taken(hello.node)
     if link.boot == hello.boot and link.faults >= MAX_FAULTS:
         return too_many_faults()
+    return None
+
+
+def other_run(hello: Hello, us: Identity, stage: str, *, is_newcomer: bool) -> Refusal | None:
+    """Returns a refusal if a peer belongs to another run of the same name, or else `None`.
+
+    Args:
+        stage: what this node's `Hello` tells that peer.
+        is_newcomer: whether this node has joined the run, and so has an overlay of its own.
+    """
+    if us.may_differ is None or not hello.settings:
+        return None
+    free = (*us.may_differ, *(("overlay", "nodes") if is_newcomer or hello.since else ()))
+    unlike = {
+        key: values
+        for key, values in differences(us.settings, hello.settings).items()
+        if key not in free and key.partition(".")[0] not in free
+    }
+    if unlike:
+        return Refusal(code="run", text=in_words(unlike, us.node, hello.node))
+    stages = {stage: us.node, hello.stage or "": hello.node}
+    old = stages.get("trained") or stages.get("done")
+    if old and "new" in stages:
+        text = (
+            f"{OTHER_RUNS}: `{stages['new']}` begins one, and `{old}` has finished one; start all "
+            "nodes in new folders, or take the old result with `--set daemon.inherit=true`"
+        )
+        return Refusal(code="run", text=text[:MAX_TEXT_CHARS])
     return None
 
 

@@ -15,6 +15,7 @@ from p2pgan.protocol.links.handshake import (
     MAX_FAULTS,
     OTHER_MODELS,
     OTHER_NETWORKS,
+    OTHER_RUNS,
     OTHER_VIEWS,
     Link,
     Outward,
@@ -23,6 +24,7 @@ from p2pgan.protocol.links.handshake import (
     check_welcome,
     identity_taken,
     leaving,
+    other_run,
     too_many_faults,
     wrong_key,
 )
@@ -36,6 +38,7 @@ from p2pgan.protocol.messages import (
     Member,
     Message,
     Refuse,
+    Stage,
     Welcome,
 )
 from p2pgan.protocol.timers import Alarms
@@ -70,7 +73,7 @@ NOT_YET_S: Final = 5.0
 MAX_REFUSALS_RECORDED: Final = 256
 """Distinct refusals logged, so that a persistent stranger cannot fill the disk."""
 
-_DETAILED: Final = (OTHER_MODELS, OTHER_NETWORKS, OTHER_SETTINGS, OTHER_VIEWS)
+_DETAILED: Final = (OTHER_MODELS, OTHER_NETWORKS, OTHER_RUNS, OTHER_SETTINGS, OTHER_VIEWS)
 
 UNKNOWN_CALLER: Final = "(unknown)"
 """The name of an unidentified caller in the log."""
@@ -86,7 +89,8 @@ class Neighborhood:
 
     __slots__ = ("_changed", "_core", "_greetings", "_ready", "_recorded", "_sorted", "_unsettled",
                  "invitation", "is_disputed", "is_open", "is_witness", "knocks", "links", "own",
-                 "refusals", "routes", "routes_lost", "strangers")  # fmt: skip
+                 "refusals", "routes", "routes_lost", "stage",
+                 "strangers")  # fmt: skip
 
     def __init__(self, core: Core) -> None:
         self._core = core
@@ -112,6 +116,8 @@ class Neighborhood:
         """Returns our own member row."""
         self.invitation: Callable[[Inquire], Message] = lambda inquire: closed(core)
         """Answers an `Inquire`."""
+        self.stage: Callable[[str], Stage | None] = lambda peer: None
+        """Returns the stage of our run that a `Hello` tells this peer, if any."""
         self.knocks: Callable[[Hello], bool] = lambda hello: True
         """Sees each `Hello` first, and may add a link. `False` leaves it unanswered for now."""
         self.is_open = False
@@ -251,6 +257,7 @@ class Neighborhood:
             outline=us.outline_hashes or UNSET,
             fallback=us.fallback or UNSET,
             settings=us.settings if us.lists_settings else UNSET,
+            stage=self.stage(link.peer) or UNSET,
         )
         self._core.emit(Send(peer=link.peer, message=hello))
 
@@ -290,6 +297,9 @@ class Neighborhood:
             return None
         guest = Link(peer=hello.node) if self.is_open and is_leaving else None
         refusal = check_hello(hello, self._core.us, link or guest)
+        refusal = refusal or other_run(
+            hello, self._core.us, self.stage(hello.node) or "", is_newcomer=bool(self.own().since)
+        )
         if refusal is None and is_leaving:
             refusal = leaving(self._core.us.node)
         if refusal is not None or link is None:
@@ -297,7 +307,7 @@ class Neighborhood:
             self._refuse(route, hello.node, refusal)
             return None
         self._core.observe(hello.clock)
-        link.scorer = hello.scorer or ""
+        link.scorer, link.stage = hello.scorer or "", hello.stage or ""
         link.is_older = self._core.us.lists_settings and not hello.settings
         is_new = (link.route, link.boot) != (route, hello.boot)
         if is_new:

@@ -43,7 +43,7 @@ KEPT: Final[frozenset[Purpose]] = LASTING | {"pair", "answer"}
 """The purposes of vectors whose bytes the sender keeps, because it needs them again."""
 
 NAMED: Final[frozenset[Purpose]] = KEPT | {
-    *("gift", "model", "update", "masked", "move", "images", "sums", *QUIET)
+    *("gift", "result", "model", "update", "masked", "move", "images", "sums", *QUIET)
 }
 """Purposes that appear in records; the others are ordinary gossip."""
 
@@ -269,6 +269,10 @@ class Exchanges:
     def moved(self, peer: str) -> None:
         """Notes that a peer has sent or confirmed a part of a transfer."""
         self._moved_s[peer] = self._core.now
+
+    def moved_s(self, peer: str) -> float:
+        """Returns when a transfer with `peer` has last made progress."""
+        return self._moved_s.get(peer, -math.inf)
 
     def is_moving(self, peer: str, sent_s: float = -math.inf) -> bool:
         """Returns whether a transfer with `peer` has lately begun (`sent_s`) or made progress."""

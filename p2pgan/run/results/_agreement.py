@@ -8,7 +8,6 @@ from torch import Tensor
 from p2pgan.gan.checkpoint import load
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.plan import RunPlan
-from p2pgan.text.wording import names_text
 
 _EXACT: Final = 1e-6
 _NEAR, _NEAR_IF_ROUNDED = 0.005, 0.03
@@ -42,13 +41,3 @@ def nodes_apart(plan: RunPlan, directory: RunDirectory, nodes: Collection[str]) 
     if lead == len(saved):
         return []
     return [node for node in saved if not are_same(common_P, weights(node))]
-
-
-def warnings_of(apart: list[str]) -> list[str]:
-    if not apart:
-        return []
-    warning = (
-        f"the last step has failed: the generator of {names_text(apart)} differs from the others', "
-        "because they could not reach each other in time; `p2pgan logs summary` shows lost links"
-    )
-    return [warning]

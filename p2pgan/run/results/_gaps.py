@@ -4,7 +4,6 @@ Daemons, commands and Python calls all report it in these words.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
 
 from torch import Tensor
 
@@ -12,15 +11,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import Model
 from p2pgan.gan.sampler import lacks_text, unknown_classes
 from p2pgan.record._young import ITERATIONS_MIN
+from p2pgan.record.schema import Problem
 from p2pgan.text.wording import count_text, names_text
-
-
-class Gaps(NamedTuple):
-    """The warnings about a generator, and whether it misrepresents a site altogether."""
-
-    warnings: list[str]
-    lacks_site: bool = False
-    """Whether a site is missing, or is made from images that it no longer trains on."""
 
 
 def gaps_of(
@@ -29,7 +21,7 @@ def gaps_of(
     vector_V: Tensor,
     slots: Mapping[str, int],
     classes: Sequence[str],
-) -> Gaps:
+) -> list[Problem]:
     """Returns what the generator with these flat weights has not learned.
 
     Args:
@@ -37,24 +29,25 @@ def gaps_of(
         classes: the class names by label; empty if the generator is unconditional.
     """
     if not model.sites:
-        return Gaps([])
-    lines = [short] if (short := shortness(model, vector_V)) else []
-    sizes_KSJ = model.family.sizes(vector_V)
+        return []
+    short, sizes_KSJ = shortness(model, vector_V), model.family.sizes(vector_V)
+    problems = [Problem(code="young", text=short)] if short else []
     if missing := [name for name, slot in slots.items() if not sizes_KSJ[:, slot].any()]:
-        lines.append(
+        text = (
             f"the generator makes the images of only {len(slots) - len(missing)} of the "
             f"{len(slots)} sites: nothing has arrived from {names_text(missing)}"
         )
-    is_outdated = False
+        problems.append(Problem(code="lacks_site", nodes=missing, text=text))
     if config.robust.is_trusting:  # a robust rule lets no clock through
-        lagging, is_outdated = model.family.lagging(vector_V, slots, classes, bool(short))
-        lines += [lagging] if lagging else []
-    warnings = [f"warning: {line}" for line in lines]
+        text, is_outdated = model.family.lagging(vector_V, slots, classes, bool(short))
+        code = "outdated_site" if is_outdated else "counts_little"
+        problems += [Problem(code=code, text=text, remedy="train for longer")] if text else []
     if classes and (unknown := unknown_classes(model, vector_V)):
         elsewhere = ", unless it is one that is missing" if missing else ""
         late = ", or had them when its part began" if model.kind.traits.starts_by_site else ""
-        warnings.append(lacks_text(classes, unknown) + late + elsewhere)
-    return Gaps(warnings, bool(missing) or is_outdated)
+        text = lacks_text(classes, unknown).removeprefix("warning: ") + late + elsewhere
+        problems.append(Problem(code="unknown_classes", text=text))
+    return problems
 
 
 def shortness(model: Model, vector_V: Tensor) -> str:
@@ -64,5 +57,5 @@ def shortness(model: Model, vector_V: Tensor) -> str:
         return ""
     return (
         f"the training was too short: {what} has had only {count_text(int(age), 'iteration')}, "
-        f"and images need about {ITERATIONS_MIN} to become recognizable; train for longer"
+        f"and images need about {ITERATIONS_MIN} to become recognizable"
     )

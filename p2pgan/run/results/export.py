@@ -1,6 +1,5 @@
 """Exports of a run: a generator with its metadata, or a folder of generated images."""
 
-import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -13,10 +12,8 @@ from urllib.parse import quote
 
 import msgspec
 import numpy as np
-from torch import Tensor
 
 from p2pgan import __version__
-from p2pgan.compression.formats import words
 from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config.scorers import worded
 from p2pgan.data.datasets import OWN
@@ -30,6 +27,7 @@ from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
+from p2pgan.run._fingerprint import digest_of as digest_of
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.run.results._site_images import training_images as training_images
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
@@ -210,11 +208,6 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
             del about["input_shape"]
         about = worded(about, config.scorer)
     return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, label, note))
-
-
-def digest_of(generator_P: Tensor) -> str:
-    """Returns the SHA-256 of a generator's flat weights, which identifies it in reports."""
-    return hashlib.sha256(words(generator_P)).hexdigest()
 
 
 def _has_named_nodes(run: Run) -> bool:

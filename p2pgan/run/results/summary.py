@@ -12,11 +12,14 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.run import partition_of
+from p2pgan.config.toml import to_tables
 from p2pgan.data.partition import unheld
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.mixing.averaging import consensus_of
 from p2pgan.record import schema
+from p2pgan.record._outcome import Facts
+from p2pgan.record._problems import warnings_of, worded
 from p2pgan.record.history import RunHistory
 from p2pgan.record.recognition import recognition_statistics
 from p2pgan.record.rundir import RunDirectory
@@ -25,59 +28,26 @@ from p2pgan.record.traffic import traffic
 from p2pgan.run._guarantee import in_directory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.results._conclusion import conclude, holders, unusable
 from p2pgan.run.results.best_checkpoint import best_summary
 from p2pgan.run.results.collapse import COLLAPSED as COLLAPSED
 from p2pgan.run.results.collapse import SHORT_ITERATIONS as SHORT_ITERATIONS
 from p2pgan.run.results.collapse import VARIETY_IMAGES as VARIETY_IMAGES
-from p2pgan.run.results.collapse import failure
 from p2pgan.run.results.collapse import variety as variety
 from p2pgan.run.results.coverage import site_coverage
-from p2pgan.text.wording import names_text
 from p2pgan.types import Net
 
 _VERDICT = ("standing", "trend", "title", "tone", "detail", "remedy")
 
 
-def _failures(plan: RunPlan, directory: RunDirectory, iterations: int) -> dict[str, str]:
-    """Returns "collapsed" or "diverged" for each node whose saved generator has failed.
-
-    Simulated attackers are left out.
-    """
-    if not isinstance(plan, Experiment):
-        return {}
-    hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
-    saved = (
-        (node, load(path, plan.model).generator)
-        for node in hubs or plan.generators
-        if node not in plan.attackers and (path := directory.checkpoint(node)).is_file()
-    )
-    if plan.model.objective is not None:
-        return {node: "diverged" for node, vector_P in saved if not vector_P.isfinite().all()}
-    by_node = {node: failure(plan, vector_P, node, iterations) for node, vector_P in saved}
-    return {node: word for node, word in by_node.items() if word}
-
-
-def _warnings(plan: RunPlan, failures: Mapping[str, str]) -> list[str]:
-    if failures and plan.model.objective is not None:
-        rate = "the task's learning rate" if plan.model.step == "own" else "`train.learning_rate`"
-        return [f"nodes that diverged: {names_text([*failures])}; lower {rate}"]
-    heads = {
-        "diverged": "nodes that diverged (no finite score)",
-        "collapsed": "collapsed, making nearly one image only",
-    }
-    lines = [
-        f"{head}: {names_text(nodes)}"
-        for word, head in heads.items()
-        if (nodes := [node for node in failures if failures[node] == word])
-    ]
-    if plan.model.step == "own":  # the hint names settings that a task refuses
-        return lines
-    return [*lines, plan.system.collapse_hint] if lines else []
-
-
 def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -> list[str]:
     """Returns warnings about the saved generators that have diverged or collapsed."""
-    return _warnings(plan, _failures(plan, directory, iterations))
+    saved = (
+        (load(directory.checkpoint(node), plan.model).generator, node)
+        for node in holders(plan, directory, None)
+    )
+    problems = worded(problem for one in saved for problem in unusable(plan, *one, iterations))
+    return [*(one.text for one in problems), *{one.remedy for one in problems}]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -171,25 +141,35 @@ class Outcome:
     computed from it, since batches and feedback are not networks."""
     history: RunHistory | None = None
     """The history read from the log; `None` if it has not been read yet."""
+    facts: Facts | None = None
+    """What decides the run's outcome; `None` if all nodes have ended alike, as in lockstep."""
+    problems: Sequence[schema.Problem] = ()
+    """The problems that the log does not show."""
 
 
 def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[str, Any]:
     """Returns the content of a finished run's `summary.json`.
 
-    Some entries need explaining. `real` has the scores of real training images, the best that a
-    generator can expect. `together` scores a mix of all generators' images. `hostile` lists the
-    simulated attackers, which `scores` and `consensus` leave out. `unheld` lists classes that no
-    node trains on, and `unheld_names` their names. `unusable` names the nodes whose generators
-    collapsed or diverged. `sites` says how well each site's images are covered. `speed` splits the
-    time by activity only in lockstep simulations. Only a user's task has `metrics`, which holds its
-    own by name.
+    Some entries need explaining. `outcome` is the record `run_outcome`, which the nodes' last
+    checkpoints get too. `real` has the scores of real training images, the best that a generator
+    can expect. `together` scores a mix of all generators' images. `hostile` lists the simulated
+    attackers, which `scores` and `consensus` leave out. `unheld` lists classes that no node trains
+    on, and `unheld_names` their names. `unusable` names the nodes whose generators collapsed or
+    diverged. `sites` says how well each site's images are covered. `speed` splits the time by
+    activity only in lockstep simulations. Only a user's task has `metrics`, which holds its own by
+    name.
     """
     config = design.config
     real, everybody = design.score_real(), Ensemble.of(design, directory)
     samples = real.samples if design.model.objective else config.score.samples
     after = outcome.standing.to_dict(samples)
     speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
-    failures = _failures(design, directory, outcome.iterations)
+    facts = outcome.facts or _facts_of_all(design, outcome)
+    facts.is_interrupted = outcome.interrupted
+    facts.problems += outcome.problems
+    ending = conclude(design, directory, facts)
+    unfit = (one for one in ending.problems if one.code in ("diverged", "collapsed"))
+    failures = {node: one.code for one in unfit for node in one.nodes}
     best = best_summary(design, directory)
     history = outcome.history or (
         RunHistory.of(directory) if directory.event_files() else RunHistory()
@@ -212,7 +192,8 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "seed": config.seed,
         "interrupted": outcome.interrupted,
         "verdict": {key: getattr(verdict, key) for key in _VERDICT},
-        "warnings": _warnings(design, failures),
+        "outcome": msgspec.to_builtins(ending),
+        "warnings": warnings_of(ending.problems),
         "unusable": failures,
         "unheld": [*_unheld(design)],
         "unheld_names": [*_unheld(design).values()],
@@ -236,6 +217,15 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
             **(asdict(outcome.costs) if outcome.costs else {}),
         },
     }
+
+
+def _facts_of_all(plan: RunPlan, totals: Outcome) -> Facts:
+    facts = Facts(to_tables(plan.config), plan.honest)
+    reason = "interrupted" if totals.interrupted else "finished"
+    stop = schema.NodeStopped(reason=reason, iterations=totals.iterations, rounds=totals.rounds)
+    for node in plan.system.owners(plan.honest) if plan.algorithm.is_split else plan.honest:
+        facts.tell(node, stop)
+    return facts
 
 
 def _sites(

@@ -2,7 +2,7 @@
 
 import hashlib
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,6 +19,7 @@ from p2pgan.files import remove_parts, with_room
 from p2pgan.mixing.algorithms import SystemName
 from p2pgan.protocol._time_limit import SAVING_SHARE, Chore
 from p2pgan.record.rundir import RunDirectory, to_json
+from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.record.writer import exclusive, rewind
 from p2pgan.run import resume
 from p2pgan.run._guarantee import recorded
@@ -271,26 +272,32 @@ class _Run:
             costs=simulation.costs,
             epsilon=simulation.epsilon,
             kinds=simulation.kinds,
+            problems=[Problem(code="ended_early", text=text) for text in _early_ends(simulation)],
         )
 
         def write() -> str:
             if simulation.records is not None:  # the verdict is read from the log
                 simulation.records.flush()
             result = summary(simulation.directory, simulation.experiment, outcome)
-            if simulation.is_diverged:
-                result["warnings"].append(
-                    f"stopped after {count_text(simulation.iterations, 'iteration')}, because no "
-                    "generator is finite"
-                )
-            if simulation.patience.is_over and simulation.round < simulation.experiment.rounds:
-                waited = count_text(simulation.patience.waited, "score")
-                title = titles_of(result["scorer"])["fid"]
-                result["warnings"].append(f"ended early: {waited} without a lower mean {title}")
+            if simulation.records is not None:
+                simulation.records.write(msgspec.convert(result["outcome"], RunOutcome))
+                simulation.records.flush()
             simulation.directory.write_summary(result)
             return to_json(result)
 
         result: dict[str, Any] = msgspec.json.decode(self.ranks.from_first(write))
         return result
+
+
+def _early_ends(simulation: Simulation) -> Iterator[str]:
+    """Yields the reason why a simulation has ended before its last round, if it has."""
+    if simulation.is_diverged:
+        iterations = count_text(simulation.iterations, "iteration")
+        yield f"stopped after {iterations}, because no generator is finite"
+    if simulation.patience.is_over and simulation.round < simulation.experiment.rounds:
+        waited = count_text(simulation.patience.waited, "score")
+        title = titles_of(simulation.experiment.scorer_name)["fid"]
+        yield f"ended early: {waited} without a lower mean {title}"
 
 
 def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:

@@ -72,6 +72,9 @@ def _replace(directory: RunDirectory, new: Path) -> None:
 OWN_TO_A_PLAY: Final = ("wall",)
 """The fields of a record that differ between a run and its replay."""
 
+_ASSESSED: Final = ("warnings", "problems", "fingerprint")
+"""The fields that depend on the version's wording, or on the last bit of each weight."""
+
 OWN_TO_A_VERSION: Final = ("versions", "commit", "shards", "class_names", "real_fid")
 """The fields of the first record that depend on the version, or that some versions lack."""
 
@@ -179,8 +182,9 @@ def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:
     try:
         for chunk in iter(Lines(directory.events).take, None):
             for record in _decoder.decode_lines(chunk.lines):
-                kept = {key: value for key, value in record.items() if key not in OWN_TO_A_PLAY}
-                yield _without_machine(kept) if kept.get("kind") == "run_started" else kept
+                kept = {key: record[key] for key in record if key not in OWN_TO_A_PLAY + _ASSESSED}
+                if kept.get("kind") != "run_outcome":  # it follows from the other records
+                    yield _without_machine(kept) if kept.get("kind") == "run_started" else kept
     except (OSError, msgspec.DecodeError) as error:
         message = f"cannot read the log: {error}"
         raise RecordError(message=message, at=str(directory.events)) from None

@@ -134,16 +134,18 @@ def _simulate(
         with exclusive(directory.path), records, Interrupt(on_interrupt) as interrupt:
             records.write(first_record(design, "virtual"))
             is_interrupted = run.play(interrupt, on_progress)
+            records.flush()
+            summary = sum_up(
+                design,
+                directory,
+                wall_s=time.monotonic() - start_s,
+                interrupted=is_interrupted,
+                busy_s=run.busy_s,
+                counted=run.survivors,
+            )
+            records.write(msgspec.convert(summary["outcome"], schema.RunOutcome))
     finally:
         run.close()
-    summary = sum_up(
-        design,
-        directory,
-        wall_s=time.monotonic() - start_s,
-        interrupted=is_interrupted,
-        busy_s=run.busy_s,
-        counted=run.survivors,
-    )
     summary["virtual"] = run.told()
     directory.write_summary(summary)
     return Finished(directory=directory, summary=summary)
@@ -202,6 +204,7 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
         chunk_bytes=design.config.daemon.chunk_bytes,
         rng=stream(seed, EVERYONE, "network"),
         forgets=has_views(design),
+        tells_thaws=design.config.revision > 7,
     )
 
 

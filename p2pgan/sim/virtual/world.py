@@ -128,6 +128,8 @@ class Physics:
     """The stream of `SimulatedWire`."""
     forgets: bool = False
     """Whether `SimulatedWire` forgets closed connections."""
+    tells_thaws: bool = False
+    """Whether a node learns for how long it was frozen, as a daemon does."""
 
 
 class ObservedMachine:
@@ -425,7 +427,7 @@ class World:
                 case "crash" if node in self._coming:
                     self._start(node)
                 case "freeze" | "absence":
-                    self._resume(node)
+                    self._resume(node, outage.to_s - outage.from_s)
                 case "pause":
                     self._unpause(node)
                 case "full_disk":
@@ -453,12 +455,14 @@ class World:
         self._running.pop(node, None)
         self._coming.discard(node)
 
-    def _resume(self, node: str) -> None:
+    def _resume(self, node: str, lost_s: float) -> None:
         member = self.members[node]
         member.suspended -= 1
         self._unpause(node)
         if member.suspended or member.host is None:
             return
+        if self._physics.tells_thaws:
+            self.tell(node, ev.Thawed(lost_s=lost_s))
         deferred, member.deferred = member.deferred, []
         for event in deferred:
             self.tell(node, event)

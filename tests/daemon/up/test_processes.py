@@ -28,9 +28,10 @@ from p2pgan.daemon.up.processes import (
     Restarts,
 )
 from p2pgan.errors import ConfigError
+from p2pgan.record._outcome import Facts, assess
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import NodeStarted, RoundFinished, Scores
+from p2pgan.record.schema import NodeStarted, NodeStopped, Problem, RoundFinished, Scores
 from p2pgan.run.prepare import prepare
 from tests.sim.lockstep.untrained import small_plan
 
@@ -251,7 +252,8 @@ def test_each_started_node_gets_its_own_port_and_the_run_s_folders(mocked, tmp_p
         (-signal.SIGTERM, True, "", {}),
         (-signal.SIGTERM, False, "", {"0": 1}),
         (-signal.SIGKILL, True, "signal 9", {}),
-        (EXIT_ALONE, False, "never met", {}),
+        (EXIT_ALONE, False, "no neighbor", {}),
+        (1, False, "diverged", {}),
     ],
 )
 def test_only_a_node_that_dies_unasked_is_restarted(mocked, code, is_asked, cause, restarts):
@@ -259,6 +261,11 @@ def test_only_a_node_that_dies_unasked_is_restarted(mocked, code, is_asked, caus
     if is_asked:
         family.stop()
     family.children[0].process.exitcode = code
+    if lasting := {EXIT_ALONE: "alone", 1: "diverged"}.get(code):
+        facts = Facts({})
+        facts.tell("0", NodeStopped(reason="finished", iterations=1, rounds=1))
+        facts.problems.append(Problem(code=lasting, nodes=["0"]))
+        family.children[0].outcome = assess(facts)
     watched_once(family)
     assert (family.restarts, bool(family.failed)) == (restarts, bool(cause))
     assert cause in family.failed.get("0", "")

@@ -195,8 +195,9 @@ def test_a_timed_round_ends_without_a_slow_worker_whose_update_joins_a_later_one
 def test_a_worker_whose_work_was_never_used_is_named_at_the_end(star_of, slowness, named):
     star = paced(star_of, 2, limit_s=60.0, iterations=4, slower={"w1": slowness})
     star.settle()
-    warnings = star.coordinator.kinds("node_stopped")[0].get("warnings", [])
-    assert ["work of `w1` was not used" in warning for warning in warnings] == [True] * named
+    problems = star.coordinator.kinds("node_stopped")[0].get("problems", [])
+    assert [(one.code, one.nodes) for one in problems] == [("counts_little", ["w1"])] * named
+    assert all("work of `w1` was not used" in one.text for one in problems)
 
 
 def test_a_worker_that_loses_its_coordinator_after_the_time_limit_has_finished(star_of):

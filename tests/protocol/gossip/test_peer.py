@@ -596,7 +596,7 @@ def test_a_round_that_outlasts_the_time_limit_is_cut_and_the_node_warns(party_of
     party.settle()
     (stopped,) = a.kinds("node_stopped")
     assert (stopped["reason"], stopped["iterations"]) == ("finished", 1)
-    assert "exchanged no networks" in stopped["warnings"][0]
+    assert stopped["problems"][0].code == "unsent"
     assert a.kinds("vector_sent") == []
 
 

@@ -8,7 +8,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.defaults import with_settings
-from p2pgan.run.results._agreement import nodes_apart, warnings_of
+from p2pgan.run.results._agreement import nodes_apart
 from p2pgan.sim.virtual.standin import stand_in
 
 
@@ -41,4 +41,3 @@ def test_nodes_that_end_away_from_the_majority_are_named(usual, tmp_path, settin
         networks = Checkpoint(vectors=vectors, run="", node=node, iterations=1)
         save(directory.checkpoint(node), networks, plan.model)
     assert nodes_apart(plan, directory, plan.nodes) == apart
-    assert len(warnings_of(apart)) == len(apart)

@@ -11,7 +11,6 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
-from p2pgan.protocol.gossip._progress import lag_warning
 from p2pgan.record.schema import Averaged, NodeStopped, RoundFinished, VectorMixed, VectorSent
 from p2pgan.sim.virtual import roles
 from p2pgan.sim.virtual.faults import Outage
@@ -31,6 +30,10 @@ def four(transfer=0.01):
 
 def outage(kind, from_s, to_s):
     return [Outage(kind=kind, nodes=frozenset("3"), from_s=from_s, to_s=to_s)]
+
+
+def codes(played, node):
+    return {problem.code for problem in played.of(node, NodeStopped)[-1].problems or ()}
 
 
 def merges(played, node):
@@ -145,7 +148,7 @@ def test_the_leaves_of_a_very_slow_hub_all_count(seed):
     speed = np.random.default_rng(seed).uniform(0.02, 0.05)
     played = play(nx.star_graph(4), {"0": speed}, minutes=1.5, seed=seed)
     for leaf in "1234":
-        assert lag_warning([leaf]) not in (played.of(leaf, NodeStopped)[-1].warnings or ())
+        assert "fell_behind" not in codes(played, leaf)
     root = played.of("0", Averaged)[-1].origin
     assert played.of(root, VectorMixed)[-1].weight > 1 / 3
 
@@ -156,14 +159,14 @@ def test_the_leaves_of_a_very_slow_hub_all_count(seed):
 )
 def test_nodes_that_hardly_count_in_the_result_say_so(transfer, speed, named):
     played = play(four(transfer), {"3": speed}, minutes=1.0)
-    assert {node for node in "0123" if played.of(node, NodeStopped)[-1].warnings} == {*named}
+    assert {node for node in "0123" if codes(played, node)} == {*named}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("final", ["none", "agree"])
 def test_nodes_that_fall_behind_say_so_with_any_last_step(final):
     played = play(nx.complete_graph(3), {"0": 30}, minutes=0.3, final=final)
-    assert {node for node in "012" if played.of(node, NodeStopped)[-1].warnings} == {*"12"}
+    assert {node for node in "012" if codes(played, node)} == {*"12"}
 
 
 @pytest.mark.parametrize("length", [{"minutes": 0.3}, {"iterations": 9 * PERIOD}], ids=str)
@@ -171,8 +174,7 @@ def test_nodes_that_fall_behind_say_so_with_any_last_step(final):
 def test_a_pair_says_so_if_it_has_never_merged(transfer, length):
     played = play(nx.Graph([(0, 1, {"transfer": transfer})]), **length)
     for node in "01":
-        warnings = played.of(node, NodeStopped)[-1].warnings or []
-        assert any("exchanged no networks" in one for one in warnings) != bool(merges(played, node))
+        assert ("unsent" in codes(played, node)) != bool(merges(played, node))
 
 
 @pytest.mark.parametrize("seed", range(6))
@@ -243,7 +245,7 @@ def test_a_slow_pusher_counts_only_what_fits_and_warns_if_it_sent_nothing(speed)
     played = play(four(), {"3": speed}, **TIMED_PUSH)
     assert iterations(played, "3") * ROUND_S / PERIOD / speed <= trained_until(played, "3")
     for node in "0123":
-        assert bool(played.of(node, NodeStopped)[-1].warnings) != bool(played.of(node, VectorSent))
+        assert bool(codes(played, node)) != bool(played.of(node, VectorSent))
 
 
 @pytest.mark.slow
@@ -252,7 +254,7 @@ def test_a_slow_pusher_counts_only_what_fits_and_warns_if_it_sent_nothing(speed)
 def test_one_outage_is_warned_of_only_if_it_took_most_of_the_run(kind, from_s, to_s):
     away = outage(kind, from_s, to_s)
     played = play(four(), {}, away, daemon={"checkpoint_every": 3}, minutes=1.5)
-    named = [node for node in "0123" if played.of(node, NodeStopped)[-1].warnings]
+    named = [node for node in "0123" if codes(played, node)]
     assert named == (["3"] if to_s - from_s > 70 else [])
 
 

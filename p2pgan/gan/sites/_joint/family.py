@@ -218,4 +218,4 @@ def _behind_text(
         text += f", and no other site has {names_text((classes[k] for k in labels), len(labels))}"
     if renewed := [slot for slot in behind if table.editions_S[slot]]:
         text += f"; it may still make the images that {sites_text(renewed)} had before a restart"
-    return f"{text}; train for longer"
+    return text

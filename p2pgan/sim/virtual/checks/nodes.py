@@ -107,7 +107,7 @@ class BoundedWaits(Invariant):
                 return REPEAT_S if design.is_paired else design.config.swap.wait_s
             case Phase.SETTLING:
                 return daemon.final_wait_s / PARTS_OF_WAIT
-            case Phase.CONCLUDING:
+            case Phase.CONCLUDING | Phase.CONFIRMING:
                 return daemon.final_round_s
             case Phase.LEAVING:
                 return daemon.drain_s

@@ -7,6 +7,7 @@ they show that the reports match what was trained, but not how fast the real net
 
 from copy import deepcopy
 from types import SimpleNamespace
+from typing import NamedTuple
 
 import numpy as np
 import pytest
@@ -22,9 +23,10 @@ from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure, are_alike, kee
 from p2pgan.gan.sites._shared.ages import AGE_UNIT
 from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.overlay.files import from_node_link
+from p2pgan.record._problems import status_of, warnings_of
 from p2pgan.run._merging import RowKeeper
 from p2pgan.run.plan import size_table_of
-from p2pgan.run.results._gaps import gaps_of
+from p2pgan.run.results import _gaps
 
 CLASSES, SETS, PERIOD = "wxyz", 4, 40
 SHAPE = (len(CLASSES), 6, 1)  # few slots, so that the sites' ids collide
@@ -33,6 +35,16 @@ LEARNED = SHAPE[0] * SHAPE[1] * SETS
 MODEL.generator = SimpleNamespace(size=LEARNED + 1 + 3 * SHAPE[1] + SHAPE[0] * SHAPE[1])
 MODEL.family = JointFamily(MODEL)
 CONFIG = RunConfig()
+
+
+class Gaps(NamedTuple):
+    warnings: list
+    lacks_site: bool
+
+
+def gaps_of(*arguments):
+    problems = _gaps.gaps_of(*arguments)
+    return Gaps(warnings_of(problems), status_of(problems, has_own_images=True) == 3)
 
 
 def table_of(nodes):

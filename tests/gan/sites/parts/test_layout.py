@@ -60,7 +60,7 @@ def test_only_parts_that_make_images_can_be_too_young():
     parts.sizes_KSJ[:, 2] = 0
     assert not shortness(pair, vector)
     slots = {"a": 0, "b": 1, "c": 2}
-    assert "only 2 of the 3 sites" in gaps_of(RunConfig(), pair, vector, slots, ()).warnings[0]
+    assert "only 2 of the 3 sites" in gaps_of(RunConfig(), pair, vector, slots, ())[0].text
 
 
 def test_one_part_moves_between_generators_whole():

@@ -9,7 +9,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from p2pgan.record import schema
-from p2pgan.text.wording import names_text
+from p2pgan.record._problems import warnings_of
+from p2pgan.record.schema import Problem
 
 _WARNED, _WRONG = 0.2, 1 / 3
 """Fractions of rounds without a neighbor above which we warn, or consider the result wrong."""
@@ -24,7 +25,9 @@ class Absences:
     The counts come from the node's log records, so they can be rebuilt after a restart.
     """
 
-    def __init__(self, neighbors: Iterable[str]) -> None:
+    def __init__(self, neighbors: Iterable[str], *, _are_workers: bool = False) -> None:
+        self._are_workers = _are_workers
+        """Whether the node is a coordinator, which counts the work of its neighbors itself."""
         self._unmet, self._round = set(neighbors), 0
         self._trained = 0
         """The rounds that the node has trained. Their numbers may skip, or repeat on a resume."""
@@ -43,9 +46,9 @@ class Absences:
                 self._trained += 1
                 self._missed.update(self._absent)
             case schema.PeerJoined(peer=peer) | schema.PeerRecovered(peer=peer):
-                self._unmet.discard(peer)
-                self._absent.discard(peer)
-                self._failed.discard(peer)
+                self._meet({peer})
+            case schema.Confirmed():  # these have taken part, if only over other links
+                self._meet({*body.nodes})
             case schema.VectorReceived():
                 self._unmet.discard(body.peer)
                 self._heard[body.peer] = body.round
@@ -54,10 +57,15 @@ class Absences:
                 if body.reason != "left":
                     self._failed.add(body.peer)
 
+    def _meet(self, peers: set[str]) -> None:
+        self._unmet -= peers
+        self._absent -= peers
+        self._failed -= peers
+
     @property
     def _unheard(self) -> set[str]:
         """The neighbors that never connected, or failed before they had sent anything."""
-        return self._unmet | (self._failed - self._heard.keys())
+        return self._unmet | (set() if self._are_workers else self._failed - self._heard.keys())
 
     def _gone(self, share: float) -> list[str]:
         least = max(share * self._trained, _ROUNDS_MIN)
@@ -72,17 +80,26 @@ class Absences:
         This is the case if a neighbor never connected, or left for good during the first two thirds
         of the rounds.
         """
+        return any(one.code in ("absent", "left_early") for one in self.problems())
+
+    def problems(self) -> list[Problem]:
+        """Returns the neighbors that never connected, were lost, or missed many rounds."""
         short, left = (1 - _WRONG) * self._round, self._absent.intersection(self._gone(_WRONG))
-        return bool(self._unheard) or any(self._heard.get(peer, 0) < short for peer in left)
+        problems = [Problem(code="absent", nodes=[peer]) for peer in self._unheard]
+        problems += [Problem(code="died", nodes=[peer]) for peer in self._failed - self._unheard]
+        for peer in () if self._are_workers else self._gone(_WARNED):
+            is_early = peer in left and self._heard.get(peer, 0) < short
+            problems.append(
+                Problem(
+                    code="left_early" if is_early else "counts_little",
+                    nodes=[peer],
+                    text=f"`{peer}` was absent in {self._missed[peer]} of {self._trained} rounds, "
+                    "in which the generator did not learn its images",
+                    remedy="`p2pgan study` lets an absent site make up its iterations later",
+                )
+            )
+        return problems
 
     def warnings(self) -> list[str]:
         """Returns warnings about neighbors that never connected or missed many rounds."""
-        hint = "`p2pgan study` lets an absent site make up its iterations later"
-        never = f"{names_text(self._unheard)} never took part, and the generator lacks those images"
-        lines = [never] if self._unheard else []
-        lines += [
-            f"`{peer}` was absent in {self._missed[peer]} of {self._trained} rounds, in which the "
-            "generator did not learn its images"
-            for peer in self._gone(_WARNED)
-        ]
-        return [f"{line} ({hint})" for line in lines[:1]] + lines[1:]
+        return warnings_of(one for one in self.problems() if one.code != "died")

@@ -1,0 +1,111 @@
+"""Finds the outcome of a stored run. One of an earlier version is assessed from what it has."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from p2pgan.errors import P2PGanError
+from p2pgan.inspect.algorithms import traits_of
+from p2pgan.overlay import files as overlay_files
+from p2pgan.record._closing import with_names
+from p2pgan.record._outcome import Facts, assess
+from p2pgan.record._recency import is_summed_up
+from p2pgan.record.history import RunHistory
+from p2pgan.record.rundir import Log, RunDirectory, skimmed
+from p2pgan.record.schema import NodeStopped, Problem, RunOutcome
+from p2pgan.types import COORDINATOR
+
+
+def outcome_of(log: Log, history: RunHistory | None = None) -> RunOutcome | None:
+    """Returns the outcome of a run; `None` if it still runs, or if its log just breaks off.
+
+    It calls the sites by name if `log` does. `history` saves a pass over the log.
+
+    Raises:
+        RecordError: if the log cannot be read.
+    """
+    names: Mapping[str, str] = getattr(log, "names", {})
+    plain = RunDirectory(log.path) if isinstance(log, RunDirectory) else Path(str(log))
+    outcome = _outcome_of(plain, None if names else history)
+    return outcome and with_names(outcome, names)
+
+
+def _outcome_of(log: Log, history: RunHistory | None) -> RunOutcome | None:
+    summary: Mapping[str, Any] = {}
+    with suppress(P2PGanError):
+        summary = log.read_summary() if isinstance(log, RunDirectory) and is_summed_up(log) else {}
+    # In lockstep, all nodes end alike, so the log adds nothing to a summary.
+    if summary and ("outcome" in summary or "node_iterations" not in summary):
+        with suppress(msgspec.ValidationError):
+            return outcome_in(summary)
+    history = history or RunHistory.of(log)
+    if not summary and history.standing(is_live=True) not in ("finished", "stopped"):
+        return None
+    facts = _facts_of(log, history.settings)
+    for record in skimmed(log):
+        if isinstance(record.body, RunOutcome) and not record.node:
+            return msgspec.convert(record.to_dict(), RunOutcome)
+        facts.add(record)
+    diverged = history.diverged - history.hostile
+    facts.problems += (Problem(code="diverged", nodes=[node]) for node in diverged)
+    with suppress(msgspec.ValidationError):
+        _add_summary(facts, msgspec.convert(summary, _Summary))
+    return assess(facts)
+
+
+def outcome_in(summary: Mapping[str, Any]) -> RunOutcome:
+    """Returns the outcome that a `summary.json` holds, or that its other entries imply.
+
+    Raises:
+        msgspec.ValidationError: if an entry has the wrong type.
+    """
+    if "outcome" in summary:
+        return msgspec.convert(summary["outcome"], RunOutcome)
+    stored = msgspec.convert(summary, _Summary)
+    facts = Facts({"dataset": stored.dataset, "minutes": stored.minutes})
+    reason = "interrupted" if stored.interrupted else "finished"
+    for node in range(stored.nodes):
+        facts.tell(str(node), NodeStopped(reason=reason, iterations=stored.iterations, rounds=0))
+    _add_summary(facts, stored)
+    return assess(facts)
+
+
+class _Final(msgspec.Struct):
+    apart: list[str] = []
+
+
+class _Summary(msgspec.Struct):
+    """The entries by which earlier versions have decided their exit status."""
+
+    dataset: str = ""
+    nodes: int = 1
+    iterations: int = 0
+    minutes: float | None = None
+    interrupted: bool = False
+    unusable: dict[str, str] = {}
+    failed: dict[str, str] = {}
+    final: _Final | None = None
+
+
+def _add_summary(facts: Facts, stored: _Summary) -> None:
+    facts.is_interrupted = stored.interrupted
+    codes = dict.fromkeys(stored.final.apart if stored.final else (), "apart")
+    codes |= dict.fromkeys(stored.failed, "process_failed") | stored.unusable
+    facts.problems += (Problem(code=code, nodes=[node]) for node, code in codes.items())
+
+
+def _facts_of(log: Log, settings: Mapping[str, Any]) -> Facts:
+    """Returns facts that know whom each node should meet, if the run's overlay can be read."""
+    with suppress(P2PGanError):
+        if isinstance(log, RunDirectory):
+            overlay, algorithm = overlay_files.read(log.overlay_json), settings.get("algorithm")
+            members = [node for node in overlay.nodes if node != COORDINATOR]
+            if traits_of(algorithm).has_coordinator:
+                return Facts(settings, members, {COORDINATOR: members})
+            is_linked = algorithm not in ("standalone", "centralised")
+            neighbors = {node: overlay.neighbors(node) for node in members if is_linked}
+            return Facts(settings, members, neighbors)
+    return Facts(settings)

@@ -1,0 +1,294 @@
+"""After the last step, the nodes confirm to each other which generator they have saved.
+
+A node *votes* for its generator if a majority of the run's members took its last step, and does so
+only after saving it. The nodes gossip who has voted alike. A generator is the group's result once
+more than half of the members have voted for it. A node votes only once, even across restarts, so
+no two generators can become the result, whatever crashes and partitions there are.
+
+After the exact mean, all nodes vote at once. Other last steps may leave them with different
+generators, so there they tell who is *ready*, and only the first of those votes for its own.
+
+A node without a vote follows a neighbor that has one, and fetches its generator if that differs. A
+node that is started again also gives up its vote for a generator that is the result already.
+"""
+
+import math
+import zlib
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Final, Literal
+
+from msgspec.structs import replace
+
+from p2pgan.protocol.core import Core
+from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.instructions import Adopt, Send
+from p2pgan.protocol.links.neighborhood import Neighborhood
+from p2pgan.protocol.messages import MAX_SECONDS, Confirm, Member
+from p2pgan.protocol.settings import LastStepSettings
+from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel
+from p2pgan.record import schema
+
+_ASK_S: Final = 2.0
+"""The interval at which a node asks its neighbors for their state. They answer at once."""
+
+_VOTED: Final = ("voted", "sure")
+_SENDINGS_MAX: Final = 3
+_NAMES_LOGGED: Final = 100
+
+
+class Confirmation:
+    """One node's part in confirming the result. Call `advance` after every event, from `begin`."""
+
+    def __init__(
+        self,
+        core: Core,
+        settings: LastStepSettings,
+        neighborhood: Neighborhood,
+        exchanges: Exchanges,
+    ) -> None:
+        self._core, self._settings = core, settings
+        self._neighborhood, self._exchanges = neighborhood, exchanges
+        self.rows: Callable[[], Sequence[Member]] = tuple
+        """Returns the table of members, in which nodes that join the run appear."""
+        self.has_vote = self.is_fetched = self._is_ready = False
+        self._has_fetched = False
+        """Whether it has fetched a generator since its start, which it does only once."""
+        self.is_again = False
+        """Whether the node has been started again, on which it may give up its vote."""
+        self.arrival: Arrival | None = None
+        """The generator that the node has fetched, until it is adopted."""
+        self._members: list[str] = []
+        self._holders = 0
+        """A bit for each of `_members` that has voted as this node has, or is ready as it is."""
+        self._own = self._told = Confirm(clock=0, state="busy")
+        self._heard: dict[str, Confirm] = {}
+        self._heard_s: dict[str, float] = {}
+        self._sendings = Counter[str]()
+        self._sent_s: dict[str, float] = {}
+        self._began_s = self._asked_s = self._told_s = math.inf
+        self._busy_s = 0.0
+        """When some node was last known to be on its way to a vote."""
+
+    # -- the votes ---------------------------------------------------------------------------------
+
+    def concluded(self, participants: int) -> None:
+        """Notes the end of a last step that so many nodes have taken."""
+        self._update_members()
+        is_valid = 2 * participants > len(self._members)
+        self._is_ready = is_valid and self._settings.result == "first"
+        self.has_vote = is_valid and not self._is_ready
+
+    @property
+    def _are_most(self) -> bool:
+        return 2 * self._holders.bit_count() > len(self._members)
+
+    @property
+    def is_sure(self) -> bool:
+        """Whether the node's generator is the group's result."""
+        return self.has_vote and self._are_most
+
+    @property
+    def holders(self) -> list[str]:
+        return [node for place, node in enumerate(self._members) if self._holders >> place & 1]
+
+    def recall(self, holders: Collection[str], *, is_fetched: bool) -> None:
+        """Restores the vote of an earlier start, with the nodes that were known to share it."""
+        self.has_vote, self.is_fetched = True, is_fetched
+        self._update_members(holders)
+
+    def _update_members(self, holders: Iterable[str] = ()) -> None:
+        """Adds the nodes that have joined the run, and counts `holders` among those that agree."""
+        known = {*self.holders, *holders}
+        newcomers = (row.node for row in self.rows())
+        self._members = sorted({*self._members, *self._settings.around, *newcomers, *known})
+        self._holders = sum(1 << place for place, one in enumerate(self._members) if one in known)
+        roster = zlib.crc32("\n".join(self._members).encode())
+        self._own = replace(self._own, roster=roster)
+
+    def begin(self, fingerprint: str | None) -> None:
+        """Takes part with the generator that was just saved; `None` if that has failed."""
+        self.has_vote &= fingerprint is not None
+        self._is_ready &= fingerprint is not None
+        self._holders *= self.has_vote
+        self._update_members([self._core.us.node] * (self.has_vote or self._is_ready))
+        is_named = fingerprint and self._settings.result != "near"
+        self._own = replace(self._own, fingerprint=fingerprint if is_named else "")
+        self._began_s = self._busy_s = self._core.now
+        self._asked_s = self._told_s = -math.inf
+
+    # -- events ------------------------------------------------------------------------------------
+
+    def hear(self, peer: str, message: Confirm, *, answers: bool) -> None:
+        """Takes a neighbor's state. A node that is paused or stuck gives no `answers`."""
+        if peer not in self._heard or message.clock > self._heard[peer].clock:
+            self._heard[peer] = message
+        self._heard_s[peer] = self._core.now
+        self._busy_s = max(self._busy_s, self._core.now - message.idle_s)
+        if message.asks and answers and peer in self._neighborhood.ready():
+            self._tell(peer)
+
+    def welcomed(self, peer: str) -> None:
+        self._heard.pop(peer, None)
+        self._sendings.pop(peer, None)
+        self._heard_s[peer] = self._core.now
+
+    def unwanted(self, arrival: Arrival) -> str:
+        return "" if arrival.peer == self._own.source else "not_asked"
+
+    def take(self, arrival: Arrival) -> None:
+        """Starts loading a fetched generator."""
+        self.arrival, self._own = arrival, replace(self._own, state="busy", source="")
+        self._core.emit(Adopt(arrival=arrival))
+
+    def adopted(self, round: int) -> None:
+        """Notes that the fetched generator is loaded. The node votes for it once it is saved."""
+        assert self.arrival is not None
+        self._exchanges.mixed(self.arrival, weight=1.0, round=round)
+        self.arrival, self.is_fetched, self._has_fetched = None, not self._is_ready, True
+        self._vote()
+
+    def _vote(self) -> None:
+        self.has_vote, self._is_ready, self._holders = True, False, 0
+        self._own = replace(self._own, state="busy")
+
+    def let_go(self, reason: str) -> None:
+        if self.arrival is not None:
+            self._exchanges.discard((self.arrival,), reason)
+            self.arrival = None
+
+    def held_bytes(self) -> int:
+        return len(self.arrival.data) if self.arrival is not None else 0
+
+    # -- the step ----------------------------------------------------------------------------------
+
+    def advance(self, round: int) -> Literal["wait", "save", "end"]:
+        """Does what has become possible, and returns what the node should do next."""
+        now, settings = self._core.now, self._settings
+        for peer, message in self._heard.items():
+            self._count(peer, message)
+        present = self._present()
+        source = self._source(present)
+        if self._may_vote(source):
+            self._vote()
+            return "save"
+        holders = self._holders.to_bytes(-(-len(self._members) // 8), "little")
+        self._own = replace(self._own, state=self._state(source), source=source, holders=holders)
+        served = [peer for peer in present if self._serves(peer, round)]
+        if source or served:
+            self._busy_s = now
+        self._keep_in_touch()
+        if self.is_sure:
+            is_over = not (served or any(map(self._needs_us, present)))
+        else:
+            is_unaided = not (present or self.has_vote or self._is_ready)
+            is_over = is_unaided or now >= self._busy_s + settings.silence_s
+        return "end" if is_over or now >= self._began_s + settings.limit_s else "wait"
+
+    def _state(self, source: str) -> Literal["wants", "ready", "voted", "sure"]:
+        if self.has_vote and not source:
+            return "sure" if self.is_sure else "voted"
+        return "ready" if self._is_ready and not source else "wants"
+
+    def _may_vote(self, source: str) -> bool:
+        """Returns whether a node without a vote should now vote for the generator that it holds."""
+        if self.has_vote or not self._own.fingerprint:
+            return False
+        if source:
+            return self._heard[source].fingerprint == self._own.fingerprint
+        # The first node gives the others time to become ready, so that no second one votes.
+        is_quiet = self._core.now >= self._busy_s + self._settings.silence_s / 2
+        is_due = self._holders.bit_count() == len(self._members) or (is_quiet and self._are_most)
+        return self._is_ready and is_due and self.holders[0] == self._core.us.node
+
+    def _count(self, peer: str, message: Confirm) -> None:
+        if self.has_vote:
+            is_alike = message.state in _VOTED and message.fingerprint == self._own.fingerprint
+        else:
+            is_alike = self._is_ready and message.state == "ready"
+        if is_alike and message.roster == self._own.roster:
+            everybody = (1 << len(self._members)) - 1
+            self._holders |= int.from_bytes(message.holders, "little") & everybody
+        elif is_alike and peer in self._members:
+            self._holders |= 1 << self._members.index(peer)
+
+    def _present(self) -> list[str]:
+        """Returns the connected neighbors that answer, or with which a transfer is under way."""
+        since_s = self._core.now - self._settings.silence_s
+        return [
+            peer
+            for peer in self._neighborhood.ready()
+            if max(self._heard_s.get(peer, 0.0), self._began_s) > since_s
+            or self._exchanges.is_moving(peer)
+        ]
+
+    def _source(self, present: Collection[str]) -> str:
+        """Returns the neighbor whose generator this node should fetch, if there is one."""
+        if self._has_fetched or (self.has_vote and (self.is_sure or not self.is_again)):
+            return ""
+        heard = {peer: self._heard[peer] for peer in present if peer in self._heard}
+        others = [peer for peer, one in heard.items() if one.fingerprint != self._own.fingerprint]
+        candidates = others if self.has_vote else heard
+        sure = [peer for peer in candidates if heard[peer].state == "sure"]
+        voted = [peer for peer in candidates if heard[peer].state == "voted" and not self.has_vote]
+        best = sure or voted
+        return self._own.source if self._own.source in best else next(iter(best), "")
+
+    def _serves(self, peer: str, round: int) -> bool:
+        """Sends the generator to a neighbor that wants it, and returns whether it is on its way."""
+        message = self._heard.get(peer)
+        if not (self.has_vote and message and message.source == self._core.us.node):
+            return False
+        if peer in self._sent_s and self._exchanges.is_moving(peer, self._sent_s[peer]):
+            return True
+        if self._sendings[peer] == _SENDINGS_MAX:
+            return False
+        self._sendings[peer] += 1
+        self._sent_s[peer] = self._core.now
+        self._exchanges.send(peer, ("G",), round=round, parcel=Parcel(purpose="result"))
+        return True
+
+    def _needs_us(self, peer: str) -> bool:
+        """Returns whether a neighbor has yet to learn the result, and may learn it from us."""
+        message = self._heard.get(peer)
+        if message is not None and message.state in _VOTED:
+            return message.state == "voted" and message.fingerprint == self._own.fingerprint
+        return self._sendings[peer] < _SENDINGS_MAX
+
+    def _keep_in_touch(self) -> None:
+        """Tells the neighbors of a new state at once, and of further votes once in a round."""
+        now, own, told = self._core.now, self._own, self._told
+        is_due = now >= self._asked_s + _ASK_S
+        is_urgent = (own.state, own.source) != (told.state, told.source)
+        if is_due or is_urgent or (own != told and now >= self._told_s + self._settings.round_s):
+            for peer in self._neighborhood.ready():
+                self._tell(peer, asks=is_due)
+            self._told, self._told_s = own, now
+        if is_due:
+            self._asked_s = now
+            if len(self.rows()) > len(self._members):
+                self._update_members()
+
+    def _tell(self, peer: str, *, asks: bool = False) -> None:
+        is_busy = self._own.state == "busy"
+        idle_s = 0.0 if is_busy else min(self._core.now - self._busy_s, MAX_SECONDS)
+        message = replace(self._own, clock=self._core.tick(), asks=asks, idle_s=idle_s)
+        self._core.emit(Send(peer=peer, message=message))
+
+    # -- the end -----------------------------------------------------------------------------------
+
+    def record(self) -> None:
+        """Logs which generator the node holds, and who is known to hold it too."""
+        holders = self.holders if self.has_vote else []
+        body = schema.Confirmed(
+            fingerprint=self._own.fingerprint or None,
+            holders=len(holders),
+            members=len(self._members),
+            nodes=holders[:_NAMES_LOGGED],
+            is_fetched=self.is_fetched or None,
+        )
+        self._core.log(body)
+
+    def waits_for(self) -> list[str]:
+        source = self._own.source
+        return [source] if source else [*filter(self._needs_us, self._present())]

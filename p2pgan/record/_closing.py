@@ -1,0 +1,56 @@
+"""Words the outcome of a run, as all commands and views tell it."""
+
+import re
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from p2pgan.record.schema import Problem, RunOutcome
+from p2pgan.text.escaping import shell_word
+from p2pgan.text.wording import count_text, duration_text, names_text, printable
+from p2pgan.user_code import is_own
+
+
+def with_names(outcome: RunOutcome, names: Mapping[str, str]) -> RunOutcome:
+    """Returns an outcome that calls the sites by name, where `names` gives any."""
+
+    def named(nodes: Iterable[str]) -> list[str]:
+        return [names.get(node, node) for node in nodes]
+
+    def renamed(problem: Problem) -> Problem:
+        text = re.sub(r"`([^`]*)`", lambda word: f"`{names.get(word[1], word[1])}`", problem.text)
+        return replace(problem, nodes=named(problem.nodes), text=text)
+
+    return replace(
+        outcome,
+        confirmed=named(outcome.confirmed),
+        sites=named(outcome.sites),
+        missing=named(outcome.missing),
+        problems=[*map(renamed, outcome.problems)],
+    )
+
+
+def outcome_lines(outcome: RunOutcome) -> list[str]:
+    """Returns the lines with which every command and view tells an outcome."""
+    work = count_text(outcome.iterations, "iteration")
+    if outcome.asked_s:
+        trained_s = min(outcome.trained_s or 0.0, outcome.asked_s)
+        work += f" in {duration_text(trained_s)} of {duration_text(outcome.asked_s)}"
+    elif outcome.iterations_asked:
+        work = f"{outcome.iterations:,} of {count_text(outcome.iterations_asked, 'iteration')}"
+    everybody = count_text(len(outcome.sites) + len(outcome.missing), "site")
+    sites = f", without {names_text(outcome.missing)}" if outcome.missing else ""
+    lines = [f"outcome: {outcome.state}, after {work} at {everybody}{sites}"]
+    if outcome.fingerprint:
+        holders = f", held by {names_text(outcome.confirmed)}" if outcome.confirmed else ""
+        lines.append(f"fingerprint: {printable(outcome.fingerprint)}{holders}")
+    return lines
+
+
+def next_command(outcome: RunOutcome, run: Path, model: str) -> str:
+    """Returns the command that usually follows a run. `model` is empty unless it makes images."""
+    if not (outcome.state == "finished" and outcome.fingerprint and model):
+        return f"p2pgan logs summary {shell_word(run)}"
+    code = " --model FILE.py:NAME" if is_own(model) else ""
+    return f"p2pgan sample {shell_word(run)}{code} --count 1000 --out samples"

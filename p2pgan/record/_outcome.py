@@ -1,0 +1,261 @@
+"""The outcome of a run: the facts that decide it, and the one function that assesses them.
+
+A daemon assesses its own log, and a simulator or `up` the logs of all nodes. The same rules find
+each node's problems in both, so all commands tell the same.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from p2pgan.record import schema
+from p2pgan.record._problems import (
+    FAILED,
+    INCOMPLETE,
+    INTERRUPTED,
+    SUCCEEDED,
+    kind_of,
+    status_of,
+    worded,
+)
+from p2pgan.record.absences import Absences
+from p2pgan.record.history import figure_in
+from p2pgan.record.schema import OutcomeState, Problem, Record, RunOutcome
+from p2pgan.text.wording import natural
+from p2pgan.types import COORDINATOR
+
+_STATES: Final[Mapping[int, OutcomeState]] = {
+    SUCCEEDED: "finished",
+    FAILED: "failed",
+    INCOMPLETE: "incomplete",
+}
+
+_ERRORS: Final = {"refused": "refused", "diverged": "diverged"} | dict.fromkeys(
+    ("failed", "alone", "coordinator gone"), "failed"
+)
+"""The problem behind each reason for a stop. Any other but `finished` is a signal or a request."""
+
+MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
+"""Records that prove contact with a neighbor."""
+
+
+class NodeFacts:
+    """What a node's records say about its part in a run, over all its starts."""
+
+    def __init__(self, absences: Absences, *, has_neighbors: bool) -> None:
+        self.absences, self.is_alone = absences, has_neighbors
+        self.stop: schema.NodeStopped | None = None
+        self.confirmed: schema.Confirmed | None = None
+        self.stored: RunOutcome | None = None
+        """The outcome that a daemon has logged at its last stop."""
+        self.iterations, self.used_s = 0, 0.0
+        self.earlier: list[Problem] = []
+        """What it reported when it finished, unless it has trained since."""
+        self._late: list[object] | None = None
+        """Its meetings since it finished. They count only if it trains again."""
+
+    def add(self, body: object) -> None:
+        match body:
+            case schema.NodeStarted():
+                if self.stop and self.stop.reason == "finished":
+                    self.earlier += self.stop.problems or ()
+                    self._late = self._late or []
+                self.stop = self.stored = None
+            case schema.NodeStopped():
+                self.stop, self.iterations = body, body.iterations
+            case RunOutcome():
+                self.stored = body
+            case schema.RoundFinished():
+                for meeting in self._late or ():
+                    self._note(meeting)
+                self.earlier, self._late, self.confirmed = [], None, None
+                self.iterations, self.used_s = body.iterations, body.used_s or 0.0
+            case schema.Confirmed():
+                self.confirmed = body
+                self.is_alone &= not body.is_fetched
+        if isinstance(body, schema.PeerJoined):  # the last step can now be repeated
+            self.earlier = [one for one in self.earlier if one.code != "apart"]
+        if self._late is None:
+            self._note(body)
+        elif isinstance(body, schema.PeerJoined | schema.PeerLost | schema.PeerRecovered):
+            self._late.append(body)
+
+    def _note(self, body: object) -> None:
+        self.absences.add(body)
+        self.is_alone &= not isinstance(body, MEETINGS)
+
+
+class Facts:
+    """All that is known about the end of a run.
+
+    Args:
+        settings: the run's configuration, as in `run.toml`.
+        members: the nodes of the run, without a coordinator.
+        neighbors: the nodes that each node should meet.
+    """
+
+    def __init__(
+        self,
+        settings: Mapping[str, Any],
+        members: Iterable[str] = (),
+        neighbors: Mapping[str, Sequence[str]] | None = None,
+    ) -> None:
+        self.settings, self.members, self._neighbors = settings, {*members}, neighbors or {}
+        self.nodes: dict[str, NodeFacts] = {}
+        """The nodes whose records are known."""
+        self.problems: list[Problem] = []
+        """What was found in other ways, as in the saved generators."""
+        self.fingerprints: dict[str, str] = {}
+        self.hostile: set[str] = set()
+        self.is_study = False
+        membership = settings.get("membership")
+        views = membership.get("views") if isinstance(membership, Mapping) else None
+        self.has_partial_views = views == "partial"
+        """Whether nodes choose their own neighbors, and so await no particular one."""
+        self.is_interrupted = False
+        """Whether the user has stopped the command that runs all nodes."""
+        self.is_daemon = False
+        """Whether the outcome is that of `node start`, for which a signal is a normal end."""
+        self.is_cut = False
+        """Whether a simulation has stopped its nodes at `virtual.duration_s`, as planned."""
+
+    def add(self, record: Record) -> None:
+        """Takes the next record of the run."""
+        match body := record.body:
+            case schema.RunStarted():
+                self.is_study |= body.study is not None
+            case schema.FaultInjected():
+                self.hostile.update([record.node] * (body.fault == "attack"))
+            case schema.NodeStopped(reason="stopped"):
+                duration_s = figure_in(self.settings, "virtual", "duration_s")
+                self.is_cut |= 0 < duration_s <= record.time_s
+        self.tell(record.node, body)
+
+    def tell(self, node: str, body: object) -> None:
+        """Takes the body of a node's next record."""
+        if node not in self.nodes and isinstance(body, schema.NodeStarted | schema.NodeStopped):
+            neighbors = self._neighbors.get(node, ())
+            awaited = () if self.has_partial_views else neighbors
+            absences = Absences(awaited, _are_workers=node == COORDINATOR)
+            self.nodes[node] = NodeFacts(absences, has_neighbors=bool(neighbors))
+        if isinstance(body, schema.PeerJoined):  # it may have joined the run
+            self.members.add(body.peer)
+        if node in self.nodes:
+            self.nodes[node].add(body)
+
+    def ended(self, *reasons: str) -> list[str]:
+        """Returns the honest nodes that have stopped for one of these reasons."""
+        stops = ((node, one.stop) for node, one in self.nodes.items() if node not in self.hostile)
+        return [node for node, stop in stops if stop and stop.reason in reasons]
+
+    @property
+    def has_own_images(self) -> bool:
+        return self.is_study or str(self.settings.get("dataset")).split(":")[0] in ("own", "sites")
+
+    @property
+    def finished(self) -> list[str]:
+        return self.ended("finished", *["stopped"] * self.is_cut)
+
+
+def assess(facts: Facts) -> RunOutcome:
+    """Returns the outcome of a run that is over."""
+    nodes = {node: one for node, one in facts.nodes.items() if node not in facts.hostile}
+    finished = facts.finished
+    has_result = COORDINATOR in finished if COORDINATOR in nodes else bool(finished)
+    problems = worded(_problems(facts, nodes, has_result=has_result))
+    status = status_of(problems, has_own_images=facts.has_own_images)
+    state = _STATES[status]
+    if facts.is_interrupted or (_was_stopped(facts) and not has_result):
+        is_normal = facts.is_daemon and not facts.ended("aborted")
+        state, status = "interrupted", SUCCEEDED if is_normal else INTERRUPTED
+
+    stored = {node: one.stored.fingerprint for node, one in nodes.items() if one.stored}
+    held = {node: one for node, one in (stored | facts.fingerprints).items() if one}
+    candidates = [held[node] for node in finished if node in held] or [*held.values()]
+    fingerprint = max(counts := Counter(candidates), key=counts.__getitem__, default=None)
+    holders = {node for node in finished if fingerprint and held.get(node) == fingerprint}
+    for one in [nodes[node].confirmed for node in holders]:
+        holders.update(one.nodes if one and one.fingerprint == fingerprint else ())
+
+    missing = {node for one in problems if kind_of(one.code).is_missing for node in one.nodes}
+    everybody = {*facts.members, *nodes, *holders} - facts.hostile - {COORDINATOR}
+    minutes = figure_in(facts.settings, "minutes")
+    return RunOutcome(
+        state=state,
+        status=status,
+        fingerprint=fingerprint,
+        confirmed=sorted(holders, key=natural),
+        sites=sorted(everybody - missing, key=natural),
+        missing=sorted(missing - {COORDINATOR}, key=natural),
+        iterations=max((one.iterations for one in nodes.values()), default=0),
+        iterations_asked=None if minutes else int(figure_in(facts.settings, "iterations")) or None,
+        trained_s=max((one.used_s for one in nodes.values()), default=0.0) if minutes else None,
+        asked_s=60.0 * minutes or None,
+        problems=problems,
+    )
+
+
+def _was_stopped(facts: Facts) -> bool:
+    """Returns whether a signal or a request has stopped a node that would hold the result."""
+    stops = [one.stop for one in _deciding(facts) if one.stop]
+    return any(stop.reason not in ("finished", *_ERRORS) for stop in stops)
+
+
+def _deciding(facts: Facts) -> list[NodeFacts]:
+    nodes = [COORDINATOR] if COORDINATOR in facts.nodes else facts.nodes.keys() - facts.hostile
+    return [facts.nodes[node] for node in nodes]
+
+
+def _problems(
+    facts: Facts, nodes: Mapping[str, NodeFacts], *, has_result: bool
+) -> Iterator[Problem]:
+    finished = {*facts.finished}
+    reported = [*facts.problems]
+    for node, one in nodes.items():
+        own = _problems_of_node(node, one, facts)
+        found = one.stored.problems if one.stored else own
+        if node in finished or not has_result:
+            # Another node may seem dead only because its link has failed.
+            reported += (p for p in found if p.code != "died" or not finished >= {*p.nodes})
+            reported += () if one.stop else [Problem(code="died", nodes=[node])]
+        else:  # the group has done without this node, whatever its error was
+            reported += [Problem(code="died", nodes=[node])]
+            reported += (problem for problem in found if problem.code == "diverged")
+    absent = {node for one in reported if one.code == "absent" for node in one.nodes}
+    yield from (one for one in reported if one.code != "died" or not absent >= {*one.nodes})
+    if facts.is_interrupted:
+        return
+    # If a node has stopped in the absence of a result, its own reason says why there is none.
+    if not any(one.stop for one in _deciding(facts)):
+        yield Problem(code="unfinished")
+    is_timed = figure_in(facts.settings, "minutes")
+    if is_timed and not (_was_stopped(facts) or any(map(_holds_training, nodes.values()))):
+        yield Problem(code="untrained")
+
+
+def _holds_training(facts: NodeFacts) -> bool:
+    """A node that came too late to train may hold the others' result."""
+    return bool(facts.iterations or (facts.confirmed and facts.confirmed.is_fetched))
+
+
+def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:
+    if (stop := facts.stop) is None:
+        return
+    if stop.problems is None:  # an earlier version has logged only sentences
+        yield from (Problem(code="note", text=line) for line in stop.warnings or ())
+    yield from stop.problems or ()
+    code = _ERRORS.get(stop.reason)
+    if code and not any(one.code == code for one in stop.problems or ()):
+        yield Problem(code=code, nodes=[node])
+    if stop.reason != "finished":
+        return
+    if run.is_study:  # its sites come and go, and its result is agreed by votes
+        return
+    yield from facts.earlier
+    absences = facts.absences.problems()
+    # Where all hold the same kind of data, it does no harm that a fast neighbor has left.
+    yield from (one for one in absences if run.has_own_images or one.code != "counts_little")
+    if facts.is_alone:
+        yield Problem(code="alone", nodes=[node])
+    if facts.confirmed and 2 * facts.confirmed.holders <= facts.confirmed.members:
+        yield Problem(code="apart", nodes=[node])

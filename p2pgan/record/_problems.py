@@ -1,0 +1,111 @@
+"""The problems that a run can have, their wording, and the exit status that each gives."""
+
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from p2pgan.record.schema import Problem, RunOutcome
+from p2pgan.text.wording import names_text, natural
+
+SUCCEEDED, FAILED, INCOMPLETE, INTERRUPTED = 0, 1, 3, 130
+"""The exit statuses of a command that trains."""
+
+
+class Kind(NamedTuple):
+    """A kind of problem. A report may bring its own text and remedy."""
+
+    status: int
+    own_status: int
+    """The status if the sites have their own images, of which the others hold no copy."""
+    text: str
+    remedy: str = ""
+    is_missing: bool = False
+    """Whether the nodes that it names are missing from the result."""
+
+
+_LINKS: Final = "check the addresses, keys and settings, and begin a new run"
+_STUDY: Final = "`p2pgan study` lets an absent site make up its iterations later"
+
+# fmt: off
+KINDS: Final = {
+    "refused": Kind(1, 1, "another node refused {}"),
+    "failed": Kind(1, 1, "{} stopped with an error", "mend its cause, and use `--resume`"),
+    "process_failed": Kind(1, 1, "the process of {} failed", "`--restart on-failure` restarts it"),
+    "diverged": Kind(1, 1, "nodes that diverged (no finite score): {}",
+        "start again with a lower `train.learning_rate`, or use this run's best networks with "
+        "`p2pgan sample --checkpoint best`"),
+    "unfinished": Kind(1, 1, "no node that holds a generator has finished the run",
+        "start the nodes again with `--resume`, or simulate fewer faults"),
+    "untrained": Kind(1, 1, "nothing was trained within the time limit", "give more `--minutes`"),
+    "collapsed": Kind(0, 1, "collapsed, making nearly one image only: {}"),
+    "alone": Kind(3, 3, "no neighbor ever connected to {}, so the generator there has learned "
+        "only its own node's images", _LINKS),
+    "absent": Kind(0, 3, "{} never took part, and the generator lacks those images", _STUDY, True),
+    "left_early": Kind(0, 3, "{} left in the first two thirds of the training", _STUDY, True),
+    "apart": Kind(1, 1, "the last step has failed: {} may not hold the group's generator",
+        "start such a node with `--resume`, together with a neighbor that has finished; if none "
+        "has, start all nodes so"),
+    "lacks_site": Kind(3, 3, "nothing has arrived from {}",
+        "check their links, and train for longer", True),
+    "outdated_site": Kind(3, 3, "a site's slot of the generator holds other images than its own",
+        "start all nodes anew"),
+    "died": Kind(0, 0, "{} did not finish the run, so the result may lack some of their data",
+        is_missing=True),
+    "counts_little": Kind(0, 0, "the training of {} counts little in the result"),
+    "fell_behind": Kind(0, 0,
+        "the training of {} counts little in the result, because other networks were far ahead",
+        "check for slow links and outages, and if the machines are unequal, use `--iterations` in "
+        "place of `--minutes`"),
+    "unsent": Kind(0, 0, "{} exchanged no networks during the training",
+        "train for longer, lower `--exchange-every`, or check the links"),
+    "ended_early": Kind(0, 0, "the training has ended early"),
+    "young": Kind(0, 0, "the training was too short", "train for longer"),
+    "unknown_classes": Kind(0, 0, "the generator has not learned some classes"),
+    "note": Kind(0, 0, ""),
+}
+"""All kinds by their code. The first kind that a run has, and whose status is not 0, gives its exit
+status. So a site that never came gives 3, although the last step then fails too."""
+# fmt: on
+
+
+def kind_of(code: str) -> Kind:
+    """Returns a kind of problem. One of a newer version counts as a note."""
+    return KINDS.get(code, KINDS["note"])
+
+
+def status_of(problems: Iterable[Problem], *, has_own_images: bool) -> int:
+    """Returns the exit status of a run that has come to its end with these problems."""
+    codes = {problem.code for problem in problems}
+    kinds = (kind for code, kind in KINDS.items() if code in codes)
+    statuses = (kind.own_status if has_own_images else kind.status for kind in kinds)
+    return next(filter(None, statuses), SUCCEEDED)
+
+
+def is_lasting(outcome: RunOutcome) -> bool:
+    """Returns whether a node has failed in a way that starting it again, alone, cannot mend."""
+    codes = {problem.code for problem in outcome.problems}
+    return outcome.state in ("failed", "incomplete") and "failed" not in codes
+
+
+def worded(problems: Iterable[Problem]) -> list[Problem]:
+    """Returns the problems with texts and remedies, the worst first, and each of them once."""
+    nodes: dict[tuple[str, str, str], set[str]] = {}
+    for one in problems:
+        nodes.setdefault((one.code, one.text, one.remedy), set()).update(one.nodes)
+    once: dict[object, Problem] = {}
+    for (code, text, remedy), named in nodes.items():
+        kind = kind_of(code)
+        problem = Problem(
+            code=code,
+            nodes=sorted(named, key=natural),
+            text=text or kind.text.format(names_text(named)),
+            remedy=remedy or kind.remedy,
+        )
+        # Each neighbor of a node reports it in its own figures.
+        once.setdefault((code, frozenset(named) or text), problem)
+    order = {code: place for place, code in enumerate(KINDS)}
+    return sorted(once.values(), key=lambda one: order.get(one.code, len(order)))
+
+
+def warnings_of(problems: Iterable[Problem]) -> list[str]:
+    """Returns a line for each problem, with its remedy."""
+    return ["; ".join(filter(None, (one.text, one.remedy))) for one in worded(problems)]

@@ -1,0 +1,90 @@
+"""Ends a run: examines its saved generators, has it assessed, and stores the outcome with them."""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+import msgspec
+from torch import Tensor
+
+from p2pgan.errors import CheckpointError
+from p2pgan.gan.checkpoint import load, save
+from p2pgan.record._outcome import Facts, assess
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import Problem, RunOutcome
+from p2pgan.run._fingerprint import fingerprint_of
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
+from p2pgan.run.results._agreement import nodes_apart
+from p2pgan.run.results._gaps import gaps_of
+from p2pgan.run.results.collapse import failure
+
+_OTHER_IMAGES = (
+    "the slot of `{}` in the generator holds other images than its own, from an earlier start or "
+    "from a node that lists the overlay in another order"
+)
+
+
+def holders(plan: RunPlan, directory: RunDirectory, nodes: Collection[str] | None) -> list[str]:
+    """Returns the honest ones of `nodes`, or of all nodes, that have saved a result of the run."""
+    hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
+    owners = (node for node in hubs or plan.generators if nodes is None or node in nodes)
+    return [n for n in owners if n not in plan.attackers and directory.checkpoint(n).is_file()]
+
+
+def conclude(
+    plan: RunPlan, directory: RunDirectory, facts: Facts, nodes: Collection[str] | None = None
+) -> RunOutcome:
+    """Adds what the checkpoints of `nodes` show to the facts, and returns the run's outcome.
+
+    Raises:
+        CheckpointError: if a checkpoint cannot be read.
+    """
+    saved, ended = holders(plan, directory, nodes), {*facts.finished}
+    iterations = max((one.iterations for one in facts.nodes.values()), default=0)
+    for node in saved:
+        vector_P = load(directory.checkpoint(node), plan.model).generator
+        facts.fingerprints[node] = fingerprint_of(vector_P)
+        facts.problems += unusable(plan, vector_P, node, iterations)
+        if isinstance(plan, Experiment) and not facts.is_study and vector_P.isfinite().all():
+            is_result = node in ended or node not in facts.nodes
+            facts.problems += _gaps(plan, vector_P, node, facts.is_daemon) if is_result else ()
+    if plan.config.final != "none" and not facts.is_interrupted:
+        apart = nodes_apart(plan, directory, [node for node in saved if node in ended])
+        facts.problems += [Problem(code="apart", nodes=[node]) for node in apart]
+    outcome = assess(facts)
+    fields = msgspec.to_builtins(outcome)
+    for path in map(directory.checkpoint, saved if isinstance(plan, Experiment) else ()):
+        with suppress(CheckpointError):  # on a full disk, the networks stay as they are
+            save(path, replace(load(path, plan.model), outcome=fields), plan.model)
+    return outcome
+
+
+def unusable(plan: RunPlan, vector_P: Tensor, node: str, iterations: int) -> list[Problem]:
+    """Returns a problem if a node's generator has diverged or collapsed."""
+    if not isinstance(plan, Experiment):
+        return []
+    is_task = plan.model.step == "own"
+    if plan.model.objective is None:
+        code: str = failure(plan, vector_P, node, iterations)
+        remedy = plan.system.collapse_hint
+    else:
+        code, remedy = (
+            "" if vector_P.isfinite().all() else "diverged",
+            "lower `train.learning_rate`",
+        )
+    remedy = "lower the task's learning rate" if is_task else remedy
+    return [Problem(code=code, nodes=[node], remedy=remedy)] if code else []
+
+
+def _gaps(plan: Experiment, vector_P: Tensor, node: str, is_daemon: bool) -> Iterator[Problem]:
+    """Yields what a shared generator has not learned, if it tells sites apart."""
+    table, is_shared = plan.size_table, "G" in plan.algorithm.mixed or plan.algorithm.is_split
+    if table is None:
+        return
+    slots = {site: table.slot(site) for site in plan.honest if is_shared}
+    classes = plan.class_names if plan.config.train.conditional and is_shared else ()
+    yield from gaps_of(plan.config, plan.model, vector_P, slots, classes)
+    may_have_changed = is_daemon and is_shared and node in plan.shards
+    if may_have_changed and plan.model.family.has_other_images(plan.setup([node]), vector_P):
+        yield Problem(code="outdated_site", nodes=[node], text=_OTHER_IMAGES.format(node))

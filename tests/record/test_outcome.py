@@ -1,0 +1,197 @@
+"""The outcome of a run follows from its facts, by the rules of the manual's page."""
+
+import re
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from p2pgan.record._closing import outcome_lines
+from p2pgan.record._outcome import Facts, assess
+from p2pgan.record._problems import KINDS, is_lasting, status_of, warnings_of
+from p2pgan.record.schema import (
+    Confirmed,
+    NodeStarted,
+    NodeStopped,
+    PeerJoined,
+    PeerLost,
+    Problem,
+    RoundFinished,
+    VectorReceived,
+)
+
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "outcome.md"
+START = NodeStarted()
+
+
+def stop(reason="finished", *problems, iterations=90):
+    return NodeStopped(reason=reason, iterations=iterations, rounds=9, problems=[*problems])
+
+
+def rounds(first, last, *peers):
+    """Rounds in which the node hears from `peers`."""
+    for number in range(first, last + 1):
+        for peer in peers:
+            yield VectorReceived(peer=peer, round=number, nets=["G"], exchange="x", bytes=1)
+        yield RoundFinished(round=number, iterations=3 * number)
+
+
+def confirmed(*holders, is_fetched=None):
+    nodes = [*holders]
+    return Confirmed(holders=len(nodes), members=3, nodes=nodes, is_fetched=is_fetched)
+
+
+MET = [START, PeerJoined(peer="b"), PeerJoined(peer="c")]
+WHOLE = [*MET, *rounds(1, 30, "b", "c")]
+ALONE = [START, *rounds(1, 30), confirmed(), stop()]
+LOST = PeerLost(peer="c", reason="silent")
+
+STORIES = {
+    "healthy": ([*WHOLE, confirmed(*"abc"), stop()], [], 0, 0),
+    "never meets anybody": (ALONE, ["alone", "absent", "apart"], 3, 3),
+    "one never comes": (
+        [START, PeerJoined(peer="b"), *rounds(1, 30, "b"), confirmed(*"ab"), stop()],
+        ["absent"],
+        0,
+        3,
+    ),
+    "one link never works": (
+        [START, PeerJoined(peer="b"), *rounds(1, 30, "b"), confirmed(*"abc"), stop()],
+        [],
+        0,
+        0,
+    ),
+    "one dies early": (
+        [*MET, *rounds(1, 5, "b", "c"), LOST, *rounds(6, 30, "b"), confirmed(*"ab"), stop()],
+        ["left_early", "died"],
+        0,
+        3,
+    ),
+    "one dies late": ([*WHOLE, LOST, confirmed(*"ab"), stop()], ["died"], 0, 0),
+    "misses the end": ([*WHOLE, confirmed("a"), stop()], ["apart"], 1, 1),
+    "diverges": ([*WHOLE, stop("diverged")], ["diverged"], 1, 1),
+    "gives up": ([START, stop("alone")], ["failed"], 1, 1),
+    "is refused": ([START, stop("refused")], ["refused"], 1, 1),
+    "is stopped": ([*WHOLE, stop("terminated")], [], 0, 0),
+    "is aborted": ([*WHOLE, stop("aborted")], [], 130, 130),
+    "meets the others only after its end": (
+        [*ALONE, *MET, confirmed(*"abc"), stop()],
+        ["alone", "absent"],
+        3,
+        3,
+    ),
+    "fetches the result": (
+        [*WHOLE, confirmed(), stop(), *MET, confirmed(*"abc", is_fetched=True), stop()],
+        [],
+        0,
+        0,
+    ),
+    "is extended after it was alone": ([*ALONE, *WHOLE, confirmed(*"abc"), stop()], None, 0, 0),
+}
+
+
+def outcome_of(story, dataset="digits"):
+    facts = Facts({"dataset": dataset, "iterations": 90}, "abc", {"a": "bc"})
+    facts.is_daemon = True
+    for body in story:
+        facts.tell("a", body)
+    return assess(facts)
+
+
+@pytest.mark.parametrize("name", STORIES)
+def test_a_daemon_s_records_decide_its_problems_and_its_status(name):
+    story, codes, status, own_status = STORIES[name]
+    built_in, own = outcome_of(story), outcome_of(story, "own")
+    assert (built_in.status, own.status) == (status, own_status)
+    if codes is not None:
+        assert [problem.code for problem in built_in.problems] == codes
+    assert all(problem.text for problem in own.problems)
+    assert sorted([*own.sites, *own.missing]) == [*"abc"]
+
+
+@pytest.mark.parametrize("dataset", ["digits", "own"])
+@pytest.mark.parametrize("name", [name for name in STORIES if STORIES[name][0][-1] == stop()])
+def test_a_restart_that_meets_nobody_changes_nothing(name, dataset):
+    story = STORIES[name][0]
+    before, after = outcome_of(story, dataset), outcome_of([*story, START, stop()], dataset)
+    assert after == before
+
+
+def test_a_failed_last_step_of_an_earlier_revision_stands_until_a_neighbor_is_met():
+    failed = [*WHOLE, stop("finished", Problem(code="apart", nodes=["a"]))]
+    assert outcome_of([*failed, START, stop(), START, stop()]).status == 1
+    assert outcome_of([*failed, *MET, stop()]).status == 0
+
+
+def group(ends, **settings):
+    """The outcome of nodes that have stopped so; `None` stands for a node that has died."""
+    facts = Facts(settings, ends)
+    for node, end in ends.items():
+        for body in [START, *([end] if end else [])]:
+            facts.tell(node, body)
+    return assess(facts)
+
+
+@pytest.mark.parametrize(
+    ("ends", "state", "codes", "missing"),
+    [
+        ({"a": stop(), "b": None}, "finished", ["died"], ["b"]),
+        ({"a": stop(), "b": stop("alone")}, "finished", ["died"], ["b"]),
+        ({"a": stop(), "b": stop("terminated")}, "finished", ["died"], ["b"]),
+        ({"a": stop(), "b": stop("diverged")}, "failed", ["diverged", "died"], ["b"]),
+        ({"a": None, "b": None}, "failed", ["unfinished", "died"], ["a", "b"]),
+        ({"a": stop("terminated"), "b": stop("terminated")}, "interrupted", [], []),
+        ({"coordinator": stop(), "a": stop("coordinator gone")}, "finished", ["died"], ["a"]),
+        ({"coordinator": stop("alone"), "a": stop()}, "failed", ["failed"], []),
+        ({"coordinator": None, "a": stop("stopped")}, "failed", ["unfinished", "died"], []),
+    ],
+)
+def test_a_group_succeeds_if_those_that_hold_its_generator_finish(ends, state, codes, missing):
+    outcome = group(ends)
+    assert (outcome.state, outcome.missing) == (state, missing)
+    assert [problem.code for problem in outcome.problems] == codes
+
+
+def test_a_timed_run_fails_without_any_iteration():
+    assert group({"a": stop(iterations=0)}, minutes=1).problems[0].code == "untrained"
+    assert group({"a": stop(iterations=0), "b": stop(iterations=1)}, minutes=1).status == 0
+
+
+def test_the_sentences_of_an_older_log_are_kept_but_decide_nothing():
+    old = NodeStopped(reason="finished", iterations=1, rounds=1, warnings=["it has diverged"])
+    outcome = group({"a": old, "b": old})
+    assert (outcome.status, warnings_of(outcome.problems)) == (0, ["it has diverged"])
+
+
+def test_the_fingerprint_is_that_of_most_nodes_that_have_finished():
+    facts = Facts({"iterations": 100}, "abcde")
+    for node in "abc":
+        facts.tell(node, stop())
+    facts.fingerprints = {"a": "11", "b": "22", "c": "22", "d": "11", "e": "11"}
+    assert outcome_lines(assess(facts)) == [
+        "outcome: finished, after 90 of 100 iterations at 5 sites",
+        "fingerprint: 22, held by `b` and `c`",
+    ]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_further_problem_never_turns_a_failure_into_a_success(seed):
+    rng = np.random.default_rng(seed)
+    problems = [Problem(code=str(code)) for code in rng.choice([*KINDS, "of a newer version"], 6)]
+    for is_own in (False, True):
+        fails = [status_of(problems[:count], has_own_images=is_own) > 0 for count in range(7)]
+        assert fails == sorted(fails)
+
+
+@pytest.mark.parametrize(
+    ("name", "lasts"),
+    [("healthy", False), ("gives up", False), ("diverges", True), ("never meets anybody", True)],
+)
+def test_only_an_error_is_worth_a_restart(name, lasts):
+    assert is_lasting(outcome_of(STORIES[name][0])) == lasts
+
+
+def test_the_manual_lists_the_problems_in_their_order_and_with_their_statuses():
+    rows = re.findall(r"^\| `(\w+)` \| (\d)(?:; (\d))? \|", PAGE.read_text(), re.MULTILINE)
+    listed = [(code, int(first), int(own or first)) for code, first, own in rows[3:]]
+    assert listed == [(code, kind.status, kind.own_status) for code, kind in KINDS.items()]

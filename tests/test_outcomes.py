@@ -1,0 +1,266 @@
+"""A situation has the same outcome through every command that can meet it, and in every view."""
+
+import json
+import math
+import os
+import signal
+from contextlib import ExitStack
+
+import msgspec
+import pytest
+from typer.testing import CliRunner
+
+import p2pgan
+from p2pgan.cli.app import app
+from p2pgan.daemon.up.supervisor import reserve_ports
+from p2pgan.dashboard.cards.glance import glance
+from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.gan.checkpoint import about_of
+from p2pgan.inspect._stored_outcome import outcome_of
+from p2pgan.record._closing import outcome_lines
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import PeerRefused, RunOutcome
+from p2pgan.sim.virtual.faults import Outage
+from tests.daemon.forked import Forked
+from tests.daemon.logs import bodies
+from tests.sites import write_sites
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::UserWarning")]
+
+ROUNDS, PERIOD, ROUND_S = 24, 4, 0.4
+LAST = ROUNDS
+
+BASE = {
+    "iterations": ROUNDS * PERIOD,
+    "exchange_every": PERIOD,
+    "score.times": 1,
+    "score.samples": 32,
+    "samples.count": 0,
+}
+OWN = {"size": 8, "score.scorer": "random", "site.min_patients": 1}
+FL_GAN = {"algorithm": "fl-gan", "coordinator.wait_s": 8, "coordinator.lost_after_s": 4}
+ABSURD = {"train.optimizer": "sgd", "train.learning_rate": 1e12}
+
+
+class Situation(msgspec.Struct):
+    codes: set
+    statuses: tuple
+    """With built-in and with own images."""
+    ways: str = "virtual daemons"
+    nodes: int = 3
+    settings: dict = {}
+    absent: tuple = ()
+    dying: dict = {}
+    """The round after which each of these nodes dies."""
+    frozen: str = ""
+    """This node freezes after its last round, and wakes when the others have ended."""
+
+
+EVERYWHERE = "virtual daemons up lockstep python train"
+
+SITUATIONS = {
+    "healthy": Situation(set(), (0, 0), EVERYWHERE),
+    "alone": Situation({"alone", "absent", "apart"}, (3, 3), nodes=2, absent=("1",)),
+    "alone without a last step": Situation(
+        {"alone", "absent"}, (3, 3), nodes=2, settings={"final": "none"}, absent=("1",)
+    ),
+    "a minority never comes": Situation({"absent"}, (0, 3), absent=("2",)),
+    "a minority dies early": Situation({"left_early", "died"}, (0, 3), dying={"2": 4}),
+    "a minority dies late": Situation({"died"}, (0, 0), dying={"2": LAST - 2}),
+    "half die": Situation({"apart", "died"}, (1, 1), nodes=2, dying={"1": LAST - 2}),
+    "all die": Situation({"unfinished", "died"}, (1, 1), "virtual", dying=dict.fromkeys("012", 4)),
+    "frozen across the end": Situation({"apart"}, (1, 1), frozen="2"),
+    "divergence": Situation({"diverged"}, (1, 1), EVERYWHERE, nodes=2, settings=ABSURD),
+    "the coordinator gives up": Situation(
+        {"failed"}, (1, 1), nodes=2, settings=FL_GAN | ABSURD | {"train.learning_rate": 1e6}
+    ),
+    "a worker dies": Situation({"died"}, (0, 0), settings=FL_GAN, dying={"2": 4}),
+}
+
+INCIDENTAL = {"ended_early", "counts_little", "unsent"}
+"""Remarks that depend on the pace of a run, and have no say in its status."""
+
+STRUCK = """
+import os, runpy, sys
+from p2pgan.daemon.log import Log
+write = Log.__call__
+def strike(log, record):
+    write(log, record)
+    if record.kind == "round_finished" and record.body.round == {round}:
+        log.settle()
+        os.kill(os.getpid(), {signal})
+Log.__call__ = strike
+runpy.run_module("p2pgan", run_name="__main__")
+"""
+
+
+def options(settings):
+    return [word for key, value in settings.items() for word in ("--set", f"{key}={value}")]
+
+
+def command(*words):
+    result = CliRunner().invoke(app, [*map(str, words)], catch_exceptions=False)
+    return result.exit_code, result.output
+
+
+class Group:
+    """Daemons on loopback that share a run directory."""
+
+    def __init__(self, stack, folder, nodes, settings, sites=None):
+        self._stack, self.run, self._sites = stack, folder / "run", sites
+        self._has_hub = settings.get("algorithm") == "fl-gan"
+        held, ports = reserve_ports(nodes + self._has_hub)
+        for reserved in held:
+            stack.callback(reserved.close)
+        hosts, overlay = ",".join(f"127.0.0.1:{port}" for port in ports), folder / "overlay.json"
+        hub = ["--hub"] * self._has_hub
+        command("overlay", "new", "complete", *hub, "--hosts", hosts, "--out", overlay)
+        waits = {"daemon.wait_s": 120, "daemon.final_wait_s": 3}
+        self._words = ["--overlay", overlay, "--run", "main", *options(waits | settings)]
+
+    def start(self, node, *more, struck=None, out=None):
+        words = ["node", "start", "--id", node, "--out", out or self.run, *self._words, *more]
+        if self._sites:
+            is_hub = node == "coordinator"
+            words += ["--dataset", "own"] if is_hub else ["--data", self._sites / node]
+        program = ("-c", STRUCK.format(**struck)) if struck else ("-m", "p2pgan")
+        return self._stack.enter_context(Forked(*program, *words))
+
+
+def as_daemons(situation, settings, sites, folder):
+    """Returns the worst status of the daemons that hold a generator, and what they have printed."""
+    settings = settings | ({"daemon.wait_s": 8} if situation.absent else {})
+    blows = {node: {"round": at, "signal": 9} for node, at in situation.dying.items()}
+    blows[situation.frozen] = {"round": LAST, "signal": int(signal.SIGSTOP)}
+    nodes = [node for node in map(str, range(situation.nodes)) if node not in situation.absent]
+    hubs = ["coordinator"] * (settings.get("algorithm") == "fl-gan")
+    with ExitStack() as stack:
+        group = Group(stack, folder, situation.nodes, settings, sites)
+        daemons = {node: group.start(node, struck=blows.get(node)) for node in [*hubs, *nodes]}
+        statuses = {node: one.wait() for node, one in daemons.items() if node != situation.frozen}
+        if frozen := daemons.get(situation.frozen):
+            assert {*statuses.values()} == {0}, "the majority has the result"
+            os.kill(frozen.pid, signal.SIGCONT)
+            statuses[situation.frozen] = frozen.wait()
+        judged = hubs or [node for node in nodes if node not in situation.dying]
+        worst = max(judged, key=statuses.get)
+        return statuses[worst], daemons[worst].output
+
+
+def in_virtual_time(situation, monkeypatch):
+    def outage(kind, node, from_s, to_s=math.inf):
+        return Outage(kind=kind, nodes=frozenset({node}), from_s=from_s, to_s=to_s)
+
+    outages = [outage("crash", node, 0.0) for node in situation.absent]
+    outages += [outage("crash", node, at * ROUND_S) for node, at in situation.dying.items()]
+    if situation.frozen:
+        outages.append(outage("freeze", situation.frozen, (LAST - 0.5) * ROUND_S, 900.0))
+    monkeypatch.setattr("p2pgan.sim.virtual.run.outages", lambda *_: outages)
+    return ["--clock", "virtual", *options({"virtual.iteration_s": ROUND_S / PERIOD})]
+
+
+CASES = [
+    (name, way, is_own)
+    for name, situation in SITUATIONS.items()
+    for way in situation.ways.split()
+    for is_own in (False, True)
+    if is_own or way != "train"
+]
+
+
+@pytest.mark.parametrize(("name", "way", "is_own"), CASES)
+def test_every_command_and_view_tells_the_same(tmp_path, monkeypatch, name, way, is_own):
+    situation, run = SITUATIONS[name], tmp_path / "run"
+    nodes = [*map(str, range(situation.nodes))]
+    sites = write_sites(tmp_path / "sites", dict.fromkeys(nodes, (0, 1))) if is_own else None
+    settings = BASE | (OWN if is_own else {}) | situation.settings
+    paths = [sites / node for node in nodes] if sites else []
+    data = [word for path in paths for word in ("--data", path)] or ["-n", len(nodes)]
+    words = [*data, *options(settings), "--out", run, "--no-pictures"]
+    match way:
+        case "daemons":
+            status, said = as_daemons(situation, settings, sites, tmp_path)
+        case "virtual":
+            status, said = command("simulate", *words, *in_virtual_time(situation, monkeypatch))
+        case "train":
+            status, said = command("train", *paths, *options(settings), "--out", run)
+        case "python":
+            config = tmp_path / "settings.toml"
+            config.write_text("".join(f"{key} = {json.dumps(settings[key])}\n" for key in settings))
+            given = {"data": paths} if paths else {"nodes": len(nodes)}
+            outcome = p2pgan.simulate(config=config, out=run, progress=False, **given).outcome
+            status, said = outcome.status, f"outcome: {outcome.state}"
+        case _:
+            status, said = command("up" if way == "up" else "simulate", *words)
+
+    directory = RunDirectory(run)
+    outcome = outcome_of(directory)
+    assert {problem.code for problem in outcome.problems} - INCIDENTAL == situation.codes, said
+    assert status == outcome.status == situation.statuses[is_own], said
+    assert f"outcome: {outcome.state}" in said
+    check_views(directory, outcome)
+
+
+def check_views(directory, outcome):
+    run = directory.path
+    assert p2pgan.Run.open(run).outcome == outcome
+    (row,) = json.loads(command("runs", run.parent, "--json")[1])
+    assert (row["state"], row["fingerprint"]) == (outcome.state, outcome.fingerprint)
+    summary = command("logs", "summary", run)[1]
+    assert all(line in summary for line in outcome_lines(outcome))
+    assert all(problem.text in summary for problem in outcome.problems)
+    command("logs", "report", run, "--out", run / "report.html")
+    assert f">{outcome.state.capitalize()}</p>" in (run / "report.html").read_text()
+    watched = WatchedRun("run", directory, clock=lambda: math.inf)
+    [*watched.look()]
+    assert glance(watched, None).title == outcome.state.capitalize()
+    if outcome.confirmed and "diverged" not in {problem.code for problem in outcome.problems}:
+        node = outcome.confirmed[0]
+        stored = msgspec.convert(about_of(directory.checkpoint(node)).outcome, RunOutcome)
+        assert stored.fingerprint == outcome.fingerprint
+        said = command("sample", run, "--node", node, "--count", 2, "--out", run / "samples")[1]
+        assert ("the outcome of this generator's run" in said) == bool(stored.status)
+
+
+def outcomes_in(run):
+    return {node: bodies(run, RunOutcome, node)[-1] for node in os.listdir(run / "nodes")}
+
+
+@pytest.mark.parametrize("settings", [{"codec.format": "int8"}, {"final": "agree"}])
+def test_a_site_that_missed_the_end_gets_the_result_from_any_finished_neighbor(tmp_path, settings):
+    with ExitStack() as stack:
+        group = Group(stack, tmp_path, 3, BASE | settings | {"daemon.checkpoint_every": 2})
+        late = group.start("2", struck={"round": 5, "signal": 9})
+        assert [one.wait() for one in (group.start("0"), group.start("1"), late)] == [0, 0, -9]
+        result = bodies(group.run, RunOutcome, "0")[-1].fingerprint
+
+        briefly = ("--resume", "--set", "daemon.wait_s=1")
+        assert group.start("0", *briefly).wait() == 0, "a restart loses no success"
+        again = [group.start(node, "--resume", "--set", "daemon.wait_s=15") for node in "12"]
+        assert [one.wait() for one in again] == [0, 0], again[1].output
+        assert group.start("2", *briefly).wait() == 0, "it does not train on"
+    assert {one.fingerprint for one in outcomes_in(group.run).values()} == {result}
+
+
+def test_a_restart_mends_a_failed_last_step_only_together_with_the_others(tmp_path):
+    with ExitStack() as stack:
+        group = Group(stack, tmp_path, 2, BASE | {"daemon.checkpoint_every": 2})
+        victim = group.start("1", struck={"round": LAST - 1, "signal": 9})
+        assert (group.start("0").wait(), victim.wait()) == (1, -9)
+        assert group.start("0", "--resume", "--set", "daemon.wait_s=1").wait() == 1
+        assert [one.wait() for one in [group.start(node, "--resume") for node in "01"]] == [0, 0]
+    assert len({one.fingerprint for one in outcomes_in(group.run).values()}) == 1
+
+
+def test_a_new_run_inherits_a_finished_one_only_if_asked(tmp_path):
+    with ExitStack() as stack:
+        group = Group(stack, tmp_path, 2, BASE)
+        assert [one.wait() for one in [group.start(node) for node in "01"]] == [0, 0]
+        old, kept = outcomes_in(group.run)["1"].fingerprint, {}
+        for inherit in ("false", "true"):
+            finished, out = group.start("1", "--resume"), tmp_path / inherit
+            new = group.start("0", "--set", f"daemon.inherit={inherit}", out=out)
+            kept[inherit] = new.wait(), outcomes_in(out)["0"].fingerprint == old
+            assert finished.wait() == 0
+    assert kept == {"false": (3, False), "true": (0, True)}
+    assert "has finished one" in bodies(tmp_path / "false", PeerRefused)[0].detail

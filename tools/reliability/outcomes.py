@@ -1,0 +1,119 @@
+"""Does status 0 mean that a node holds the group's result, whatever has failed on the way?
+
+    python -m tools.reliability.outcomes --count 5000
+
+Each seed is one run of the daemons' code in virtual time, with stand-ins for networks. It draws an
+overlay, an algorithm with its last step, and crashes, freezes and partitions, half of them around
+the end of the training. Each node's outcome is then assessed from its own records, as in a daemon.
+"""
+
+import argparse
+import math
+from collections import Counter
+from collections.abc import Sequence
+
+import networkx as nx
+import numpy as np
+
+from p2pgan.record._outcome import Facts, assess
+from p2pgan.record.schema import RunOutcome
+from p2pgan.sim.virtual.faults import Outage
+from tools.reliability.agreement import Played, drawn_graph, play
+
+PUSH = {"exchange": {"draw": "auto"}}
+
+WAYS = {
+    "exact mean": [{"algorithm": "gossip"}, {"algorithm": "gossip-ind"}],
+    "election": [
+        {"algorithm": "gossip", "final": "agree"},
+        {"algorithm": "gossip", "final": "agree", **PUSH},
+        {"algorithm": "gossip-swap", "final": "agree", **PUSH},
+        {"algorithm": "standalone", "final": "agree", **PUSH},
+    ],
+    "pushed average": [
+        {"algorithm": name, **PUSH} for name in ("gossip", "gossip-ind", "push-sum", "ad-psgd")
+    ],
+}
+"""The settings of the runs, by their last step."""
+
+ITERATIONS, TRAINING_S = 32, 8.0
+"""The length of a run, and its time on a usual machine."""
+
+
+def outcome_at(played: Played, graph: nx.Graph, node: str) -> RunOutcome:
+    facts = Facts({}, map(str, graph), {node: [*map(str, graph[int(node)])]})
+    for _, body in played.records[node]:
+        facts.tell(node, body)
+    return assess(facts)
+
+
+def drawn_outages(nodes: Sequence[str], end_s: float, rng: np.random.Generator) -> list[Outage]:
+    outages: list[Outage] = []
+    for node in rng.permutation(nodes)[: rng.integers(4)].tolist():
+        kind = str(rng.choice(["crash", "crash", "freeze", "partition"]))
+        from_s = rng.uniform(0, end_s) if rng.random() < 0.5 else end_s + rng.uniform(-0.5, 2)
+        lasts_s = float(rng.choice([0.3, 3, 15, 200, *[math.inf] * (kind == "crash")]))
+        side = {node, *(one for one in nodes if kind == "partition" and rng.random() < 0.3)}
+        is_second = kind == "partition" and any(one.kind == kind for one in outages)
+        if not is_second and len(side) < len(nodes):
+            span = {"from_s": from_s, "to_s": from_s + lasts_s}
+            outages.append(Outage(kind=kind, nodes=frozenset(side), **span))
+    return outages
+
+
+def check(seed: int) -> str:
+    """Plays one seed, asserts the properties, and returns a few words on how it has ended."""
+    rng = np.random.default_rng([seed, 1])
+    graph = drawn_graph(rng)
+    nodes, step = [*map(str, graph)], str(rng.choice([*WAYS], p=[0.8, 0.13, 0.07]))
+    speeds = {node: float(rng.choice([1, 1, 1, 1, 1, 1, 0.8, 0.2])) for node in nodes}
+    is_timed = rng.random() < 0.5
+    end_s = TRAINING_S / (1 if is_timed else min(speeds.values()))
+    outages, chance = drawn_outages(nodes, end_s, rng), float(rng.choice([0, 0, 0, 0.1]))
+    is_fast = all(transfer < 0.1 for *_, transfer in graph.edges(data="transfer"))
+    links = {"latency_s": 0.01, "bandwidth_mbps": 20.0 if is_fast else "overlay"}
+    played = play(
+        graph,
+        speeds,
+        outages,
+        seed=seed,
+        daemon={"checkpoint_every": int(rng.choice([0, 2])), "final_round_s": 2.0},
+        membership={"preset": str(rng.choice(["off", "lan"])) if is_fast else "off"},
+        virtual=links | dict.fromkeys(["loss", "duplication", "reordering"], chance),
+        **({"minutes": TRAINING_S / 60} if is_timed else {"iterations": ITERATIONS}),
+        **WAYS[step][rng.integers(len(WAYS[step]))],
+    )
+    content = [node for node in played.generators if not outcome_at(played, graph, node).status]
+    held = {played.generators[node].tobytes() for node in content}
+    assert len(held) <= 1, f"{step}: nodes with status 0 hold different generators"
+    if not outages:
+        assert len(content) == len(nodes), f"{step}: a healthy run has failed"
+        return f"{step}: all succeed without outages"
+    struck = {node for outage in outages for node in outage.nodes}
+    rest = graph.subgraph(node for node in graph if str(node) not in struck)
+    if 2 * len(rest) > len(nodes) and nx.is_connected(rest):
+        lost = {*map(str, rest)} - {*content}
+        return f"{step}: an untouched, connected majority {'fails' if lost else 'succeeds'}"
+    return f"{step}: {'some' if content else 'none'} succeed after graver outages"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seed", type=int, default=0, help="the first seed")
+    parser.add_argument("--count", type=int, default=100)
+    options, endings = parser.parse_args(), Counter()
+    for seed in range(options.seed, options.seed + options.count):
+        try:
+            endings[ending := check(seed)] += 1
+            if "fails" in ending:
+                print(f"seed {seed}: {ending}", flush=True)
+        except Exception as error:  # noqa: BLE001 (one failure must not hide the other seeds)
+            endings["failed"] += 1
+            print(f"seed {seed}: {type(error).__name__}: {error}", flush=True)
+    for ending, count in sorted(endings.items()):
+        print(f"{count:6} {ending}")
+    return int("failed" in endings)
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())
