@@ -16,8 +16,9 @@ x-node: &node
     context: ..
     dockerfile: deploy/Dockerfile
   init: true
-  environment: {P2PGAN_KEYS: /var/lib/p2pgan-keys}
-  restart: on-failure
+  # Docker would restart any failure, so start-node.sh restarts those that may pass.
+  environment: {P2PGAN_KEYS: /var/lib/p2pgan-keys, NODE_RESTARTS: "10"}
+  restart: "no"
   # Leaves, saves, ends; `daemon.drain_s` and a step have to fit.
   stop_grace_period: 60s
   mem_limit: 2g

@@ -8,8 +8,9 @@
 # All pods see all secret keys, since they are made from one template. A node whose public key is taken
 # out of the secret is cut by the others as soon as the cluster has told them.
 #
-# A StatefulSet starts pods again whatever their exit status: a node that has made its iterations
-# comes back, scores and ends, again and again. Scale to 0 when the run is over.
+# A StatefulSet starts pods again whatever their exit status: a node that has finished comes back,
+# offers its result to any neighbor that missed it, and ends with the same outcome, again and again.
+# Scale to 0 when the run is over.
 #
 # Tested (tests/tools/test_deploy.py): that it is YAML, its command line, and that ports, probes,
 # names and overlay agree. UNTESTED: everything that takes a cluster.

@@ -15,7 +15,8 @@ services:
     volumes: ["./scans:/scans:ro", "./ticket.txt:/run/ticket.txt:ro", "site:/var/lib/p2pgan"]
     ports: ["5550:5550"]
     healthcheck: {disable: true}
-    restart: on-failure
+    # Docker cannot tell a crash from an error that would only come again.
+    restart: on-failure:3
     stop_grace_period: 60s
 
 volumes:

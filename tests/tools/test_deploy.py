@@ -21,6 +21,8 @@ from p2pgan.config.daemon import http_place
 from p2pgan.daemon.network.keys import Keyring, create
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import Problem, RunOutcome, encode
 from tests.docs.parsing import parse
 
 ROOT = Path(__file__).parents[2]
@@ -118,6 +120,51 @@ def test_a_start_is_a_command_line(
     assert told[told.index("--id") + 1] == node
 
 
+@pytest.mark.parametrize(
+    ("code", "status", "starts"),
+    [
+        ("", 0, 1),
+        ("alone", 3, 1),
+        ("diverged", 1, 1),
+        ("apart", 1, 1),
+        ("failed", 1, 3),
+        ("", 1, 1),
+        ("", 2, 1),
+        ("", 137, 3),
+    ],
+)
+def test_a_node_is_restarted_only_if_that_may_mend_its_end(tmp_path, shims, code, status, starts):
+    """An earlier start has failed in a way that may pass, which must not count for this one."""
+    directory = RunDirectory(tmp_path / "run")
+    log = directory.node_events("0")
+    log.parent.mkdir(parents=True)
+
+    def line(code):
+        lists = {"confirmed": [], "sites": [], "missing": [], "problems": [Problem(code=code)]}
+        return encode(RunOutcome(state="failed", status=1, iterations=0, **lists)).decode()
+
+    log.write_text(line("failed") + "\n")
+    logs = f"echo '{line(code)}' $$ >>{log}; echo stopped >>{log}" if code else ":"
+    restarts = {"NODE_RESTARTS": "2", "NODE_RESTART_WAIT_S": "0"}
+    done = subprocess.run(
+        [DEPLOY / STARTS, "0", directory.path],
+        env=shims(f"echo started; {logs}; exit {status}") | restarts,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert (done.returncode, done.stdout.count("started")) == (status, starts)
+
+
+def test_a_stop_reaches_the_node_and_waits_for_it(tmp_path, shims):
+    node = "trap 'echo saved; exit 0' TERM; echo started; while :; do sleep 0.05; done"
+    command, environment = [DEPLOY / STARTS, "0", tmp_path], shims(node) | {"NODE_RESTARTS": "2"}
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as script:
+        assert script.stdout.readline() == "started\n"
+        script.terminate()
+        assert (script.stdout.read(), script.wait()) == ("saved\n", 0)
+
+
 @pytest.mark.parametrize("has_key", [False, True])
 def test_a_node_without_a_key_makes_one(
     tmp_path: Path, shims: Callable[[str], dict[str, str]], has_key: bool
@@ -184,7 +231,9 @@ def test_systemd_understands_the_unit(tmp_path: Path) -> None:
 
 def test_the_unit_waits_long_enough_and_starts_again() -> None:
     service = unit()["Service"]
-    assert (service["Type"], service["Restart"]) == ("notify", "on-failure")
+    assert (service["Type"], service["Restart"]) == ("notify", "on-abnormal")
+    assert "--data" in service["ExecStart"].split()
+    assert "PrivateDevices" not in service, "it would hide the GPUs"
     config = Sources({}).config()
     assert float(service["TimeoutStopSec"]) > config.daemon.drain_s + 10
     assert float(service["WatchdogSec"]) > 12 * config.daemon.stalled_s
@@ -384,7 +433,8 @@ def test_slurm_s_signal_reaches_the_node() -> None:
     text = (DEPLOY / "slurm.sh").read_text()
     assert "\n#SBATCH --signal=B:TERM@" in text
     assert "\nexec " in text
-    assert "\nexec p2pgan " in (DEPLOY / STARTS).read_text()
+    assert "NODE_RESTARTS" not in text
+    assert "\n    exec p2pgan " in (DEPLOY / STARTS).read_text()
 
 
 @pytest.mark.parametrize("has_joined", [False, True])
