@@ -168,7 +168,7 @@ class _Player:
                 hint=f"replay it with p2pgan {birth.made_by.get('p2pgan', '')}, which wrote it",
             )
         self._path, self._birth = path, birth
-        self._is_older = "revision" not in birth.config
+        self._is_older = birth.config.get("revision", 0) < 8
         self._asked: deque[tuple[str, Any]] = deque()
         self._machine = machine(birth, self._answer)
         self._story: deque[TapeStep] = deque(maxlen=STORY_EVENTS)

@@ -197,6 +197,26 @@ class PeerRefused(Body, frozen=True, kw_only=True):
     """The refusing node's description of how settings, custom networks or views differ."""
 
 
+OutOfLineReason = Literal["distance", "norm", "not_finite"]
+
+
+class PeerOutOfLine(Body, frozen=True, kw_only=True):
+    """The networks of a peer have repeatedly been far from those of the others, or have returned.
+    The latest record about a peer holds."""
+
+    peer: str
+    """Id of the peer."""
+    round: int
+    """Round of the node that has judged it."""
+    is_out: bool
+    """Whether the peer is out of line from now on."""
+    is_left_out: bool
+    """Whether the node keeps the peer's networks out. If not, they may spoil the result."""
+    reason: OutOfLineReason | None = None
+    """What was wrong with its latest networks: their `distance`, a `norm` beyond `gate.norm`, or
+    values that are `not_finite`."""
+
+
 class OverlayChanged(Body, frozen=True, kw_only=True):
     """The overlay, the graph of which nodes may talk to each other, has changed. The record gives
     only its new size and spectral gap; the initial graph is in `overlay.json`."""
@@ -272,6 +292,9 @@ class VectorMixed(_Vector, frozen=True, kw_only=True):
     began it."""
     groups: list[str] | None = None
     """For a `parts-` model, the nodes whose newer description of their images was taken."""
+    excess: float | None = None
+    """If the guard has clipped the vector, or dropped it with a `weight` of 0: its distance from
+    the node's networks, as a multiple of the usual one."""
 
 
 class VectorReturned(_Vector, frozen=True, kw_only=True):
@@ -394,6 +417,11 @@ class Averaged(Body, frozen=True, kw_only=True):
     """Nodes whose networks are in the mean."""
     unconfirmed: list[str] | None = None
     """Neighbors that have not confirmed that they hold the same mean."""
+    shares: dict[str, float] | None = None
+    """Each node's share of the mean; a node that is not listed has none. Left out before revision
+    8, and in runs of more than about 250 nodes."""
+    left_out: list[str] | None = None
+    """Neighbors whose networks this node has kept out of the mean, as they were out of line."""
 
 
 class Scores(Body, frozen=True, kw_only=True):
@@ -584,6 +612,7 @@ AnyBody = (
     | PeerDegraded
     | PeerLost
     | PeerRefused
+    | PeerOutOfLine
     | OverlayChanged
     | VectorSent
     | VectorReceived
