@@ -46,6 +46,7 @@ nav:
       - methods/generator.md
       - methods/mixing.md
       - methods/pairs.md
+      - methods/guard.md
       - methods/coordinator.md
       - methods/uneven-data.md
       - methods/compression.md

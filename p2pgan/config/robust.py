@@ -14,6 +14,7 @@ from typing import Annotated, Final, Literal
 from p2pgan.config.distributions import number
 from p2pgan.config.values import (
     AMOUNT,
+    LATER,
     SOME,
     Range,
     Table,
@@ -102,6 +103,9 @@ class RobustConfig(Table, frozen=True, kw_only=True):
     than the node's own on 100 local images; 0: off. Honest networks pass at 3. The test costs a few
     forward passes per network.
     """
+    guard: Annotated[bool, LATER] = True
+    """From revision 8 on, paired nodes limit how far a partner can move their networks, and name
+    and leave out one that is out of line again and again. Coordinators and studies only name it."""
 
     def _check(self) -> None:
         rule_text(self.generator, "robust.generator")
@@ -127,6 +131,7 @@ USUAL_STRENGTH: Final[dict[str, float]] = {
     "dissensus": 4.0,
     "little": 1.5,
     "free-rider": 0.0,
+    "long-steps": 30.0,
 }
 """The default of `attack.strength`, by kind."""
 
@@ -150,6 +155,7 @@ class AttackConfig(Table, frozen=True, kw_only=True):
         "dissensus",
         "little",
         "free-rider",
+        "long-steps",
         "wrong-labels",
         "one-class",
         "inverted-images",
@@ -160,8 +166,9 @@ class AttackConfig(Table, frozen=True, kw_only=True):
     as far from the mean (`dissensus`); the others' mean, shifted by S standard deviations
     (`little`); or the vectors it received, untrained, plus noise S times their size (`free-rider`).
     For `dissensus` and `little`, a daemon knows only the vectors that it received, while in
-    lockstep an attacker knows all. The other kinds poison the training images: `wrong-labels` (each
-    class is labeled as the next), `one-class`, `inverted-images` and `noise-images`.
+    lockstep an attacker knows all. With `long-steps`, each round changes its networks S times as
+    much as training does. The other kinds poison the training images: `wrong-labels` (each class is
+    labeled as the next), `one-class`, `inverted-images` and `noise-images`.
     """
     strength: Annotated[float | None, AMOUNT] = None
     """The strength S in `attack.kind`; `None`: the default of that kind."""

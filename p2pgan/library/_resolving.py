@@ -38,7 +38,7 @@ def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: A
         resnet.fetched(resnet.WEIGHTS, config.model or "")
     with reading_progress(say):
         result = resolve(run, resnet.fetched)
-    for line in result.warnings:
+    for line in (*result.warnings, *result.notes):
         say(line)
     return result
 

@@ -49,6 +49,10 @@ def attackers(config: AttackConfig, nodes: Sequence[str], seed: int) -> frozense
     return frozenset(nodes[index] for index in rng.choice(len(nodes), count, replace=False))
 
 
+def strength_of(config: AttackConfig) -> float:
+    return USUAL_STRENGTH.get(config.kind, 1.0) if config.strength is None else config.strength
+
+
 def forged(
     config: AttackConfig,
     own_P: Tensor,
@@ -75,9 +79,7 @@ def forged(
     Returns:
         A new vector. It is a copy of `own_P` if the attack lacks the information that it needs.
     """
-    strength = config.strength
-    if strength is None:
-        strength = USUAL_STRENGTH.get(config.kind, 1.0)
+    strength = strength_of(config)
     match config.kind:
         case "sign-flip":
             return -strength * own_P

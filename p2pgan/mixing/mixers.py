@@ -116,12 +116,15 @@ class ClippedGossip:
             self.radius = self._reach * moved
         weights = shares(own_weight, [arrival.weight for arrival in incoming])[1:].tolist()
         clipped = [
-            weight * _within(self.radius, distance(arrival.vector_P, own_P))
-            for weight, arrival in zip(weights, incoming, strict=True)
+            weight * _within(self.radius, distance(one.vector_P, _origin(one, own_P)))
+            for weight, one in zip(weights, incoming, strict=True)
         ]
-        heard = zip(incoming, clipped, strict=True)
-        means = [Incoming(arrival.vector_P, share) for arrival, share in heard if share]
-        merge(own_P, means, 1 - sum(clipped))
+        heard = [(one, share) for one, share in zip(incoming, clipped, strict=True) if share]
+        means = [Incoming(one.vector_P, share) for one, share in heard if one.base_P is None]
+        merge(own_P, means, 1 - sum(one.weight for one in means))
+        for one, share in heard:
+            if one.base_P is not None:
+                own_P.add_(one.vector_P - one.base_P, alpha=share)
         self.begin(own_P)
         return clipped
 
@@ -208,6 +211,11 @@ def rows_min(rule: "optional.robust.Aggregator") -> int:
 def distance(one_P: Tensor, other_P: Tensor) -> float:
     """Returns `‖x - y‖` in float64, because the squares of forged values may overflow float32."""
     return float(torch.linalg.vector_norm(one_P - other_P, dtype=torch.float64))
+
+
+def _origin(arrival: Incoming, own_P: Tensor) -> Tensor:
+    """Returns the vector from which an arrival's difference is taken."""
+    return own_P if arrival.base_P is None else arrival.base_P
 
 
 def _within(radius: float, away: float) -> float:

@@ -90,6 +90,14 @@ class NodeWork:
         """Returns further log fields for the messages of the last `mix` or `adopt`, by their id."""
         return {}
 
+    def out_of_line(self) -> tuple[str, ...]:
+        """Returns the ids of the messages that the last merge has found out of line."""
+        return ()
+
+    def check(self, order: do.GuardedJudge) -> bool:
+        """Returns whether a last mean is in line with the node's own networks."""
+        self._cannot(order)
+
     def is_news(self) -> bool:
         """Returns whether the networks have changed enough after a round to be sent again."""
         return True
@@ -158,6 +166,10 @@ class NodeWork:
         Returns the coefficient that each update got, by the id of its message.
         """
         self._cannot(updates)
+
+    def steps(self) -> Mapping[str, float]:
+        """Returns how far each update of the last `average` had moved, if that was measured."""
+        return {}
 
     def mask(self, relayed: Arrival) -> tuple[bytes, int]:
         """Runs a worker's next step of secure aggregation, as requested by the coordinator.
@@ -267,16 +279,17 @@ def perform(work: NodeWork, job: Job) -> JobDone:
         case do.Mix():
             weights = work.mix(job)
             return JobDone(
-                event=ev.MixingDone(weights=tuple(weights.items())),
+                event=ev.MixingDone(weights=tuple(weights.items()), out_of_line=work.out_of_line()),
                 snapshot=work.snapshot(),
                 details=work.merge_details(),
             )
         case do.Average():
             work.keep_models(job.late_rounds)
             weights = work.average(job.updates)
-            return JobDone(
-                event=ev.AveragingDone(weights=tuple(weights.items())), snapshot=work.snapshot()
+            event = ev.AveragingDone(
+                weights=tuple(weights.items()), steps=tuple(work.steps().items())
             )
+            return JobDone(event=event, snapshot=work.snapshot())
         case do.Pack():
             data, number = work.pack()
             return JobDone(event=ev.Packed(data=data, number=number))
@@ -339,6 +352,8 @@ def _split(
 
 def _judging(work: NodeWork, job: Judging) -> JobDone:
     match job:
+        case do.GuardedJudge():
+            return JobDone(event=ev.JudgingDone(score=float(not work.check(job))))
         case do.Judge():
             return JobDone(event=ev.JudgingDone(score=work.judge(job.arrival)))
         case do.Adopt():

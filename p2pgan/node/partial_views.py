@@ -59,6 +59,8 @@ def _takes_views(plan: RunPlan) -> bool:
     config = plan.config
     if config.membership.views != "auto" or len(plan.nodes) <= TABLE_NODES_MAX:
         return config.membership.views == "partial"
+    if config.final != "none":  # only a run that asks for partial views takes the mean with them
+        return False
     # A run this large shares no test statistics, regardless of `score.shared`.
     tried = msgspec.structs.replace(
         config,

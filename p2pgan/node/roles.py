@@ -301,6 +301,9 @@ def peer_settings(
         inspect=of_networks(design, seat),
         encoded_max=design.copies(design.algorithm.mixed).most_bytes if design.change_codecs else 0,
         slow_transfer_s=None if design.sparse else _slow_transfer_s(design),
+        counts_shared_work=design.is_paired and config.revision > 7,
+        is_couple=len(overlay.nodes) == 2,
+        is_guarded=design.is_guarded,
     )
 
 
@@ -373,11 +376,13 @@ def _last_step(
     around = overlay.adjacency
     daemon = config.daemon
     if config.final == "average":
+        is_exact = plan.is_paired or config.membership.views == "partial"
         return LastStepSettings(
             name="average",
-            groups=(plan.algorithm.shared,) if plan.is_paired else plan.algorithm.last_step_groups,
+            groups=(plan.algorithm.shared,) if is_exact else plan.algorithm.last_step_groups,
             around=around,
-            rounds=0 if plan.is_paired else plan.rehearsed_rounds,
+            rounds=0 if is_exact else plan.rehearsed_rounds,
+            is_exact=is_exact,
             wait_s=daemon.final_wait_s,
             round_s=daemon.final_round_s,
             is_paced=config.revision > 6,

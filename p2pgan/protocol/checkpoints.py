@@ -46,6 +46,13 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     """For how long the run has trained, if it has a time limit."""
     progress: int | msgspec.UnsetType = msgspec.UNSET
     """How much training the networks of a paired node hold."""
+    work: int | msgspec.UnsetType = msgspec.UNSET
+    """How much of a paired node's own training its partners have merged."""
+    unmerged: tuple[int, int] | msgspec.UnsetType = msgspec.UNSET
+    """The meetings that a paired node has missed in a row, and what it has trained alone."""
+    strikes: dict[str, float] | msgspec.UnsetType = msgspec.UNSET
+    named: list[str] | msgspec.UnsetType = msgspec.UNSET
+    """What the guard holds against each neighbor, and those that it leaves out."""
 
 
 def decoded(data: bytes, kind: type[S]) -> S:

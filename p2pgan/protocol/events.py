@@ -123,6 +123,8 @@ class MixingDone(WorkDone, frozen=True, kw_only=True):
 
     weights: tuple[tuple[str, float], ...]
     """The weight of each received vector in the average, by exchange id."""
+    out_of_line: tuple[str, ...] = ()
+    """The exchange ids of those that the guard has dropped."""
 
 
 class JudgingDone(WorkDone, frozen=True, kw_only=True):
@@ -164,6 +166,8 @@ class AveragingDone(WorkDone, frozen=True, kw_only=True):
 
     weights: tuple[tuple[str, float], ...]
     """Share of each update in the mean, by exchange id."""
+    steps: tuple[tuple[str, float], ...] = ()
+    """How far each update has moved from the model, by exchange id, if the run measures that."""
 
 
 class Relayed(WorkDone, frozen=True, kw_only=True):

@@ -158,6 +158,7 @@ class Arrival(Value, frozen=True, kw_only=True):
     weight: float = 0.0
     answers: str = ""
     trail: tuple[int, ...] = ()
+    shares: tuple[tuple[str, float], ...] = ()
 
 
 class Digest(Protocol):
@@ -205,6 +206,8 @@ class VectorHeader(Protocol):
     def answers(self) -> str: ...
     @property
     def trail(self) -> tuple[int, ...]: ...
+    @property
+    def shares(self) -> tuple[tuple[str, float], ...]: ...
 
 
 class Splitter:
@@ -251,6 +254,7 @@ class Splitter:
             answers=order.answers,
             trail=order.trail,
             asks=asks,
+            shares=order.shares or msgspec.UNSET,
         )
         return head, self._data[begin : self._sent]
 

@@ -57,6 +57,7 @@ class SendVector(Instruction, frozen=True, kw_only=True):
     """
     keep: bool = False
     """Whether the shell keeps the vector until `Forget`."""
+    shares: tuple[tuple[str, float], ...] = ()
 
 
 class Resend(Instruction, frozen=True, kw_only=True):
@@ -142,10 +143,29 @@ class OwnMix(Mix, frozen=True, kw_only=True):
     """The neighbors of every node; `None`: unchanged."""
 
 
+class GuardedMix(Mix, frozen=True, kw_only=True):
+    """Merge as `Mix` does, but only as far as the guard allows, then report `MixingDone`.
+
+    An arrival of weight 0 is only judged.
+    """
+
+    apart: tuple[float, ...]
+    """For each arrival, the rounds of training that explain its distance from the node."""
+    turn: int = 1
+    """The rounds in which the node meets each of its neighbors once."""
+
+
 class Judge(Instruction, frozen=True, kw_only=True):
     """Score a received generator on this node's own data, then report `JudgingDone`."""
 
     arrival: Arrival
+
+
+class GuardedJudge(Judge, frozen=True, kw_only=True):
+    """Report in `JudgingDone` whether a last mean is out of line (a score of 1) or not (0)."""
+
+    apart: float
+    """As in `GuardedMix`."""
 
 
 class Adopt(Instruction, frozen=True, kw_only=True):

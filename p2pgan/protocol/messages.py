@@ -9,7 +9,7 @@ and number has a bound, each bound a name and a reason.
     Votes, Holding, Assign, Move,
     Expect, Release, Done, Elapsed,
     Fetch, Readiness, Offer,
-    Branch, Inquire,
+    Standing, Branch, Inquire,
     Leave, LeaveAck                    ->
                                        <-       Welcome, Refuse, Credit, VectorAck, Invitation,
                                                 Leave, LeaveAck
@@ -125,6 +125,9 @@ Score = Annotated[float, msgspec.Meta(ge=0, le=MAX_SCORE)]
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=MAX_SECONDS)]
 Ballot = tuple[Name, Name, Score]
 """Origin, judge and score of a vote."""
+Share = tuple[Name, Annotated[float, msgspec.Meta(ge=0, le=2)]]
+Shares = Annotated[tuple[Share, ...], msgspec.Meta(max_length=MAX_LISTED)]
+"""Nodes with their shares of some networks. Rounding may take a share slightly beyond 1."""
 
 Purpose = Literal[
     "mix",
@@ -319,6 +322,8 @@ class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
     """The `mark` of each node that a swapped network has visited, the latest last."""
     asks: bool = False
     """Whether the sender wants a `Credit` for this chunk."""
+    shares: Shares | UnsetType = UNSET
+    """In the last mean of paired nodes, whose networks these are the mean of."""
 
     @property
     def is_last(self) -> bool:
@@ -400,6 +405,16 @@ class Offer(_Message, frozen=True, kw_only=True, tag="offer"):
     """For how long the run has trained."""
 
 
+class Standing(_Message, frozen=True, kw_only=True, tag="standing"):
+    """How far a paired node is, for a neighbor that doubts another's claim. From revision 8 on."""
+
+    progress: Annotated[tuple[Count, ...], msgspec.Meta(max_length=MAX_NETS)]
+    """The progress of each group of networks."""
+    used_s: Seconds = 0.0
+    asks: bool = False
+    """Whether the sender wants the receiver's `Standing`."""
+
+
 class Branch(_Message, frozen=True, kw_only=True, tag="branch"):
     """The sender's place in the tree along which paired nodes take their last mean."""
 
@@ -415,6 +430,8 @@ class Branch(_Message, frozen=True, kw_only=True, tag="branch"):
     """The number of nodes in the sender's branch, or in the mean once it is done."""
     asks: bool = False
     """Whether the sender wants the receiver's `Branch`."""
+    own_progress: Count | UnsetType = UNSET
+    """The progress with which the sender has ended its training. From revision 8 on."""
 
 
 _ClassName = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_CHARS)]
@@ -757,6 +774,7 @@ Message = (
     | Fetch
     | Readiness
     | Offer
+    | Standing
     | Branch
     | Summing
     | Inquire

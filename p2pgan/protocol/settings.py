@@ -301,6 +301,8 @@ class LastStepSettings:
     """Time between two rounds."""
     is_paced: bool = False
     """Whether a round lasts until its transfers have ended, even if those of training do not."""
+    is_exact: bool = False
+    """Whether pushing nodes take the exact mean along a tree too, which needs no table of them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -450,6 +452,12 @@ class PeerSettings(NodeSettings):
     """The node uses `encode` only for some rounds after a transfer has been unanswered for this
     long. With `None` it always does, and with infinity never.
     """
+    counts_shared_work: bool = False
+    """Whether paired nodes count only training that partners have merged, and doubt claims."""
+    is_couple: bool = False
+    """Whether the run has two nodes, so that neither can be behind the work of a group."""
+    is_guarded: bool = False
+    """Whether merges pass the guard, and a partner that stays out of line is left out."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
@@ -481,7 +489,8 @@ class PeerSettings(NodeSettings):
     @property
     def has_last_mean(self) -> bool:
         """Whether the last step is the exact mean that paired nodes take, and has no rounds."""
-        return bool(self.pairing and self.last_step and self.last_step.name == "average")
+        step = self.last_step
+        return bool(step and step.name == "average" and (self.pairing or step.is_exact))
 
     @property
     def fetches_if_late(self) -> bool:
@@ -552,6 +561,8 @@ class PeerSettings(NodeSettings):
         push-sum."""
         if self.pairing is not None:
             return purpose in ("mix", "average")
+        if purpose == "average":
+            return self.has_last_mean
         rule = self.weighting
         return rule is not None and rule.travels and purpose in PURPOSES["push"] | PURPOSES["mass"]
 

@@ -12,6 +12,7 @@ from typing import Any
 from torch import Tensor
 
 from p2pgan.gan.sites._shared.merging import Merger
+from p2pgan.mixing._guard import Guard, Networks, Verdict
 from p2pgan.mixing._newest import NewestWins, Versions
 from p2pgan.mixing.mixers import MeritFunction, Mixer, mixer
 from p2pgan.run.plan import RunPlan
@@ -26,6 +27,17 @@ def mixer_of(plan: RunPlan, net: Net, start_V: Tensor, merit: MeritFunction) -> 
     if net == "G" and plan.model.kind.merging == "newest":
         return NewestWins(plan.model.family.take_newer, partial(versions_of, plan))
     return mixer(plan.config.robust, net, start_V, merit)
+
+
+def trained_values(plan: RunPlan, vectors: Mapping[Net, Tensor], nets: Iterable[Net]) -> Networks:
+    """Returns views of what the guard compares: the weights without buffers and moments."""
+    return {net: vectors[net][: plan.model.networks[net].parameters].detach() for net in nets}
+
+
+def guards_of(plan: RunPlan, own: Mapping[Net, Tensor]) -> dict[tuple[Net, ...], Guard]:
+    """Builds a node's guard for each group of networks that travel together, if it has guards."""
+    groups = plan.algorithm.groups if plan.is_guarded else ()
+    return {nets: Guard(trained_values(plan, own, nets)) for nets in groups}
 
 
 def has_clocks(plan: RunPlan) -> bool:
@@ -95,6 +107,15 @@ class MergeNotes:
     def __init__(self) -> None:
         self._shares: dict[str, dict[Net, float]] = {}
         self._taken: dict[str, Versions] = {}
+        self._excess: dict[str, float] = {}
+
+    def judged(self, message: str, verdict: Verdict) -> None:
+        if verdict.factor < 1:
+            self._excess[message] = verdict.excess
+
+    def drop(self, message: str, nets: Iterable[Net]) -> None:
+        """Notes a message that no mixer has seen."""
+        self._shares[message] = dict.fromkeys(nets, 0.0)
 
     def add(self, net: Net, mixes: Mixer, messages: Sequence[str], shares: Sequence[float]) -> None:
         """Notes the last call of `mixes`, which gave `shares` to the messages with these keys."""
@@ -114,6 +135,8 @@ class MergeNotes:
             known = {net: share for net, share in shares.items() if not math.isnan(share)}
             if {*known.values()} - {_least(shares)}:
                 details.setdefault(message, {})["weights"] = known
+        for message, excess in self._excess.items():
+            details.setdefault(message, {})["excess"] = excess
         return details
 
 

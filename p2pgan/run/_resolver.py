@@ -48,6 +48,9 @@ _DIAGNOSTICS: Final = ("score.", "samples.", "log.")
 _OF_ONE_MACHINE: Final = {"daemon.threads", "samples.nodes"}
 """The keys that even a run without tuned training settings takes from the table."""
 
+_OF_THE_EXCHANGE: Final = {"exchange.draw", "final"}
+"""The keys that DP-SGD takes from it too, from revision 8 on. They do not affect its ε."""
+
 _PAIRED: Final = (
     *("algorithm", "codec.format", "final", "exchange_every", "score.scorer"),
     *("train.conditional", "train.projection"),
@@ -85,6 +88,20 @@ class Resolved:
             for key, why in self.obstacles.items()
             if key in self.values
         ]
+
+    @property
+    def notes(self) -> list[str]:
+        """A line on the settings for whose sake the nodes push, if they could meet in pairs."""
+        config = self.config
+        if config.defaults == "plain" or not self.run.traits >= {"revision 8", "pushes"}:
+            return []
+        paired = with_settings(config, {"exchange.draw": "pairs"})
+        keys = {key for _, key in _conflicts(paired) - _conflicts(config)}
+        if config.membership.views == "partial":
+            keys.add("membership.views")
+        if not (names := ", ".join(f"`{key}`" for key in sorted(keys - {"exchange.draw"}))):
+            return []
+        return [f"note: because of {names}, nodes push their networks, and have no guard"]
 
     def _further_losses(self) -> str:
         """Words what else the default model would have given this run."""
@@ -177,12 +194,15 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     if run.config.revision > 6 and (resolved.run.sites or run.config.dataset == OWN):
         _take_form(resolved, is_unaware=run.is_unaware)
     is_tuned = not _is_untuned(resolved.config) or is_single(resolved.config.model)
-    held = _held_back(resolved.run)
+    held, untuned = _held_back(resolved.run), _OF_ONE_MACHINE
+    is_dp_sgd = run.config.privacy.is_on and not resolved.run.model.kind.traits.is_private
+    if is_dp_sgd and run.config.revision > 7:
+        untuned = _OF_ONE_MACHINE | _OF_THE_EXCHANGE
     for row in TABLE:
         traits = resolved.run.traits
         if not traits.issuperset(row.when) or not traits.isdisjoint(row.unless):
             continue
-        if is_tuned or row.values.keys() <= _OF_ONE_MACHINE:
+        if is_tuned or row.values.keys() <= untuned:
             _apply(resolved, row.values, row.why, held, fetch)
     _note_swaps(resolved)
     _check_diagnostics(run, resolved)
@@ -387,7 +407,10 @@ def _for_mixture(resolved: Resolved) -> dict[str, Any]:
     """
     run, config, is_own = resolved.run, resolved.config, has_own_images(resolved.config)
     of_gans = ("model", "batch_size", "privacy.clip", "train.", "exchange_epochs", "virtual.train")
-    is_for_gan = any(key.startswith(of_gans) and key != "train.conditional" for key in run.given)
+    chosen = run.given
+    if config.revision > 7:
+        chosen = [key for key in chosen if value_of(config, key) != value_of(RunConfig(), key)]
+    is_for_gan = any(key.startswith(of_gans) and key != "train.conditional" for key in chosen)
     name = config.model or ""
     if not model_kind(name).is_fitted and not is_for_gan:
         name = run.model_name("mixture")

@@ -57,7 +57,7 @@ _OF_PUSHES: Final = (
     *("exchange.fanout", "exchange.fixed_points", "exchange.probability", "exchange.staleness"),
     *("exchange.threshold", "train.tracking", "attack.", "robust."),
 )
-"""Keys that select pushes at any value, so that runs which vary one have the same exchange."""
+"""Keys that select pushes at any value before revision 8."""
 
 _FEW_NODES: Final = 10
 """The default number of nodes, for which the usual period was tuned."""
@@ -124,6 +124,7 @@ class Situation:
         sees_all = config.partition == "iid" or chosen.is_pooled or bool(chosen.swapped)
         # The founder of a study does not know the other sites' classes.
         knows_classes = self.way != "study" or bool(config.classes or config.start_from)
+        is_gossip = chosen.name in ("gossip", "gossip-ind")
         holds = {
             "own images": has_own_images(config),
             "built-in data": not has_own_images(config),
@@ -148,9 +149,11 @@ class Situation:
             "alone": not chosen.groups and not chosen.has_coordinator,
             "partners for all": kind.is_joint and self.way != "study" and self._has_partners,
             "slow mixing": kind.is_joint and self.way != "study" and self._mixes_slowly,
-            "may pair": chosen.name in ("gossip", "gossip-ind") and self._may_pair,
+            "may pair": is_gossip and self._may_pair,
             "pairs": config.exchange.draw == "pairs" and chosen.family == "average",
-            "over 10 nodes": config.exchange.draw == "pairs" and self.nodes > _FEW_NODES,
+            "pushes": is_gossip and config.exchange.draw != "pairs" and self._may_pair,
+            "over 10 nodes": (is_gossip or config.exchange.draw == "pairs")
+            and self.nodes > _FEW_NODES,
             "many nodes": (config.nodes or 0) > _MANY_NODES,
             "period in passes": config.exchange_epochs is not None,
             "conditional": config.train.conditional,
@@ -204,7 +207,7 @@ class Situation:
     @property
     def _may_pair(self) -> bool:
         """Whether every node can know the whole overlay, and that has no schedule of its own."""
-        if any(key.startswith(_OF_PUSHES) for key in self.given):
+        if self.config.revision < 8 and any(key.startswith(_OF_PUSHES) for key in self.given):
             return False
         is_group = self.nodes != 1 and self.nodes <= TABLE_NODES_MAX
         return is_group and not _has_other_draw(self.config)

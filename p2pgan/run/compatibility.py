@@ -286,6 +286,7 @@ def _derived() -> Iterator[Refusal]:
 
 _EITHER: Final = "remove one of the two settings"
 _JUDGED: Final = "`judges.rule={config.judges.rule}`"
+_VOTING: Final = " or ".join(f"{key}!=mean|clipped-gossip*" for key in RULE_KEYS)
 _FIXED: Final = "`exchange.draw=push` uses the overlay's edges without its schedule"
 
 
@@ -316,9 +317,16 @@ _WRITTEN: Final = (
     Refusal({"swap", "feedback", "images", "sum-weights", "push-sum"}, "exchange.draw=pairs",
             "`auto` or `push` because only plain averaging has pairs", beside="{name}"),
     Refusal({"average"}, "exchange.fanout or exchange.probability or exchange.threshold or "
-            "exchange.staleness or exchange.fixed_points or train.tracking or attack.kind or "
-            f"robust.score_gate or {RULE} or {SPARSE} or model=parts|mixture & exchange.draw=pairs",
-            "another value because pairs take a plain mean of whole networks after every round",
+            "exchange.staleness or exchange.fixed_points or train.tracking or "
+            "model=parts|mixture & exchange.draw=pairs",
+            "another value because a paired node averages with one partner after every round",
+            "set `exchange.draw=auto`", "exchange.draw=pairs"),
+    Refusal({"average"}, f"{_VOTING} & exchange.draw=pairs",
+            "`clipped-gossip` because a paired node has one arrival, and cannot outvote it",
+            "set `exchange.draw=push`", "exchange.draw=pairs"),
+    Refusal({"average"}, f"attack.kind or robust.score_gate or {RULE} or {SPARSE} & "
+            "exchange.draw=pairs & revision=1|2|3|4|5|6|7",
+            "another value because pairs take a plain mean of whole networks before revision 8",
             "set `exchange.draw=auto`", "exchange.draw=pairs"),
     Refusal({"own draw", "own mixer"}, "exchange.draw=pairs",
             "`auto` because the algorithm has a rule of exchange of its own", beside="{name}"),
@@ -391,7 +399,7 @@ _WRITTEN: Final = (
             "set `train.conditional=true`, or use `one-class`"),
     Refusal(COORDINATED, "attack.kind=dissensus",
             "another attack because all workers of `{name}` share one model"),
-    Refusal({"split"}, "attack.kind=little|free-rider",
+    Refusal({"split"}, "attack.kind=little|free-rider|long-steps",
             "another attack because workers of `md-gan` see only their own feedback",
             "use `sign-flip`, `scaled` or `noise`"),
     Refusal(HEARING, "attack.kind & final=agree",

@@ -142,6 +142,8 @@ _LESS_TRAFFIC: Final = "a quarter of the traffic at the same quality"
 _SMALL_SITES: Final = "the images of small sites are learned too"
 _BETTER: Final = "a moving average makes better images"
 _ONE_RESULT: Final = "all nodes end with the same generator"
+_MORE_ROUNDS: Final = "more nodes need more rounds to mix"
+_MANY_ON_BUILT_IN: Final = ("built-in GAN", "built-in data", "over 10 nodes")
 
 JOINT_ROW: Final = _Row(
     (*_IMAGES, "revision 6"), {"model": _JOINT_MODEL}, "the best model for your images"
@@ -166,9 +168,12 @@ TABLE: Final = (
     _Row(("revision 7", "may pair"), {"exchange.draw": "pairs"}, "a merge uses fresh networks",
         unless=("study",)),
     _Row(("pairs",), {"final": "average"}, _ONE_RESULT, unless=("early stopping",)),
-    _Row(("pairs", "built-in GAN", "built-in data", "over 10 nodes"),
-        {"exchange_every": _PAIRS_PERIOD}, "more nodes need more rounds to mix",
+    _Row(("pairs", *_MANY_ON_BUILT_IN), {"exchange_every": _PAIRS_PERIOD}, _MORE_ROUNDS,
         unless=("period in passes", "site model")),
+    _Row(("revision 8", "pushes"), {"final": "average"}, _ONE_RESULT,
+        unless=("early stopping", "study")),
+    _Row(("revision 8", "pushes", *_MANY_ON_BUILT_IN), {"exchange_every": _PAIRS_PERIOD},
+        _MORE_ROUNDS, unless=("period in passes", "site model", "many nodes")),
     _Row(("joint", "md-gan"), {"exchange_every": 64}, "moves take little of the traffic",
         unless=("period in passes",)),
     _Row(("joint", "md-gan"), {"md.images": "bytes"}, "about a third of the traffic"),

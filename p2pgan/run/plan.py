@@ -339,6 +339,16 @@ class RunPlan(ABC):
         """Whether neighbors meet in pairs after each round, and end with an exact mean."""
         return self.config.exchange.draw == "pairs" and self.algorithm.family == "average"
 
+    @property
+    def is_watchful(self) -> bool:
+        """Whether nodes name a member whose networks are out of line."""
+        return self.config.robust.guard and self.config.revision > 7
+
+    @property
+    def is_guarded(self) -> bool:
+        """Whether nodes also limit what a partner can change, and leave such a member out."""
+        return self.is_watchful and self.is_paired
+
     @cached_property
     def listed_settings(self) -> Listed:
         """The settings from which a refused handshake is explained. They hold no path."""

@@ -1,7 +1,10 @@
 """The steps that all simulators and daemons apply to networks as a round starts and ends."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
+from torch import Tensor
+
+from p2pgan import optional
 from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.drift import Tracking
 from p2pgan.run.plan import RunPlan
@@ -16,7 +19,10 @@ class Round:
 
     STATE = ("tracked",)
 
-    def __init__(self, plan: RunPlan, cohort: Trainees, rows: range) -> None:
+    def __init__(
+        self, plan: RunPlan, cohort: Trainees, rows: range, nodes: Sequence[str] = ()
+    ) -> None:
+        """`nodes` are the ids of the `rows`, by which simulated attackers are known."""
         self._plan, self._cohort, self._rows = plan, cohort, rows
         self._slice = slice(rows.start, rows.stop)
         self.tracked = {
@@ -24,6 +30,15 @@ class Round:
             for net, corrections in cohort.corrections.items()
         }
         """Gradient tracking of each network; empty without `train.tracking`."""
+        attack = plan.config.attack
+        self._overshooting = [
+            cohort.vectors[net][row, : plan.model.networks[net].parameters].detach()
+            for row, node in zip(rows, nodes, strict=False)
+            for net in attack.poisoned
+            if attack.kind == "long-steps" and node in plan.attackers
+        ]
+        """The weights of the attackers whose steps are too long."""
+        self._before: list[Tensor] = []
 
     def start(self, finished: int, replaying: Collection[int]) -> None:
         """Prepares the nodes for a round of training, after an exchange.
@@ -46,8 +61,13 @@ class Round:
             tracking.depart()
         for net in cohort.anchors.keys() & exchanged:
             cohort.anchors[net][self._slice].copy_(cohort.vectors[net][self._slice])
+        self._before = [own_P.clone() for own_P in self._overshooting]
 
     def end(self, iterations: int) -> None:
         """Updates gradient tracking after a round of `iterations` steps, before the exchange."""
+        for own_P, before_P in zip(self._overshooting, self._before, strict=False):
+            own_P.copy_(
+                before_P.lerp_(own_P, optional.attacks.strength_of(self._plan.config.attack))
+            )
         for tracking in self.tracked.values():
             tracking.arrive(iterations)

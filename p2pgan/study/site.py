@@ -46,6 +46,7 @@ from p2pgan.study._pace import Pace, iterations_in
 from p2pgan.study._schedule import Schedule
 from p2pgan.study._traffic import TrafficLog
 from p2pgan.study._warnings import result_warnings
+from p2pgan.study._watch import Watch, warning_of
 from p2pgan.study.folder import Others, StudyFolder
 from p2pgan.study.links import Links
 from p2pgan.study.replica import PRESENT_S, Result
@@ -121,6 +122,7 @@ class _Site:
         self._links = Links(folder, self._replica, self._lock, self._say, self._traffic)
         self._heard = folder.read("heard.json", dict[str, str], {})
         """When each site was last heard, to the minute."""
+        self._watch = Watch(plan, self._name)
         self._relays: dict[str, str | None] = {}
         self._adviser = Adviser(
             replica=self._replica,
@@ -608,6 +610,11 @@ class _Site:
             replica.contribute(change_P, iterations, spent_s=self._schedule.spend(time.monotonic()))
             means.follow(replica)
             waits_s, progress = self._schedule.take_waits_s(), self._schedule.progress_line()
+            contributions = dict(replica.contributions)
+        for news in self._watch.look(contributions):
+            self._record(news)
+            if news.is_out:
+                self._say(warning_of(news))
         contributed, now_s = self._made, time.monotonic()
         # With the waits, a site that keeps a slower one's pace exchanges as often as that one.
         self._iteration_s = (now_s - start_s + sum(waits_s.values())) / iterations

@@ -182,7 +182,7 @@ def test_scoring_follows_the_end_of_training_and_the_shared_statistics(job, befo
 
 
 def test_the_models_of_late_rounds_are_kept_before_the_next_average():
-    work = Mock(**{"average.return_value": {}})
+    work = Mock(**{"average.return_value": {}, "steps.return_value": {}})
     perform(work, do.Average(updates=(ARRIVAL,), late_rounds=(2,)))
     assert work.mock_calls[:2] == [call.keep_models((2,)), call.average((ARRIVAL,))]
 

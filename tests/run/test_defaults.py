@@ -7,11 +7,12 @@ import pytest
 from PIL import Image
 
 import p2pgan
-from p2pgan.config.toml import config_from, flat
+from p2pgan.config.toml import config_from, flat, merge, nested, to_tables
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.node.roles import check_algorithm
-from p2pgan.run._resolver import best_settings
+from p2pgan.run._resolver import best_settings, resolve
+from p2pgan.run._situation import Situation
 from p2pgan.run.defaults import KEYS, with_settings
 from p2pgan.run.prepare import prepare
 
@@ -41,13 +42,17 @@ def test_no_default_is_refused(algorithm, shell):
     "tables",
     [
         {"defaults": "plain"},
-        {"privacy": {"noise": 1.0}},
+        {"privacy": {"noise": 1.0}, "revision": 7},
         {"algorithm": "md-gan", "md": {"asynchronous": True}},
     ],
     ids=str,
 )
 def test_what_was_not_searched_stays_plain(tables):
     assert best(**tables) == {}
+
+
+def test_dp_sgd_takes_only_the_exchange_from_the_table():
+    assert best(privacy={"noise": 1.0}) == {"exchange.draw": "pairs", "final": "average"}
 
 
 def test_what_is_said_counts_even_where_it_is_the_plain_value():
@@ -176,9 +181,9 @@ def test_many_nodes_exchange_more_often_unless_the_period_is_given():
         {"defaults": "plain"},
         {"nodes": 1001},
         {"overlay": "one-peer-exponential"},
-        {"exchange": {"fanout": 1}},
-        {"robust": {"generator": "clipped-gossip"}},
-        {"membership": {"views": "partial"}},
+        {"revision": 7, "exchange": {"fanout": 1}},
+        {"revision": 7, "robust": {"generator": "clipped-gossip"}},
+        {"revision": 7, "membership": {"views": "partial"}},
     ],
     ids=str,
 )
@@ -191,3 +196,60 @@ def test_a_node_keeps_the_rates_of_the_previous_release_and_admits_newcomers():
     assert best("earlier node", algorithm="gossip-samples")["train.learning_rate_g"] == 3e-3
     assert "final" not in best("earlier node", algorithm="gossip-sites")
     assert "final" not in best(algorithm="gossip-sites", membership={"joins": True})
+
+
+SITUATIONS = [
+    {},
+    {"nodes": 16},
+    {"nodes": 16, "exchange": {"fanout": 2}},
+    {"nodes": 16, "membership": {"views": "partial"}},
+    {"overlay": "ring", "algorithm": "gossip-ind"},
+    {"algorithm": "fl-gan"},
+    {"robust": {"generator": "clipped-gossip", "score_gate": 3.0}},
+    {"attack": {"kind": "sign-flip"}},
+    {"codec": {"sparse": "top:0.1"}},
+    {"privacy": {"noise": 1.0}},
+    {"privacy": {"epsilon": 8.0}},
+    {"model": "joint-32-gray", "size": 32, "robust": {"score_gate": 3.0}},
+]
+
+
+def resolved_with(tables):
+    config = config_from(tables, at="test")
+    return resolve(Situation(config=config, given=flat(tables), way="all nodes", data_dir=Path()))
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("tables", SITUATIONS, ids=str)
+def test_spelling_out_resolved_values_gives_the_same_run(tables, seed):
+    config, rng = resolved_with(tables).config, np.random.default_rng(seed)
+    # To write the limit on patients is to ask for it, even with a model that has none.
+    values = {
+        key: one for key, one in flat(to_tables(config)).items() if key != "site.min_patients"
+    }
+    spelled = [
+        nested(key, one) for key, one in values.items() if rng.random() < (1, 0.5, 0.1)[seed]
+    ]
+    assert resolved_with(merge(tables, *spelled)).config == config
+
+
+@pytest.mark.parametrize(
+    ("tables", "key"),
+    [
+        ({"exchange": {"fanout": 2}}, "exchange.fanout"),
+        ({"membership": {"views": "partial"}}, "membership.views"),
+        ({"robust": {"generator": "median"}}, "robust.generator"),
+    ],
+)
+def test_a_run_that_needs_pushes_says_why_and_gets_their_best_form(tables, key):
+    resolved = resolved_with({"nodes": 16, **tables})
+    config, (line,) = resolved.config, resolved.notes
+    assert (config.exchange.draw, config.exchange_every, config.final) == ("auto", 12, "average")
+    assert key in line
+    earlier = resolved_with({"nodes": 16, "revision": 7, **tables})
+    assert (earlier.config.exchange_every, earlier.config.final, earlier.notes) == (
+        None,
+        "none",
+        [],
+    )

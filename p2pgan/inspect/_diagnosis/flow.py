@@ -64,6 +64,8 @@ def _weights(
 
 def _last_weights(run: Evidence) -> dict[str, float]:
     """Returns each node's weight in the last mean, or equal ones if no single tree took it."""
+    if logged := max((node.last_shares for node in run.nodes.values()), key=len, default={}):
+        return {name: logged.get(name, 0.0) for name in run.nodes}
     children = {
         name: {
             merge.peer: merge.weight

@@ -6,7 +6,7 @@ a simulator has injected are not read, so a simulated run is judged as a real on
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -106,6 +106,8 @@ class NodeTimes:
     partner: Contact | None = None
     merges: list[schema.VectorMixed] = field(default_factory=list)
     """The latest receiver and the merges of the current round."""
+    last_shares: Mapping[str, float] = field(default_factory=dict)
+    """Each node's share of the last mean that this one holds, if its log says so."""
 
     @property
     def lives(self) -> list[Span]:
@@ -144,7 +146,8 @@ class Timings:
             "round_finished": self._round_finished,
             "checkpoint_restored": self._restored,
             **dict.fromkeys(("scores", "evaluated", "quality"), self._scored),
-            **dict.fromkeys(("checkpoint_saved", "averaged", "agreed", "node_stopped"), self._mark),
+            **dict.fromkeys(("checkpoint_saved", "agreed", "node_stopped"), self._mark),
+            "averaged": self._averaged,
             **dict.fromkeys(("peer_joined", "peer_recovered", "peer_lost"), self._met),
             **dict.fromkeys(("link_changed", "peer_refused"), self._met),
         }
@@ -182,6 +185,10 @@ class Timings:
             node.iterations, node.restored = node.restored, 0
         node.merges.clear()
         return node
+
+    def _averaged(self, name: str, node: NodeTimes, body: schema.Averaged, now_s: float) -> None:
+        node.last_shares = body.shares or {}
+        self._mark(name, node, body, now_s)
 
     def _restored(
         self, _: str, node: NodeTimes, body: schema.CheckpointRestored, __: float

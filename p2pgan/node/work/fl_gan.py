@@ -20,6 +20,7 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.mixing._counts import rounded_up
+from p2pgan.mixing._guard import step_of
 from p2pgan.mixing.fl_gan import Server, combined, fair, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
@@ -31,8 +32,9 @@ from p2pgan.node.wire import NodeKeys
 from p2pgan.node.work.gossip import CohortWork, own_cohort, without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol.frames import Arrival
+from p2pgan.run._merging import trained_values
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.updates import UpdateWriter, applied, parameter_servers, push, read_update
+from p2pgan.run.updates import Update, UpdateWriter, applied, parameter_servers, push, read_update
 from p2pgan.types import COORDINATOR, NETS, Net
 
 
@@ -136,6 +138,7 @@ class ModelWork(CoordinatorWork):
         self._rules = {net: rule_for(experiment.config.robust, net) for net in NETS}
         self._sent: dict[int, dict[Net, torch.Tensor]] = {}
         """The models of the rounds of which updates come late."""
+        self._steps: dict[str, float] = {}
 
     def keep_models(self, rounds: Sequence[int]) -> None:
         if self._rounds + 1 in rounds:
@@ -182,6 +185,7 @@ class ModelWork(CoordinatorWork):
         if self._experiment.sends_changes:
             changes = [read_update(self._experiment, update.data) for update in updates]
             weights_K = fair(weights_K, [one.loss for one in changes], config.fairness)
+        self._measure(updates, changes)
         for net, server in self._servers.items():
             model_P, is_delta = server.model_P.cpu(), config.send == "deltas"
             vectors = applied(self._experiment, changes, net, model_P)
@@ -198,6 +202,25 @@ class ModelWork(CoordinatorWork):
         self._follow(self._iterations - before)
         exchanges = [update.exchange for update in updates]
         return dict(zip(exchanges, weights_K.tolist(), strict=True))
+
+    def _measure(self, updates: Sequence[Arrival], changes: Sequence[Update]) -> None:
+        """Notes how far each update is from the model. `changes` are their decoded ones, if any."""
+        plan, self._steps = self._experiment, {}
+        if not plan.is_watchful:
+            return
+        models = {net: server.model_P.cpu() for net, server in self._servers.items()}
+        for place, update in enumerate(updates):
+            if changes:
+                own = {net: applied(plan, [changes[place]], net, models[net])[0] for net in NETS}
+            else:
+                own = {net: self._current(update, net) for net in NETS}
+                if plan.config.fl.send == "deltas":
+                    own = {net: models[net] + own[net] for net in NETS}
+            ends = (trained_values(plan, one, NETS) for one in (own, models))
+            self._steps[update.exchange] = step_of(*ends)
+
+    def steps(self) -> Mapping[str, float]:
+        return self._steps
 
     def _follow(self, iterations: float) -> None:
         """Updates the generator's moving average, if one is kept, after some `iterations`."""
@@ -256,9 +279,9 @@ class AsyncModelWork(ModelWork):
 
         Returns the factor by which each update was scaled, by the id of its message.
         """
-        weights = {}
-        for update in updates:
-            changes = read_update(self._experiment, update.data)
+        weights, decoded = {}, [read_update(self._experiment, update.data) for update in updates]
+        self._measure(updates, decoded)
+        for update, changes in zip(updates, decoded, strict=True):
             weights[update.exchange] = push(self._parameters, update.peer, changes, update.slot)
         for server in self._parameters.values():
             self._rounds = server.pushes // len(self._experiment.nodes)

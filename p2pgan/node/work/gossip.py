@@ -21,8 +21,9 @@ from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Losses, Trainees
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sites._shared.merging import counts_guarded
+from p2pgan.mixing._guard import Networks, Verdict
 from p2pgan.mixing._newest import Versions
-from p2pgan.mixing.averaging import Incoming, shares
+from p2pgan.mixing.averaging import Incoming, merge, shares
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.own import Arrival as OwnArrival
 from p2pgan.mixing.own_calls import Adjacency
@@ -34,7 +35,16 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
-from p2pgan.run._merging import Details, MergeNotes, RowKeeper, details_of, mixer_of, versions_of
+from p2pgan.run._merging import (
+    Details,
+    MergeNotes,
+    RowKeeper,
+    details_of,
+    guards_of,
+    mixer_of,
+    trained_values,
+    versions_of,
+)
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.round import Round
@@ -144,13 +154,16 @@ class CohortWork(ScoredWork):
             net: mixer_of(experiment, net, self._own(net), partial(self._merit, net))
             for net in NETS
         }
+        self._guards = guards_of(experiment, self._exchanged)
+        self._out_of_line: list[str] = []
         self._own_mixer = OwnMixer(experiment, seat.node)
         self._details: dict[str, Details] = {}
         self._untrained = Versions()
         """The versions of the generator's parts when the round began."""
         config = experiment.config
         self._movement = movement(experiment.algorithm, config.exchange, self._networks)
-        self._round = Round(experiment, self._cohort, range(self._index, self._index + 1))
+        rows = range(self._index, self._index + 1)
+        self._round = Round(experiment, self._cohort, rows, [seat.node])
         self._is_published = False
         """Whether the scored generator has replaced the trained one for the final step."""
         self._set_aside: dict[str, Tensor] = {}
@@ -270,6 +283,18 @@ class CohortWork(ScoredWork):
         weights: dict[str, float] = {}
         whole, notes = parts_of(order), MergeNotes()
         is_paired = self._experiment.is_paired
+        decoded = {
+            (one.exchange, net): Incoming(
+                self._like_own(one.arrival, net),
+                one.weight,
+                self._base(one.base, net) if one.base else None,
+            )
+            for one in whole
+            for net in one.arrival.nets
+            if one.arrival.purpose != "swap"
+        }
+        if isinstance(order, do.GuardedMix):
+            self._guard(order, decoded, notes)
         for one in whole:
             if one.arrival.purpose == "swap":
                 weights[one.exchange] = self._swap(one.arrival, is_back=one.exchange in order.kept)
@@ -278,15 +303,7 @@ class CohortWork(ScoredWork):
                 weights[one.exchange] = 1.0
         for net in NETS:
             own_E = self._own(net)
-            parts = {
-                part.exchange: Incoming(
-                    vector_P=self._like_own(part.arrival, net),
-                    weight=part.weight,
-                    base_P=self._base(part.base, net) if part.base else None,
-                )
-                for part in whole
-                if net in part.arrival.nets and part.arrival.purpose != "swap"
-            }
+            parts = {exchange: came for (exchange, of), came in decoded.items() if of == net}
             if parts:
                 if not order.own:  # networks without weight may have diverged
                     own_E.nan_to_num_(0, 0, 0)
@@ -296,19 +313,71 @@ class CohortWork(ScoredWork):
                     sent = {o.arrival.peer: parts[o.exchange] for o in whole if o.exchange in parts}
                     vectors = {peer: came.vector_P for peer, came in sent.items()}
                     counted = [came.weight for came in sent.values()] if is_paired else ()
+                    is_exact = is_paired and whole[0].arrival.purpose == "average"
+                    mixes = merge if is_exact else self._mixers[net]
                     with (
                         counts_guarded(self._experiment.size_table, net, own_E, vectors),
                         self._rows_kept(net, own_E, vectors.values(), counted),
                     ):
-                        merged = self._mixers[net](own_E, list(parts.values()), order.own)
+                        merged = mixes(own_E, list(parts.values()), order.own)
                 notes.add(net, self._mixers[net], [*parts], merged)
                 if net == "G" and is_paired and max(merged) > _REPLACED:
                     self._scored.copy_(self._networks["G"])
             # Adding half a difference can make a second moment negative.
             self._clamp_moments(own_E, net)
+        for nets, guard in self._guards.items():
+            if any(one.arrival.nets == nets for one in whole):
+                guard.merged()
         self._follow()
         self._details = notes.details()
         return weights | notes.weights()
+
+    def _guard(
+        self, order: do.GuardedMix, decoded: dict[tuple[str, Net], Incoming], notes: MergeNotes
+    ) -> None:
+        """Lowers the weights in `decoded` as the guard demands, and removes what has none."""
+        self._out_of_line = []
+        for nets in {one.nets for one in order.arrivals if one.purpose == "mix"}:
+            self._guards[nets].trained(self._experiment.exchange_every / self._every)
+        for arrival, weight, apart in zip(order.arrivals, order.weights, order.apart, strict=True):
+            came = {net: decoded.pop((arrival.exchange, net)) for net in arrival.nets}
+            theirs = self._trained({net: one.vector_P for net, one in came.items()})
+            if arrival.purpose == "mix":
+                bases = {net: one.base_P for net, one in came.items() if one.base_P is not None}
+                ours = self._trained(bases or {net: self._own(net) for net in came})
+                verdict = self._guards[arrival.nets].meet(
+                    arrival.peer,
+                    theirs,
+                    ours,
+                    round=arrival.round,
+                    turn=order.turn,
+                    apart=apart if weight else None,
+                )
+            else:
+                verdict = self._admit(arrival.peer, theirs, apart)
+            notes.judged(arrival.exchange, verdict)
+            if not verdict.factor:
+                self._out_of_line.append(arrival.exchange)
+            if allowed := verdict.weight(weight, order.own):
+                for net, one in came.items():
+                    decoded[arrival.exchange, net] = one._replace(weight=allowed)
+            else:
+                notes.drop(arrival.exchange, came)
+
+    def _trained(self, vectors: Mapping[Net, Tensor]) -> Networks:
+        return trained_values(self._experiment, vectors, vectors)
+
+    def _admit(self, peer: str, theirs: Networks, apart: float) -> Verdict:
+        """Judges networks of the last mean, in which all groups travel together."""
+        return min(guard.admit(peer, theirs, apart) for guard in self._guards.values())
+
+    def out_of_line(self) -> tuple[str, ...]:
+        return tuple(self._out_of_line)
+
+    def check(self, order: do.GuardedJudge) -> bool:
+        mean = order.arrival
+        theirs = self._trained({net: self._like_own(mean, net) for net in mean.nets})
+        return self._admit(mean.peer, theirs, order.apart).factor > 0
 
     def _base(self, sent: Arrival, net: Net) -> Tensor:
         """Returns the network from which the difference of a partner's network is taken."""
@@ -375,6 +444,8 @@ class CohortWork(ScoredWork):
             ):
                 self._own(net).copy_(vector_E)
             self._mixers[net].begin(self._own(net))
+        for guard in self._guards.values():
+            guard.merged()
 
     def describe(self) -> bytes:
         return self._experiment.sums(self._node)
@@ -404,6 +475,8 @@ class CohortWork(ScoredWork):
         trained_P = generator_V[: plan.model.generator.parameters]
         if plan.config.train.ema and not plan.model.kind.slots and trained_P.isfinite().all():
             self._set_aside = {_TRAINED: trained_P.clone()}
+        for guard in self._guards.values():  # it may have trained on since its last merge
+            guard.trained()
         generator_V.copy_(self._scored)
         self._is_published = True
 
@@ -458,6 +531,8 @@ class CohortWork(ScoredWork):
         for net, mixes in self._mixers.items():
             if (mixed := mixes.memory()) is not None:
                 tensors[f"{net}.mixed"] = mixed
+        for nets, guard in self._guards.items():
+            tensors[f"{nets[0]}.guard"] = guard.memory()
         for net, tracking in self._round.tracked.items():
             tensors[f"{net}.tracked"] = tracking.memory()[0]
         for net, anchors in self._cohort.anchors.items():
@@ -491,6 +566,10 @@ class CohortWork(ScoredWork):
             else:
                 self._mixers[net].recall(mixed)
             self._own_mixer.recall(net, saved.kept, self._own(net).device)
+        for nets, guard in self._guards.items():
+            guard.merged()
+            if (step := saved.kept.get(f"{nets[0]}.guard")) is not None:
+                guard.recall(step)
         for net, tracking in self._round.tracked.items():
             if f"{net}.tracked" in saved.kept:
                 tracking.recall(saved.kept[f"{net}.tracked"][None])

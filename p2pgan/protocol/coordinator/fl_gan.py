@@ -11,8 +11,11 @@ Source: thesis, chapter 4.
 
 from typing import Final
 
+import msgspec
+
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol._suspicions import GATE_REASONS, Steps
 from p2pgan.protocol.coordinator.coordinator import (
     ANSWER_TIMER,
     CoordinatorMachine,
@@ -50,7 +53,7 @@ class FlGanCoordinator(CoordinatorMachine):
 
     TRANSITIONS = FEDERATED_COORDINATOR
 
-    __slots__ = ("_averaging", "_late", "_needed", "_select", "_system", "_taken")
+    __slots__ = ("_averaging", "_late", "_needed", "_select", "_steps", "_system", "_taken")
 
     def __init__(self, settings: CoordinatorSettings) -> None:
         assert isinstance(settings.system, FlGan)
@@ -61,6 +64,7 @@ class FlGanCoordinator(CoordinatorMachine):
         self._late: dict[str, Arrival] = {}
         """The updates of earlier rounds that wait for the next average."""
         self._averaging: tuple[Arrival, ...] = ()
+        self._steps = Steps()
         super().__init__(settings)
 
     def bytes_of(self, nets: tuple[str, ...]) -> int:
@@ -209,8 +213,23 @@ class FlGanCoordinator(CoordinatorMachine):
             weight = weights[arrival.exchange]
             self._count_use(arrival.peer)
             self._exchanges.mixed(arrival, weight=weight, round=self._round + 1)
+        lengths = dict(event.steps)
+        steps = {
+            one.peer: (lengths[one.exchange], self._debtors[one.peer].pace.iterations)
+            for one in self._averaging
+            if one.exchange in lengths and one.peer in self._debtors
+        }
+        for news in self._steps.note(steps, self._round + 1):
+            self._core.log(news)
         self._averaging = ()
         return len(weights)
+
+    def _spoiled(self, link: Link, reason: str) -> None:
+        super()._spoiled(link, reason)
+        if self._settings.is_watchful and reason in GATE_REASONS:
+            news = self._steps.suspicions.note(link.peer, self._round + 1, GATE_REASONS[reason])
+            if news is not None:  # the gate keeps these updates out
+                self._core.log(msgspec.structs.replace(news, is_left_out=True))
 
     def _iterations_after(self, rounds: int) -> int:
         return min(rounds * self._settings.exchange_every, self._settings.iterations)

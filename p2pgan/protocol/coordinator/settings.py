@@ -172,6 +172,8 @@ class CoordinatorSettings(NodeSettings):
     checkpoint_every: int = 1
     arrivals: JoinSettings | str = ""
     """The terms for newcomers, or a text that says why the run is closed."""
+    is_watchful: bool = False
+    """Whether a worker whose updates keep failing the gate is named as out of line."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)

@@ -8,27 +8,33 @@ networks. A node waits only for a partner that is not ahead of it, so waits form
 - A transfer on a slow link is not awaited. It is merged after a later round, as its difference from
   what the node has sent, which keeps the steps made meanwhile.
 - Networks count by their progress (`_progress.py`), so old ones catch up and set no partner back.
+  Training that no partner merges adds none, and one neighbor's claim is not enough (`_claims.py`).
 """
 
 import math
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
+from p2pgan.protocol._suspicions import GATE_REASONS, Suspicions
 from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.gossip._claims import Claims
 from p2pgan.protocol.gossip._pace import SLACK, Pace
 from p2pgan.protocol.gossip._progress import ROUND, Lag, discount, lag_warning, unsent_warning
+from p2pgan.protocol.gossip._shares import Record
 from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Strategy
-from p2pgan.protocol.instructions import CancelTimer, Forget, Mix, Send, SetTimer
+from p2pgan.protocol.instructions import CancelTimer, Forget, GuardedMix, Mix, Send, SetTimer
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.messages import MAX_SECONDS, Offer, OfferState, Speed
+from p2pgan.protocol.messages import MAX_SECONDS, Offer, OfferState, Speed, Standing
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
+from p2pgan.record.schema import OutOfLineReason
 
 _TIMER: Final = "meeting"
 
@@ -67,7 +73,8 @@ _SKIPS_MAX: Final = 4
 _BACKOFF_MAX: Final = 32
 
 _ALONE_MEETINGS: Final = 3
-"""After so many meetings without a merge, a node trains alone, and makes half the progress."""
+"""After so many meetings without a merge, a node trains alone, and makes no progress. It makes
+half as much if its only partner is the whole rest of the run, and before revision 8."""
 
 _ROUNDS_TO_MEET: Final = 8
 """In a run of fewer rounds, a healthy node may have had no partner."""
@@ -119,9 +126,10 @@ class FreshPairs(Strategy):
     open transfer with each neighbor and group.
     """
 
-    __slots__ = ("_awaited", "_has_missed", "_pace", "_pairing", "_partners", "_repeat_s",
-                 "_since_s", "_skips", "_transfers", "_unmerged", "_view", "lag", "progress",
-                 "round")  # fmt: skip
+    __slots__ = ("_alone", "_awaited", "_claims", "_gains", "_has_missed", "_is_in_step", "_pace",
+                 "_pairing", "_partners", "_repeat_s", "_since_s", "_skips", "_transfers",
+                 "_unmerged", "_view", "_work", "lag", "progress", "round",
+                 "suspicions")  # fmt: skip
 
     def __init__(
         self,
@@ -142,6 +150,14 @@ class FreshPairs(Strategy):
         """How the first group, which has the generator, keeps up."""
         self._unmerged = [0] * len(settings.groups)
         """The meetings that were due since each group's last merge."""
+        self._work = self._alone = 0
+        """The node's own training that counts, and that since its last merge which does not."""
+        self._is_in_step = False
+        """Whether the node has merged since it started."""
+        self._claims = Claims(core, neighborhood, pace) if settings.counts_shared_work else None
+        self._gains: dict[str, tuple[int, int]] = {}
+        """The group and the lead in progress of each arrival that is being merged."""
+        self.suspicions = Suspicions(leaves_out=True)
         self._partners: defaultdict[_Key, _Partner] = defaultdict(_Partner)
         self._transfers: dict[_Key, _Transfer] = {}
         self._awaited: dict[_Key, float] = {}
@@ -165,16 +181,36 @@ class FreshPairs(Strategy):
         return self.round - 1
 
     def begin(self, rounds: int) -> None:
-        self.round = rounds
+        self.round, links = rounds, self.neighborhood.links.values()
+        if self._claims is not None:
+            self._claims.is_late |= any(link.round or not link.is_ready for link in links)
+
+    def welcomed(self, link: Link) -> None:
+        if self._claims is not None and link.round and not self.lag.trained:
+            self._claims.is_late = True
 
     def trained(self, iterations: int) -> None:
         """Adds a round of this length to the progress of the node's networks."""
         whole = self._pace.agreed.length * (_WHOLE_SHARE if self._pace.limit.is_set else 1)
         gain = min(ROUND, int(ROUND * iterations / whole))
-        before = self.progress[0]
+        before, settings = self.progress[0], self.settings
+        counts_half = self._claims is None or (settings.is_couple and self.round < settings.rounds)
         for group, unmerged in enumerate(self._unmerged):
-            self.progress[group] += gain if unmerged < _ALONE_MEETINGS else gain // 2
-        self.lag.trained += self.progress[0] - before
+            self.progress[group] += gain if unmerged < _ALONE_MEETINGS else gain // 2 * counts_half
+        counted = self.progress[0] - before
+        self.lag.trained += counted
+        self._work += counted
+        self._alone += 0 if counted else gain
+        if self._claims is not None:
+            self._claims.trained()
+
+    @property
+    def record(self) -> Record:
+        """What decides the node's weight in the last mean."""
+        pace, is_met = self._pace, self._is_in_step and self._unmerged[0] < _ALONE_MEETINGS
+        unmerged_s = pace.used_s - self.lag.merged_s if pace.limit.is_set else 0.0
+        is_recent = unmerged_s <= (_ALONE_MEETINGS + 1) * max(pace.round_s, _WAIT_MIN_S)
+        return Record(max(0, self.progress[0] - self._alone), self._work, is_met and is_recent)
 
     # -- meetings ----------------------------------------------------------------------------------
 
@@ -301,8 +337,11 @@ class FreshPairs(Strategy):
         partner.offer, partner.heard_s = offer, self.core.now
         self._pace.hear(offer.fastest)
         self._pace.hear(Speed(peer, offer.round, offer.iteration_s, offer.length))
-        if offer.used_s:
-            self._pace.limit.hear(offer.used_s, self.core.now)
+        if self._claims is None:
+            if offer.used_s:
+                self._pace.limit.hear(offer.used_s, self.core.now)
+        elif self._claims.hear_time(peer, offer.used_s) or offer.round > self.round + _LEAD_MAX:
+            self._claims.ask_others(peer, self.progress)
         is_sought = key in self._awaited and key not in self._transfers
         if is_sought and _waits(offer) and offer.round == self.round:
             self._meet(key)
@@ -317,6 +356,17 @@ class FreshPairs(Strategy):
             self._send_away(key)
         elif _waits(offer):
             self._pass(key)
+        return True
+
+    def told(self, peer: str, standing: Standing) -> bool:
+        """Handles a neighbor's word on how far it is. Returns `False` if it is invalid."""
+        if self._claims is None or len(standing.progress) != len(self.progress):
+            return False
+        self._claims.hear_time(peer, standing.used_s)
+        for group, progress in enumerate(standing.progress):
+            self._claims.note_progress(peer, group, progress)
+        if standing.asks:
+            self._claims.tell(peer, self.progress)
         return True
 
     def _missed(self, key: _Key, lead: int) -> None:
@@ -382,11 +432,12 @@ class FreshPairs(Strategy):
         partner.owed_until = self.round + 2 * len(self._partners) if is_owed else 0
         if not (is_free and can_send) or peer not in self.neighborhood.ready():
             return
-        sends_changes = offer is not None and offer.is_slow and settings.slow_transfer_s != math.inf
+        is_sparse = settings.encoded_max > 0 and settings.slow_transfer_s is None
+        is_asked = offer is not None and offer.is_slow and settings.slow_transfer_s != math.inf
         parcel = Parcel(
             weight=self._images,
             number=self.progress[group],
-            data=settings.encode(peer, nets) if sends_changes else b"",
+            data=settings.encode(peer, nets) if is_sparse or is_asked else b"",
             is_kept=True,
         )
         self._transfers[key] = _Transfer(
@@ -438,32 +489,77 @@ class FreshPairs(Strategy):
 
     def take_late(self) -> Mix | None:
         """Returns the merge of the networks that have arrived while the node was training."""
-        arrivals, weights, bases = [], [], {}
+        arrivals, weights, apart, bases = [], [], [], {}
         for key, transfer in sorted(self._transfers.items()):
             if key not in self._transfers or (arrival := transfer.arrival) is None:
                 continue
             del self._transfers[key]
+            lead = self._lead(arrival, transfer.progress, group=key[1])
             arrivals.append(arrival)
-            weights.append(self._weigh(arrival, transfer.progress, group=key[1]))
+            weights.append(self._weigh(arrival, lead, group=key[1]))
+            apart.append(abs(lead) / ROUND)
             if transfer.is_late:
                 bases[arrival.exchange] = transfer.exchange
             else:
                 self.core.emit(Forget(exchange=transfer.exchange))
+        if not arrivals:
+            return None
         mix = Mix(arrivals=tuple(arrivals), weights=tuple(weights), bases=bases)
-        return mix if arrivals else None
+        if not self.settings.is_guarded:
+            return mix
+        return GuardedMix(**asdict(mix), apart=tuple(apart), turn=len(self.neighborhood.ready()))
 
-    def _weigh(self, arrival: Arrival, own: int, group: int) -> float:
-        """Counts a merge, and returns the arrival's weight against networks of `own` progress."""
-        theirs = min(arrival.number, ROUND * arrival.round)
-        by_progress = discount(theirs, own) / discount(own, theirs)
-        weight = min(arrival.weight / self._images, _TIMES_MAX) * by_progress
-        gain = round((theirs - own) * weight / (1 + weight))
-        self.progress[group], self._unmerged[group] = max(0, self.progress[group] + gain), 0
-        if group == 0:
-            self.lag.merged(gain, self._pace.limit.used_s(self.core.now))
+    def _lead(self, arrival: Arrival, own: int, group: int) -> int:
+        """Returns by how much an arrival is believed to be ahead of networks of `own` progress."""
+        claimed = min(arrival.number, ROUND * arrival.round)
+        if self._claims is None:
+            return claimed - own
+        believed = self._claims.believed_progress(arrival.peer, group, claimed)
+        if claimed > max(believed, own) + ROUND:
+            self._claims.ask_others(arrival.peer, self.progress)
+        return min(claimed, max(believed, own)) - own
+
+    def _weigh(self, arrival: Arrival, lead: int, group: int) -> float:
+        """Returns the weight of an arrival that has this `lead` against the node's networks."""
+        weighting = self.settings.weighting
+        has_images = self._claims is None or (weighting is not None and weighting.travels)
+        by_images = min(arrival.weight / self._images, _TIMES_MAX) if has_images else 1.0
+        weight = by_images * (discount(lead, 0) / discount(0, lead))
+        if arrival.peer in self.suspicions.named:
+            weight = 0.0
+        gain = round(lead * weight / (1 + weight))
+        if self._claims is None:
+            self._count_merge(group, gain)
+        else:  # the guard or a robust rule may give it less
+            self._gains[arrival.exchange] = group, lead
         if gain > ROUND:  # the node has caught up, which its open transfers would do again
             self._discard([key for key in self._transfers if key[1] == group], "superseded")
         return weight
+
+    def _count_merge(self, group: int, gain: int) -> None:
+        self.progress[group], self._unmerged[group] = max(0, self.progress[group] + gain), 0
+        if group == 0:
+            self._alone, self._is_in_step = 0, True
+            self.lag.merged(gain, self._pace.limit.used_s(self.core.now))
+
+    def used(self, mix: Mix, shares: Mapping[str, float], out_of_line: Collection[str]) -> None:
+        if self._claims is None:
+            return
+        for arrival in mix.arrivals:
+            group, lead = self._gains.pop(arrival.exchange)
+            self._judged(arrival.peer, "distance" if arrival.exchange in out_of_line else None)
+            if (share := shares[arrival.exchange]) > 0:
+                self._count_merge(group, round(lead * share))
+                self._claims.merged()
+
+    def _judged(self, peer: str, reason: OutOfLineReason | None) -> None:
+        if self.settings.is_guarded and (news := self.suspicions.note(peer, self.round, reason)):
+            self.core.log(news)
+
+    def failed_gate(self, peer: str, reason: str) -> None:
+        if reason in GATE_REASONS:
+            self._judged(peer, GATE_REASONS[reason])
+        self.spoiled(peer)
 
     def take(self, round: int) -> Mix | None:
         del round
@@ -500,6 +596,8 @@ class FreshPairs(Strategy):
             self._give_up(key)
 
     def lost(self, peer: str) -> None:
+        if self._claims is not None:
+            self._claims.forget(peer)
         for group in range(len(self.progress)):
             self._give_up((peer, group))
             self._partners.pop((peer, group), None)
@@ -510,10 +608,20 @@ class FreshPairs(Strategy):
     # -- checkpoints -------------------------------------------------------------------------------
 
     def remembered(self, state: PeerState) -> PeerState:
-        return replace(state, progress=self.progress[0])
+        state = replace(state, progress=self.progress[0])
+        if self._claims is None:
+            return state
+        state = replace(state, strikes=self.suspicions.strikes, named=self.suspicions.named)
+        return replace(state, work=self._work, unmerged=(self._unmerged[0], self._alone))
 
     def recall(self, state: PeerState) -> None:
         self.round, self.progress = state.round, [state.progress or 0] * len(self.progress)
+        self._work = state.work or 0
+        unmerged, self._alone = state.unmerged or (0, 0)
+        self._unmerged = [unmerged] * len(self.progress)
+        self.suspicions.recall(state.strikes or {}, state.named or ())
+        if self._claims is not None:
+            self._claims.is_late = True
         # The lag is not saved, so the node counts as in step at its checkpoint.
         self.lag.trained = state.progress or 0
         self.lag.merged(0, self._pace.used_s)

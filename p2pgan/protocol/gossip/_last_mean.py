@@ -7,21 +7,27 @@ sum of their weights. The root thus gets the mean of all, and the same bytes tra
 
 A node that loses its parent begins a higher tree. Weight that it has handed on stays where it is,
 unless that neighbor is gone. A node ends when it has the mean and its neighbors have the same.
+
+`_shares.py` says how much each node counts. With the guard, a node neither joins the tree of a
+neighbor that is out of line nor merges its networks, and it checks the mean before it takes it.
+It still sends such a neighbor the mean.
 """
 
 import math
 import zlib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
+from p2pgan.protocol._suspicions import GATE_REASONS
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip._progress import discount
-from p2pgan.protocol.instructions import Mix, Send
+from p2pgan.protocol.gossip import _shares
+from p2pgan.protocol.gossip._progress import ROUND, discount
+from p2pgan.protocol.instructions import GuardedJudge, GuardedMix, Mix, Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.messages import MAX_COUNT, Branch
+from p2pgan.protocol.messages import MAX_COUNT, Branch, Shares
 from p2pgan.protocol.settings import LastStepSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 from p2pgan.record import schema
@@ -89,10 +95,28 @@ class LastMean:
         self.round = 0
         """The rounds of the step that are over. The log counts all of it as one."""
         self.is_over = False
+        self._record: _shares.Record | None = None
+        """The node's work, unless all networks count by their progress, as before revision 8."""
+        self._is_weighed = False
+        self._composition: _shares.Composition = {core.us.node: 1.0}
+        """Whose networks those of the node are the mean of."""
+        self._is_guarded = False
+        self._left_out: set[str] = set()
+        self._candidate: Arrival | None = None
+        """A mean that has arrived, and is held once the guard has let it pass."""
+        self.judging: Arrival | None = None
+        self._held_s, self._round = math.inf, 0
+
+    def count_by(self, record: _shares.Record, suspects: Collection[str] | None) -> None:
+        """Makes weights follow merged work. `suspects` is `None` in a run without the guard."""
+        self._record, self._is_guarded = record, suspects is not None
+        self._left_out = {*(suspects or ())}
 
     def begin(self, progress: int | None, trained_s: float, transfer_s: float = 0.0) -> None:
         """Takes part with networks of this `progress`, which is `None` if they have diverged."""
         self._is_sound, self._transfer_s = progress is not None, transfer_s
+        if self._record is not None and progress is not None:
+            progress = self._record.progress
         self._weight, self._progress = float(self._is_sound), progress or 0
         self._began_s = self._asked_s = self._core.now
         self._until_s = self._began_s + max(_WAITS_MAX * self._silence_s, trained_s)
@@ -134,17 +158,44 @@ class LastMean:
         if arrival.purpose == "average":
             return "finished" if own.state == "done" else ""
         is_greater = (arrival.number, arrival.origin) > _mean_of(own)
-        return "" if is_greater and arrival.peer == own.parent else "late"
+        is_free = self._candidate is None and self.judging is None
+        return "" if is_greater and is_free and arrival.peer == own.parent else "late"
 
     def keep(self, arrival: Arrival, round: int) -> None:
+        self._round = round
         if arrival.purpose == "average":
             self._exchanges.keep(arrival)
-        else:  # from now on it stands for the node's networks, which it replaces at the end
-            self._exchanges.mixed(arrival, weight=1.0, round=round)
-            self._hold(arrival)
+        elif self._is_guarded:
+            self._candidate = arrival
+        else:
+            self._take_mean(arrival)
+
+    def judged(self, score: float) -> None:
+        """Takes the guard's answer on a mean, which is 0 if that is in line."""
+        mean, self.judging = self.judging, None
+        assert mean is not None
+        if score:
+            self._exchanges.discard((mean,), "out_of_line")
+            self._leave_out(mean.peer)
+        else:
+            self._take_mean(mean)
+
+    def failed_gate(self, peer: str, reason: str) -> None:
+        if self._is_guarded and reason in GATE_REASONS:
+            self._leave_out(peer)
+
+    def _leave_out(self, peer: str) -> None:
+        self._left_out.add(peer)
+        if self.held is not None and self._own.parent == peer:
+            self._own = replace(self._own, parent="")
+
+    def _take_mean(self, mean: Arrival) -> None:
+        """Lets the mean stand for the node's networks, which it replaces at the end."""
+        self._exchanges.mixed(mean, weight=1.0, round=self._round)
+        self._hold(mean)
 
     def _hold(self, mean: Arrival) -> None:
-        self.held = mean
+        self.held, self._held_s = mean, self._core.now
         self._own = Branch(clock=0, state="done", root=mean.origin, nodes=mean.number)
         self._sent.clear()
 
@@ -162,6 +213,11 @@ class LastMean:
 
     def advance(self, round: int) -> Mix | None:
         """Does what has become possible, and returns any merge that must come before the rest."""
+        if self._candidate is not None:
+            self.judging, self._candidate = self._candidate, None
+            apart = self._apart(self.judging.number)
+            self._core.emit(GuardedJudge(arrival=self.judging, apart=apart))
+            return None
         peers = {peer: self._branches.get(peer) for peer in self._present()}
         greatest = max(map(_mean_of, peers.values()), default=(0, ""))
         if greatest > _mean_of(self._own):
@@ -179,9 +235,11 @@ class LastMean:
         return None
 
     def _present(self) -> list[str]:
-        """Returns the connected neighbors that answer, and that have not refused our networks."""
+        """Returns the connected neighbors that answer, and with which networks are exchanged."""
         since_s, present = self._core.now - self._silence_s - self._transfer_s, []
         for peer in self._neighborhood.ready():
+            if peer in self._left_out:
+                continue
             branch = self._branches.get(peer)
             heard_s = max(self._heard_s.get(peer, 0.0), self._began_s)
             is_silent = heard_s < since_s and not self._exchanges.is_moving(peer)
@@ -219,19 +277,28 @@ class LastMean:
         is_whole = all(map(self._is_in_tree, peers.values())) and not self._expects_a_return()
         if not is_whole or any(child.state != "summed" for child in children):
             return None
-        if arrivals := self._exchanges.take("average"):
-            return self._merge(arrivals)
+        self._weigh(peers)
+        arrivals = self._exchanges.take("average")
+        unwanted = tuple(one for one in arrivals if one.peer in self._left_out)
+        self._exchanges.discard(unwanted, "out_of_line")
+        if arrivals := tuple(one for one in arrivals if one.peer not in self._left_out):
+            return self._merge(arrivals) if self._record is None else self._merge_by_work(arrivals)
         nodes = min(self._is_sound + sum(child.nodes for child in children), MAX_COUNT)
-        self.lead = self._own.progress
+        shares: Shares = ()
+        if self._record is None:
+            self.lead = self._own.progress
+            counted = self._weight * discount(self._progress, self.lead)
+        else:
+            nodes, counted = min(nodes, len(self._members)), self._weight
+            shares = _shares.listed(self._composition)
         if not parent:
             (nets,) = self.settings.groups
             own = Arrival(peer=us, exchange="", nets=nets, round=round, data=b"", purpose="adopt")
-            self._hold(replace(own, origin=us, number=nodes))
-        elif self._weight * discount(self._progress, self._own.progress) > _NEGLIGIBLE:
+            self._hold(replace(own, origin=us, number=nodes, shares=shares))
+        elif counted > _NEGLIGIBLE:
             weight = min(max(self._weight, LEAST_WEIGHT), MOST_WEIGHT)
-            self._send(
-                parent, Parcel(purpose="average", weight=weight, number=self._progress), round
-            )
+            parcel = Parcel(purpose="average", weight=weight, number=self._progress, shares=shares)
+            self._send(parent, parcel, round)
         else:
             self._own = replace(self._own, state="summed", nodes=nodes)
         return None
@@ -243,17 +310,79 @@ class LastMean:
         self._weight = own + sum(weights)
         return Mix(arrivals=arrivals, own=own, weights=tuple(weights))
 
+    def _weigh(self, peers: Mapping[str, Branch | None]) -> None:
+        """Settles the node's own weight, once its neighbors have ended their training."""
+        if self._record is not None and not self._is_weighed:
+            self.lead, self._is_weighed = self._lead_among(peers), True
+            self._weight *= self._record.weight(self.lead)
+
+    def _lead_among(self, peers: Mapping[str, Branch | None]) -> int:
+        assert self._record is not None
+        claims = (branch.own_progress for branch in peers.values() if branch)
+        return self._record.lead([claim for claim in claims if isinstance(claim, int)])
+
+    @property
+    def _members(self) -> set[str]:
+        core = self._core
+        joined = core.view.neighbors if core.view else ()
+        return {*self.settings.around, *joined, *self._neighborhood.links, core.us.node}
+
+    def _apart(self, nodes: float) -> float:
+        """Returns the rounds that explain how far the mean of so many nodes is from this one."""
+        lead = self._lead_among({peer: self._branches.get(peer) for peer in self._present()})
+        hops = min(nodes, len(self._members)) / (1 + len(self._neighborhood.ready()))
+        return abs(lead - self._progress) / ROUND + max(0.0, hops - 1)
+
+    def _merge_by_work(self, arrivals: tuple[Arrival, ...]) -> Mix:
+        members, own = self._members, self._composition if self._weight else ()
+        counted = {*own, *(one.peer for one in arrivals)}
+        weights = tuple(
+            max(_shares.credible_weight(one, members, counted), LEAST_WEIGHT) for one in arrivals
+        )
+        mix = Mix(arrivals=arrivals, own=self._weight, weights=weights)
+        if not self._is_guarded:
+            return mix
+        apart = (
+            self._apart(w) + self._lag(one, w) for one, w in zip(arrivals, weights, strict=True)
+        )
+        return GuardedMix(**asdict(mix), apart=tuple(apart))
+
+    def _lag(self, arrival: Arrival, weight: float) -> float:
+        """Returns the rounds by which a child is behind, as far as its weight admits that."""
+        lag = max(0, self.lead - arrival.number)
+        return min(lag, _shares.lag_max(weight, self.lead)) / ROUND
+
+    def merged(self, mix: Mix, shares: Mapping[str, float], out_of_line: Collection[str]) -> None:
+        """Takes the result of the merge that `advance` has asked for."""
+        if self._record is None:
+            return
+        for arrival, weight in zip(mix.arrivals, mix.weights, strict=True):
+            if arrival.exchange in out_of_line:
+                self._leave_out(arrival.peer)
+            else:
+                self._weight += weight
+        members, used = self._members, [shares[one.exchange] for one in mix.arrivals]
+        parts = [self._composition, *(_shares.composition_of(one, members) for one in mix.arrivals)]
+        kept = 1 - sum(used) if mix.own or not any(used) else 0.0
+        self._composition = _shares.blend(parts, [kept, *used])
+
     def _expects_a_return(self) -> bool:
         """Returns whether the node still waits for a lost neighbor that is not known to be dead."""
         links, since_s = self._neighborhood.links, self._core.now - self.settings.wait_s
         recent = (
             peer for peer, lost_s in self._lost_s.items() if max(lost_s, self._began_s) > since_s
         )
-        return any(peer in links and not links[peer].is_settled for peer in recent)
+        awaited = (peer for peer in recent if peer not in self._left_out)
+        return any(peer in links and not links[peer].is_settled for peer in awaited)
 
     def _spread(self, mean: Arrival, peers: Mapping[str, Branch | None], round: int) -> None:
         own = _mean_of(self._own)
         parcel = Parcel(purpose="adopt", origin=mean.origin, number=mean.number, data=mean.data)
+        parcel = replace(parcel, shares=mean.shares)
+        if self._core.now < self._held_s + self._silence_s:  # those left out get the mean too
+            ready = self._left_out.intersection(self._neighborhood.ready())
+            behind = [peer for peer in sorted(ready) if _mean_of(self._branches.get(peer)) < own]
+            peers = {**peers, **{peer: self._branches.get(peer) for peer in behind}}
         for peer, branch in peers.items():
             is_child = branch is not None and branch.parent == self._core.us.node
             if is_child and _mean_of(branch) < own and not self._is_sending(peer):
@@ -282,6 +411,8 @@ class LastMean:
 
     def _tell(self, peer: str, *, asks: bool = False) -> None:
         message = replace(self._own, clock=self._core.tick(), asks=asks)
+        if self._record is not None:
+            message = replace(message, own_progress=self._record.progress)
         self._core.emit(Send(peer=peer, message=message))
 
     # -- the end -----------------------------------------------------------------------------------
@@ -290,14 +421,16 @@ class LastMean:
         self.is_over, self.round = True, 1
 
     def let_go(self) -> None:
-        self.held = None
+        unjudged = (self._candidate, self.judging)
+        self._exchanges.discard(tuple(mean for mean in unjudged if mean is not None), "finished")
+        self.held = self._candidate = self.judging = None
 
     @property
     def failure(self) -> str:
         """Why the node has ended without the mean that its neighbors have; empty if it has not."""
         if self._own.state != "done":
             return "the last step has failed: the nodes did not finish their mean in time"
-        links = self._neighborhood.links.values()
+        links = (one for one in self._neighborhood.links.values() if one.peer not in self._left_out)
         living = (self._branches.get(link.peer) for link in links if link.is_ready or link.left)
         if any(_mean_of(branch) > _mean_of(self._own) for branch in living):
             return "the last step has failed: the other nodes' mean did not reach this node"
@@ -320,8 +453,14 @@ class LastMean:
         attached = (peer for peer, link in links.items() if link.is_attached)
         peers = sorted({*self._core.settings.neighbors, *attached, *self._lost_s})
         unconfirmed = [peer for peer in peers if not self._confirms(peer)]
-        if self._own.state == "done":
-            body = schema.Averaged(nodes=own[0], origin=own[1], unconfirmed=unconfirmed or None)
+        if self.held is not None:
+            body = schema.Averaged(
+                nodes=own[0],
+                origin=own[1],
+                unconfirmed=unconfirmed or None,
+                shares=dict(self.held.shares) or None,
+                left_out=sorted(self._left_out) or None,
+            )
             self._core.log(body)
 
     def waits_for(self) -> list[str]:
@@ -337,4 +476,5 @@ class LastMean:
         return behind or ([own.parent] if own.parent else [*self._lost_s])
 
     def held_bytes(self) -> int:
-        return len(self.held.data) if self.held is not None else 0
+        means = self.held, self._candidate, self.judging
+        return sum(len(mean.data) for mean in means if mean is not None)

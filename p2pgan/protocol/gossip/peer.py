@@ -27,6 +27,7 @@ from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import OF_THE_MEAN, LastMean
 from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.gossip._progress import unsent_warning
+from p2pgan.protocol.gossip._shares import EQUAL
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
@@ -42,6 +43,7 @@ from p2pgan.protocol.messages import (
     News,
     Offer,
     Readiness,
+    Standing,
 )
 from p2pgan.protocol.phases import TRANSITIONS, Cause, Phase
 from p2pgan.protocol.settings import PeerSettings
@@ -446,8 +448,11 @@ class PeerMachine(Machine):
             weight, base = weights[arrival.exchange], mix.bases.get(arrival.exchange, "")
             self._exchanges.mixed(arrival, weight=weight, round=self._next_round(), base=base)
         if self.phase is Phase.CONCLUDING:
+            if self._mean is not None:
+                self._mean.merged(mix, weights, event.out_of_line)
             self._go_on_concluding()
             return
+        self._trade.used(mix, weights, event.out_of_line)
         self._trade.mixed(mix)
         if self._has_exchanged:
             self._finish_round()
@@ -557,10 +562,17 @@ class PeerMachine(Machine):
             self._begin_if_settled()
             return
         assert self._mean is not None
-        assert isinstance(self._trade, FreshPairs)
         self._enter(Cause.BEGUN)
-        progress = None if self._has_diverged else self._trade.progress[0]
-        self._mean.begin(progress, self.used_s(self._core.now), self._trade.slowest_transfer_s)
+        trade, progress, transfer_s = self._trade, 0, 0.0
+        if isinstance(trade, FreshPairs):
+            progress, transfer_s = trade.progress[0], trade.slowest_transfer_s
+            if self._settings.counts_shared_work:
+                suspects = trade.suspicions.suspects if self._settings.is_guarded else None
+                self._mean.count_by(trade.record, suspects)
+        else:
+            self._mean.count_by(EQUAL, None)
+        trained_s = self.used_s(self._core.now)
+        self._mean.begin(None if self._has_diverged else progress, trained_s, transfer_s)
         self._end_round_of_last_step()
 
     def _begin_if_settled(self) -> None:
@@ -601,9 +613,9 @@ class PeerMachine(Machine):
             self._advance_rounds()
 
     def _advance_mean(self, mean: LastMean) -> None:
-        if self._mixing is None and not self._reason:
+        if self._mixing is None and mean.judging is None and not self._reason:
             self._mix(mean.advance(self._next_round()))
-        if self._mixing is None and (self._reason or mean.is_over):
+        if self._mixing is None and mean.judging is None and (self._reason or mean.is_over):
             self._conclude()
 
     def _advance_rounds(self) -> None:
@@ -632,7 +644,7 @@ class PeerMachine(Machine):
         return self._round + 1 + (last.round if last is not None else 0)
 
     def _judging_done(self, event: ev.JudgingDone) -> None:
-        last = self._last_step
+        last = self._last
         if last is None or last.judging is None:
             raise self._impossible(event)
         last.judged(event.score)
@@ -738,6 +750,8 @@ class PeerMachine(Machine):
         if isinstance(message, Offer) and isinstance(self._trade, FreshPairs):
             is_busy = self.phase is Phase.SCORING and self._pace.limit.is_set
             return self._trade.offered(link.peer, message, is_away=is_busy or self._is_away())
+        if isinstance(message, Standing) and isinstance(self._trade, FreshPairs):
+            return self._trade.told(link.peer, message)
         if isinstance(message, Branch) and self._mean is not None:
             is_held_up = self.phase is Phase.PAUSED or self._is_degraded
             self._mean.hear(link.peer, message, answers=not is_held_up)
@@ -773,8 +787,9 @@ class PeerMachine(Machine):
             self._mean.lost(peer)
 
     def _spoiled(self, link: Link, reason: str) -> None:
-        del reason
-        self._trade.spoiled(link.peer)
+        self._trade.failed_gate(link.peer, reason)
+        if self._mean is not None and self.phase is Phase.CONCLUDING:
+            self._mean.failed_gate(link.peer, reason)
 
     def _unwanted(self, arrival: Arrival) -> str:
         """Returns the reason to refuse valid weights from a peer, or an empty string to accept

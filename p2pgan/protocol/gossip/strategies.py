@@ -132,6 +132,10 @@ class Strategy(ABC):
         """Returns the instruction to merge the weights received this round; `None` if there are
         none."""
 
+    def used(self, mix: Mix, shares: Mapping[str, float], out_of_line: Collection[str]) -> None:
+        """Called before `mixed`, with each arrival's share and those that the guard has dropped."""
+        del mix, shares, out_of_line
+
     def mixed(self, mix: Mix) -> None:
         """Called when the received weights that `take` returned have been merged
         into the networks."""
@@ -179,6 +183,11 @@ class Strategy(ABC):
     def spoiled(self, peer: str) -> None:
         """Called when the weights received from `peer` fail validation."""
         del peer
+
+    def failed_gate(self, peer: str, reason: str) -> None:
+        """Does what `spoiled` does, knowing the reason."""
+        del reason
+        self.spoiled(peer)
 
     def fired(self, name: str) -> None:
         """Called when a timer fires. The timer may belong to another component."""

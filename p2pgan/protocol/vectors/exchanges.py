@@ -88,6 +88,7 @@ class Parcel(Value, frozen=True, kw_only=True):
     """The bytes to send; if empty, the node's own networks are sent."""
     is_kept: bool = False
     """Whether the shell keeps the node's networks until `Forget`, whatever the purpose."""
+    shares: tuple[tuple[str, float], ...] = ()
 
 
 OWN: Final = Parcel()
@@ -223,6 +224,7 @@ class Exchanges:
                 trail=parcel.trail,
                 data=parcel.data,
                 keep=parcel.is_kept or parcel.purpose in KEPT,
+                shares=parcel.shares,
             )
         )
         return exchange

@@ -191,6 +191,7 @@ ACCIDENTS: Final[Mapping[str, str]] = {
     "void": "it is a model that the coordinator sent before it restarted",
     "superseded": "a newer vector from the same sender has replaced it",
     "not better": "its networks scored no better than those that the receiver holds",
+    "out_of_line": "it is a last mean that is far from its receiver's own networks",
     "judged before": "the receiver has already voted on its networks",
     "unanswered": "its answer could not be sent, or was refused",
     "not_welcomed": "it came over a connection without a handshake",
@@ -396,6 +397,7 @@ class Assembler:
             weight=chunk.weight,
             answers=chunk.answers,
             trail=chunk.trail,
+            shares=chunk.shares or (),
         )
 
 

@@ -8,7 +8,7 @@ received.
 Shape letters: N nodes, O nodes of one rank, E values of a network as it is exchanged.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 import numpy as np
@@ -171,42 +171,65 @@ class NodewiseExchange:
         own = {other: vectors_NE[node] for other, vectors_NE in self._exchanged.items()}
         return experiment.merit(net, vector_E, own, experiment.nodes[node])
 
-    def mix(self, nets: Sequence[Net], rows: Rows, round_: int | None = None) -> Rows:
+    def _messages(
+        self, nets: Sequence[Net], senders: Sequence[Sequence[int]], *, is_training: bool
+    ) -> dict[Net, list[dict[int, Tensor]]]:
+        """Returns what each node receives from each of its `senders`: encoded, or forged."""
+        self.sizes[nets] = {}
+        if self._copies is not None and is_training:
+            sparse = [
+                {source: self._sparse(nets, source, node) for source in sources}
+                for node, sources in enumerate(senders)
+            ]
+            return {
+                net: [{j: one[net] for j, one in came.items()} for came in sparse] for net in nets
+            }
+        messages = {}
+        for net in nets:
+            sent_NE = self._exchanged[net].clone()
+            self._senders[net].round_(sent_NE, {j for sources in senders for j in sources})
+            crowd = self._attackers.crowd(net, sent_NE)
+            messages[net] = [
+                {j: self._attackers.sent(net, j, sent_NE[node], sent_NE[j], crowd) for j in sources}
+                for node, sources in enumerate(senders)
+            ]
+        return messages
+
+    def mix(
+        self,
+        nets: Sequence[Net],
+        rows: Rows,
+        round_: int | None = None,
+        limited: Callable[[Mapping[Net, Sequence[Tensor]]], Rows] | None = None,
+    ) -> Rows:
         """Merges into every node the networks `nets` that it receives, in place.
 
         Args:
             rows: the mixing matrix of a plain average, which says who sends to whom.
             round_: the round, passed to a custom merge function; `None` when averaging after
                 training.
+            limited: returns the matrix that the guards of paired nodes allow, given what each node
+                has received.
         Returns:
             The mixing matrix with the shares that were actually used. If two networks were merged,
                 a sender's entry is the smaller of its two shares.
         """
         heard = [_row(rows, node) for node in range(len(rows.row_of_N))]
         ids, notes = self._experiment.nodes, [MergeNotes() for _ in heard]
-        senders = {source for sources, _, _ in heard for source in sources.tolist()}
-        self.sizes[nets] = {}
-        sparse = {
-            (source, node): self._sparse(nets, source, node)
-            for node, (sources, _, _) in enumerate(heard)
-            for source in sources.tolist()
-            if self._copies is not None and round_ is not None
-        }
+        senders = [sources.tolist() for sources, _, _ in heard]
+        messages = self._messages(nets, senders, is_training=round_ is not None)
+        if limited is not None:
+            rows = limited(
+                {net: [*map(_only, messages[net], self._exchanged[net])] for net in nets}
+            )
+            heard = [_row(rows, node) for node in range(len(heard))]
         for net in nets:
-            sent_NE = self._exchanged[net].clone()
-            self._senders[net].round_(sent_NE, senders)
-            crowd = self._attackers.crowd(net, sent_NE)
             for node, (sources, weights, own) in enumerate(heard):
                 if not len(sources):
                     continue
                 own_E = self._exchanged[net][node]
                 incoming = {
-                    j: Incoming(
-                        sparse[j, node][net]
-                        if sparse
-                        else self._attackers.sent(net, j, sent_NE[node], sent_NE[j], crowd),
-                        weight,
-                    )
+                    j: Incoming(messages[net][node][j], weight)
                     for j, weight in zip(sources.tolist(), weights.tolist(), strict=True)
                 }
                 sent = {ids[j]: one.vector_P for j, one in incoming.items()}
@@ -229,6 +252,11 @@ class NodewiseExchange:
         shape = (len(heard), len(heard))
         w_NN = csr_array((np.concatenate(values), np.concatenate(columns), starts), shape=shape)
         return Rows(w_NN, np.arange(len(heard)))
+
+
+def _only(came: Mapping[int, Tensor], own_E: Tensor) -> Tensor:
+    """Returns the one vector that a paired node has received, or its own if it has no partner."""
+    return next(iter(came.values()), own_E)
 
 
 def _row(rows: Rows, node: int) -> tuple[np.ndarray, np.ndarray, float]:

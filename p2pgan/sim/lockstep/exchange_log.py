@@ -57,7 +57,7 @@ class ExchangeLog:
         for receiver, sources in enumerate(arrivals):
             row = dict(_row(rows, receiver)) if rows is not None else {}
             for source in sources:
-                weight = row[source] if row else arrival_weight(len(sources))
+                weight = row.get(source, 0.0) if row else arrival_weight(len(sources))
                 yield from self._passage(self._nodes[source], self._nodes[receiver], weight)
 
     def between_pairs(self, arrivals: Arrivals) -> Iterator[Entry]:

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -38,6 +39,7 @@ from p2pgan.mixing.drift import movement
 from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, Tours
 from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
+from p2pgan.protocol.gossip._shares import is_listable
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
 from p2pgan.run._merging import has_clocks, versions_of
@@ -46,12 +48,13 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.sim.lockstep._guards import Guards, WorkerWatch
 from p2pgan.sim.lockstep._last_mean import MeanTree
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
-from p2pgan.types import NETS, Net
+from p2pgan.types import COORDINATOR, NETS, Net
 
 ASKING_NODES_MAX = 5000
 """The node limit of `gossip-feedback`, whose draw weighs all pairs in every iteration."""
@@ -95,6 +98,8 @@ class Lockstep(Simulation):
         "_lossy",
         "_one_by_one",
         "_federation",
+        "_guards",
+        "_watch",
     )
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -124,7 +129,15 @@ class Lockstep(Simulation):
         """Nodes that send nothing in this round (`exchange.threshold`)."""
         self._diverged: frozenset[int] = frozenset()
         """The sites of a site model that are left out of all exchanges, as a daemon's gate does."""
-        self._round = Round(experiment, self.cohort, range(len(self.rank.own)))
+        own = [experiment.nodes[index] for index in self.rank.own]
+        self._round = Round(experiment, self.cohort, range(len(own)), own)
+        self._guards: Guards | None = None
+        self._watch: WorkerWatch | None = None
+        is_seen = experiment.algorithm.is_federated and not experiment.config.fl.secure
+        if experiment.is_watchful and is_seen:
+            self._watch = WorkerWatch(experiment, self.rank, self.cohort.exchanged)
+        if experiment.is_guarded:
+            self._guards = Guards(experiment, self.rank, self.cohort.exchanged)
         self._attackers, self._lossy = Attackers(experiment), LossyExchange(experiment, self.rank)
         self._federation: optional.fl_lockstep.Federation | None = None
         self._one_by_one: NodewiseExchange | None = None
@@ -174,7 +187,9 @@ class Lockstep(Simulation):
 
     @property
     def _sound(self) -> list[int]:
-        return [index for index in range(self.rank.nodes) if index not in self._diverged]
+        """The nodes that have not diverged, and that the guards do not leave out."""
+        left_out = self._diverged | (self._guards.left_out() if self._guards is not None else set())
+        return [index for index in range(self.rank.nodes) if index not in left_out]
 
     def _find_diverged(self) -> frozenset[int]:
         """Returns the nodes of a site model whose networks are not finite, unless all are so."""
@@ -421,17 +436,26 @@ class Lockstep(Simulation):
     def _take_mean(self) -> None:
         """Gives all nodes the exact mean of their networks along a tree, as paired daemons do."""
         plan, nets = self.experiment, self.experiment.algorithm.shared
-        tree = MeanTree(plan.overlay.neighbor_indices(), self._diverged)
+        left_out = self._guards.left_out() if self._guards is not None else set()
+        tree = MeanTree(plan.overlay.neighbor_indices(), self._diverged | left_out)
         for arrivals, rows in tree.steps():
             self.last_rounds += 1
             log = self._exchange_log(nets)
             self._end_last_round([(log, log.between_nodes(arrivals, rows))])
         with self._timed("exchange_s"):
             for net in nets:
+                self._attackers.poison(net, self.cohort.exchanged[net])
                 self.rank.mix(tree.mean(), self.cohort.exchanged[net])
+        names = sorted(plan.nodes[index] for index in left_out)
         for root, members in tree.members.items():
+            shares = {plan.nodes[index]: 1 / len(members) for index in sorted(members)}
+            body = schema.Averaged(
+                origin=plan.nodes[root],
+                nodes=len(members),
+                shares=shares if plan.config.revision > 7 and is_listable(plan.nodes) else None,
+                left_out=names or None,
+            )
             for index in members:
-                body = schema.Averaged(origin=plan.nodes[root], nodes=len(members))
                 self._record(body, plan.nodes[index])
 
     def _have_the_same_parts(self) -> bool:
@@ -481,6 +505,8 @@ class Lockstep(Simulation):
         weights = self._federation.select() if self._federation else None
         trained = list(range(self.rank.nodes) if weights is None else weights)
         with self._timed("train_s"):
+            if self._watch is not None:
+                self._watch.begin_round()
             if self._federation and weights is not None:
                 self._federation.begin(weights)
             mean_P = self.cohort.scored[0].clone() if self._has_common_average else None
@@ -514,6 +540,8 @@ class Lockstep(Simulation):
             if swapped:
                 log = self._exchange_log(swapped)
                 self._record_entries(log, log.between_partners(sources, 1 - config.swap.kept))
+            for node, news in self._guards.take_news() if self._guards is not None else ():
+                self._record(news, node)
             self._record_askings()
             self._record_round(figures_NK, trained, parts)
 
@@ -557,17 +585,27 @@ class Lockstep(Simulation):
         if self._federation and weights is not None:
             for net in nets:
                 self._attackers.poison(net, self.cohort.exchanged[net])
+            for news in self._watch.news(weights, self.round) if self._watch is not None else ():
+                self._record(news, COORDINATOR)
             return self._federation.aggregate(weights)
         heard = self._heard(self._among_sound(self._arrivals(nets)))
         if not nets:
             self._send_images(heard.arrivals)
             return heard
+        (arrivals, rows), guards, limited = heard, self._guards, None
+        if guards is not None:
+            limited = partial(guards.limited, arrivals=arrivals, rows=rows, round_=self.round)
         if self._one_by_one is not None:
-            round_ = None if self.last_rounds else self.round
-            return Heard(heard.arrivals, self._one_by_one.mix(nets, heard.rows, round_))
-        for net in nets:
-            self._lossy.mix(net, heard.rows, self.cohort.exchanged[net], heard.arrivals)
-        return heard
+            rows = self._one_by_one.mix(
+                nets, rows, None if self.last_rounds else self.round, limited
+            )
+        else:
+            rows = limited(guards.fetched(nets, arrivals)) if guards and limited else rows
+            for net in nets:
+                self._lossy.mix(net, rows, self.cohort.exchanged[net], arrivals)
+        if guards is not None:
+            guards.merged(nets, arrivals)
+        return Heard(arrivals, rows)
 
     def _send_images(self, arrivals: Arrivals) -> None:
         """Generates images at every sender and delivers them; `arrivals[i]` lists `i`'s senders."""
@@ -648,7 +686,9 @@ class Lockstep(Simulation):
             log.details = self._one_by_one.details.get(log.nets, {})
         if self.experiment.algorithm.traits.trade == "pair" and not self.last_rounds:
             return log.between_pairs(heard.arrivals)
-        is_uneven = self._weights or self._one_by_one is not None
+        limited = self._guards.details.get(log.nets, {}) if self._guards is not None else {}
+        log.details = {**log.details, **limited}
+        is_uneven = self._weights or self._one_by_one is not None or self._guards is not None
         return log.between_nodes(heard.arrivals, heard.rows if is_uneven else None)
 
     def _exchange_log(self, nets: tuple[Net, ...]) -> ExchangeLog:

@@ -74,6 +74,11 @@ class StandIn(RunPlan):
     def architecture(self) -> str:
         return f"stand-in-{identity(self.algorithm.name)}-{self.config.final}"
 
+    @property
+    def is_watchful(self) -> bool:
+        """Stand-ins begin far apart, unlike networks, so only an attack turns the guard on."""
+        return super().is_watchful and bool(self.attackers)
+
     def moments(self, net: Net) -> str:
         """Returns `stay`, which means that no Adam moments are sent: dummy training has none."""
         del net

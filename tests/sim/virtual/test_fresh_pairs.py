@@ -152,7 +152,7 @@ def test_the_leaves_of_a_very_slow_hub_all_count(seed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("transfer", "speed", "named"), [(8, 5, HEALTHY), (8, 1, "3"), (0.01, 0.2, "")]
+    ("transfer", "speed", "named"), [(8, 5, "3"), (8, 1, "3"), (0.01, 0.2, "")]
 )
 def test_nodes_that_hardly_count_in_the_result_say_so(transfer, speed, named):
     played = play(four(transfer), {"3": speed}, minutes=1.0)

@@ -340,7 +340,8 @@ class Mixtures(Invariant):
     """Recomputes every merge of received networks, and checks that the node got the same result.
 
     The result must be the weighted mean of the inputs, plus half the difference for a two-way
-    (pairwise) exchange. The logged shares must be those that the node's state machine asked for.
+    (pairwise) exchange. The logged shares must be those that the node's state machine asked for,
+    unless the guard has lowered them.
     """
 
     IS_LOCAL = True
@@ -355,7 +356,7 @@ class Mixtures(Invariant):
         return {ev.MixingDone: self._mixed}
 
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
-        return {do.Mix: self._begins}
+        return {do.Mix: self._begins, do.GuardedMix: self._begins}
 
     def _begins(self, step: MachineStep, order: do.Mix) -> None:
         host = self.ground.member(step.node).host
@@ -372,10 +373,12 @@ class Mixtures(Invariant):
         assert isinstance(step.event, ev.MixingDone)
         mix, before = self._begun.pop(step.node)
         logged = dict(step.event.weights)
-        whole = parts_of(mix)
+        whole = [one for one in parts_of(mix) if one.exchange not in step.event.out_of_line]
+        may_clip = isinstance(mix, do.GuardedMix) and mix.arrivals[0].purpose == "mix"
         for net in NETS:
             parts = [one for one in whole if net in one.arrival.nets]
-            self._check_weights(step.node, self._own_weight(mix, parts), parts, logged)
+            own = self._own_weight(mix, parts)
+            self._check_weights(step.node, own, parts, logged, may_clip=may_clip)
             means = [one for one in parts if one.base is None]
             inputs = [before[net], *(self._numbers(one.arrival, net) for one in means)]
             weights = [logged[one.exchange] for one in means]
@@ -404,12 +407,19 @@ class Mixtures(Invariant):
         return part(self.ground.design, arrival, net).numpy().astype(np.float64)
 
     def _check_weights(
-        self, node: str, own: float, parts: list[MixedArrival], logged: Mapping[str, float]
+        self,
+        node: str,
+        own: float,
+        parts: list[MixedArrival],
+        logged: Mapping[str, float],
+        *,
+        may_clip: bool,
     ) -> None:
         total = own + sum(one.weight for one in parts if one.base is None)
         for one in parts:
             asked = one.weight / (total if one.base is None else own + one.weight)
-            if abs(logged[one.exchange] - asked) > TOLERANCE:
+            excess = logged[one.exchange] - asked
+            if excess > TOLERANCE or (excess < -TOLERANCE and not may_clip):
                 self.ground.fail(
                     node,
                     expected=f"a share of {asked:.6f} for `{one.exchange}`",

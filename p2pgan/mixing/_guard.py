@@ -1,0 +1,174 @@
+"""The guard of paired nodes, which bounds how far a partner's networks can move a node's own.
+
+Honest partners differ by about what each has trained since they last mixed. A node therefore takes
+as the *usual* distance twice its own recent step, or the median distance of its other partners if
+that is greater. A minority can inflate neither. And a node that is itself the odd one finds all its
+partners equally far, so that it takes their networks.
+
+An arrival within `CLIPPED` times the usual distance is merged as it is. One that is further away
+counts only so much that it moves the node no more than that. One beyond `DROPPED` times the usual
+distance is *out of line*, and so is a distant network that has nothing in common with the node's.
+
+Shape letter: P trained values of a network.
+"""
+
+import math
+from collections.abc import Mapping
+from statistics import median_high
+from typing import Final, NamedTuple
+
+import torch
+from torch import Tensor
+
+from p2pgan.types import Net
+
+CLIPPED: Final = 2.0
+DROPPED: Final = 4.0
+"""The multiples of the usual distance beyond which an arrival is clipped, and dropped. Honest
+partners that keep in step stay near 1, even if they have no class in common."""
+
+_RELATED: Final = 0.05
+"""The least cosine between two networks that have begun with the same weights."""
+
+_ROUNDING: Final = 0.01
+"""The share of a network's norm that is always usual, since a codec may round by so much."""
+
+_GROWTH: Final = 0.75
+"""Training goes partly straight and partly at random, so `k` steps lead `k` to this power away."""
+
+_FADING: Final = 0.85
+"""What is left after a merge of the allowance for a long step, or for a partner's absence."""
+
+_PARTNERS_KEPT: Final = 32
+
+Networks = Mapping[Net, Tensor]
+"""The trained values of the networks that travel together."""
+
+
+class Verdict(NamedTuple):
+    """What the guard makes of one arrival."""
+
+    factor: float = 1.0
+    """The part of its share that it keeps: 1, less if it is clipped, and 0 if it is out of line."""
+    excess: float = 0.0
+    """Its distance, in usual ones."""
+
+    def weight(self, weight: float, own: float) -> float:
+        """Returns the weight that gives the arrival that part of its share against `own`."""
+        if self.factor == 1 or not self.factor:
+            return self.factor * weight
+        return self.factor * weight * own / (own + (1 - self.factor) * weight)
+
+
+def allowance(steps: float) -> float:
+    """Returns how many times as far so many steps of training lead as a single one."""
+    return float(max(1.0, steps) ** _GROWTH)
+
+
+class Guard:
+    """Judges the arrivals of one node, for one group of networks."""
+
+    STATE = ("_from", "_step", "_partners")
+
+    def __init__(self, own: Networks) -> None:
+        """`own` are views of the node's networks, which training and merges change in place."""
+        self._own = own
+        self._from = {net: own_P.clone() for net, own_P in own.items()}
+        """The networks after the last merge."""
+        self._step = 0.0
+        self._partners: dict[str, list[float]] = {}
+        """Each partner's latest distance and round, and the turns that it has lately missed."""
+
+    def trained(self, shortfall: float = 1.0) -> None:
+        """Measures the node's own step. A usual round is `shortfall` times as long as its last."""
+        step = _distance(self._own, self._from) * allowance(shortfall)
+        if step > 0:
+            self._step = max(step, _FADING * self._step) if step < math.inf else 0.0
+
+    def merged(self) -> None:
+        """Notes that the node's networks have changed in another way than by training."""
+        for net, own_P in self._own.items():
+            self._from[net].copy_(own_P)
+
+    def meet(
+        self,
+        peer: str,
+        theirs: Networks,
+        ours: Networks,
+        *,
+        round: int,
+        turn: int,
+        apart: float | None,
+    ) -> Verdict:
+        """Judges a partner's networks during the training.
+
+        Args:
+            ours: the node's networks, or for a late arrival those that it has sent in return.
+            turn: the rounds in which the node meets each of its neighbors once.
+            apart: the rounds of training by which one of the two is ahead. `None` is for a partner
+                that is left out, which neither a lag nor an absence excuses.
+        """
+        _, met, missed = self._partners.pop(peer, (0.0, 0, 0.0))
+        missed = max(_FADING * missed, (round - met) / max(1, turn))
+        if apart is None:
+            apart = missed = 0.0
+        verdict, distance = self._verdict(theirs, ours, apart, missed)
+        self._partners[peer] = [distance, round, missed]
+        if len(self._partners) > _PARTNERS_KEPT:
+            del self._partners[next(iter(self._partners))]
+        return verdict
+
+    def admit(self, peer: str, theirs: Networks, apart: float) -> Verdict:
+        """Judges networks of the last mean. That is exact, so they count in full or not at all."""
+        known = self._partners.pop(peer, None)
+        verdict, _ = self._verdict(theirs, self._own, apart, known[2] if known else 1.0)
+        if known:
+            self._partners[peer] = known
+        return Verdict() if verdict.factor else verdict
+
+    def _verdict(
+        self, theirs: Networks, ours: Networks, apart: float, missed: float
+    ) -> tuple[Verdict, float]:
+        """Returns the verdict, and the distance as far as it tells of other partners."""
+        distance, norm = _distance(theirs, ours), math.hypot(*map(_norm, ours.values()))
+        others = [partner[0] for partner in self._partners.values()]
+        usual = max(2 * self._step, median_high(others or [0.0]))
+        if not (usual > 0 and norm < math.inf):  # it has never trained, or has diverged
+            return Verdict(), distance if distance < math.inf else 0.0
+        excess = distance / max(usual, _ROUNDING * norm)
+        explained = excess / allowance(1 + apart)
+        is_foreign = excess > CLIPPED and any(_are_unrelated(theirs[n], ours[n]) for n in ours)
+        if is_foreign or not explained <= DROPPED * allowance(missed):
+            return Verdict(0.0, excess), distance if distance < math.inf else 0.0
+        factor = CLIPPED / max(CLIPPED, explained)
+        return Verdict(factor, excess), distance / allowance(1 + apart)
+
+    def memory(self) -> Tensor:
+        """Returns what a daemon needs after a restart, when it may have no more training to do."""
+        return torch.tensor([self._step])
+
+    def recall(self, memory: Tensor) -> None:
+        self._step = float(memory[0])
+
+
+def step_between(before_P: Tensor, after_P: Tensor) -> float:
+    return _norm(after_P - before_P)
+
+
+def step_of(update: Networks, model: Networks) -> float:
+    """Returns how far a worker has moved a coordinator's model; infinite if it is another one."""
+    is_foreign = any(_are_unrelated(update[net], model[net]) for net in model)
+    return math.inf if is_foreign else _distance(update, model)
+
+
+def _norm(vector_P: Tensor) -> float:
+    return float(torch.linalg.vector_norm(vector_P))
+
+
+def _distance(one: Networks, other: Networks) -> float:
+    """Returns the distance over all networks. It is not finite if float32 overflows."""
+    return math.hypot(*(_norm(one[net] - other[net]) for net in other))
+
+
+def _are_unrelated(one_P: Tensor, other_P: Tensor) -> bool:
+    return float(one_P @ other_P) < _RELATED * _norm(one_P) * _norm(other_P)

@@ -1,0 +1,135 @@
+"""The guards of paired nodes in lockstep, and a coordinator's watch over its workers.
+
+Shape letters: N nodes, O nodes of this rank, E values of a network as it is exchanged.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+import numpy as np
+from torch import Tensor
+
+from p2pgan.mixing._guard import Verdict, step_of
+from p2pgan.mixing.averaging import Rows, sparse_matrix
+from p2pgan.mixing.peer_selection import Arrivals
+from p2pgan.protocol._suspicions import Steps, Suspicions
+from p2pgan.record.schema import PeerOutOfLine
+from p2pgan.run._merging import Details, guards_of, trained_values
+from p2pgan.run.plan import RunPlan
+from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.types import NETS, Net
+
+Received = Mapping[Net, Sequence[Tensor]]
+"""What each node of this rank has received from its partner."""
+
+
+class Guards:
+    """Judges every node's partner. Each rank measures for its own nodes, and knows all verdicts."""
+
+    STATE = ("_guards", "_suspicions", "_met")
+
+    def __init__(self, plan: RunPlan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
+        self._plan, self._rank, self._exchanged = plan, rank, exchanged
+        self._guards = [[*guards_of(plan, self._own(one)).values()] for one in range(len(rank.own))]
+        self._turns = [*map(len, plan.overlay.neighbor_indices())]
+        self._suspicions = [Suspicions(leaves_out=True) for _ in plan.nodes]
+        self._met = np.zeros(len(plan.nodes), dtype=np.int64)
+        """How often each node has been judged."""
+        self._news: list[tuple[str, PeerOutOfLine]] = []
+        self.details: dict[Sequence[Net], dict[tuple[str, str], Details]] = {}
+        """The log fields of the last limited messages, by group, sender and receiver."""
+
+    def _own(self, place: int) -> dict[Net, Tensor]:
+        return {net: matrix_OE[place] for net, matrix_OE in self._exchanged.items()}
+
+    def fetched(self, nets: Sequence[Net], arrivals: Arrivals) -> Received:
+        """Returns the partners' networks as they are, for an exchange that forges nothing."""
+        partners = [sources[0] if sources else node for node, sources in enumerate(arrivals)]
+        return {net: self._rank.fetch(partners, self._exchanged[net]) for net in nets}
+
+    def limited(self, received: Received, arrivals: Arrivals, rows: Rows, round_: int) -> Rows:
+        """Returns the mixing matrix `rows` with the shares that the guards allow."""
+        ids, nets = self._plan.nodes, tuple(received)
+        own_O2 = np.array(
+            [self._verdict(received, arrivals, one, round_) for one in self._rank.own]
+        )
+        verdicts = [Verdict(*one) for one in self._rank.gather(own_O2).tolist()]
+        factors_N, self.details[nets] = np.ones(len(ids)), {}
+        for node, (sources, verdict) in enumerate(zip(arrivals, verdicts, strict=True)):
+            for partner in sources:
+                suspicions, peer = self._suspicions[node], ids[partner]
+                factors_N[node] = 0 if peer in suspicions.named else verdict.factor
+                self._met[partner] += 1
+                if verdict.factor < 1:
+                    self.details[nets][peer, ids[node]] = {"excess": verdict.excess}
+                if news := suspicions.note(peer, round_, None if verdict.factor else "distance"):
+                    self._news.append((ids[node], news))
+        return rows if (factors_N == 1).all() else _scaled(rows, factors_N)
+
+    def _verdict(self, received: Received, arrivals: Arrivals, node: int, round_: int) -> Verdict:
+        if not arrivals[node]:
+            return Verdict()
+        plan, place, nets = self._plan, node - self._rank.own.start, tuple(received)
+        guard, peer = (
+            self._guards[place][plan.algorithm.groups.index(nets)],
+            plan.nodes[arrivals[node][0]],
+        )
+        theirs = trained_values(plan, {net: received[net][place] for net in nets}, nets)
+        ours = trained_values(plan, self._own(place), nets)
+        apart = None if peer in self._suspicions[node].named else 0.0
+        guard.trained()
+        return guard.meet(peer, theirs, ours, round=round_, turn=self._turns[node], apart=apart)
+
+    def merged(self, nets: tuple[Net, ...], arrivals: Arrivals) -> None:
+        group = self._plan.algorithm.groups.index(nets)
+        for guards, node in zip(self._guards, self._rank.own, strict=True):
+            if arrivals[node]:
+                guards[group].merged()
+
+    def take_news(self) -> Iterator[tuple[str, PeerOutOfLine]]:
+        """Yields the records that are due, each with its node."""
+        news, self._news = self._news, []
+        yield from news
+
+    def left_out(self) -> set[int]:
+        """Returns the nodes that most of the neighbors which have met them keep out of the mean."""
+        suspects = [peer for suspicions in self._suspicions for peer in suspicions.suspects]
+        return {
+            node
+            for node, name in enumerate(self._plan.nodes)
+            if 2 * suspects.count(name) > min(self._met[node], self._turns[node])
+        }
+
+
+class WorkerWatch:
+    """Names the workers whose updates are out of line, as a real coordinator does."""
+
+    STATE = ("_steps",)
+
+    def __init__(self, plan: RunPlan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
+        self._plan, self._rank, self._exchanged = plan, rank, exchanged
+        self._steps = Steps()
+        self._model: Mapping[Net, Tensor] = {}
+
+    def _trained(self, place: int) -> Mapping[Net, Tensor]:
+        rows = {net: matrix_OE[place] for net, matrix_OE in self._exchanged.items()}
+        return trained_values(self._plan, rows, NETS)
+
+    def begin_round(self) -> None:
+        """Notes the model, which all nodes hold between rounds."""
+        self._model = {net: own_P.clone() for net, own_P in self._trained(0).items()}
+
+    def news(self, workers: Collection[int], round_: int) -> list[PeerOutOfLine]:
+        """Judges the networks that these workers are about to send."""
+        own = [[step_of(self._trained(place), self._model)] for place in range(len(self._rank.own))]
+        lengths = self._rank.gather(np.array(own))[:, 0].tolist()
+        return self._steps.note({self._plan.nodes[i]: (lengths[i], 1) for i in workers}, round_)
+
+
+def _scaled(rows: Rows, factors_N: np.ndarray) -> Rows:
+    """Multiplies the share of each node's partner by its factor. The node keeps the rest."""
+    nodes_N = np.arange(len(factors_N))
+    shape = len(nodes_N), len(nodes_N)
+    w_NN = sparse_matrix((factors_N, (nodes_N, nodes_N)), shape) @ rows.w_MN[rows.row_of_N]
+    w_NN = sparse_matrix(w_NN + sparse_matrix((1 - factors_N, (nodes_N, nodes_N)), shape))
+    w_NN.eliminate_zeros()  # a stored zero would let a NaN through
+    return Rows(w_NN, nodes_N)

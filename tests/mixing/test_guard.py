@@ -1,0 +1,108 @@
+"""The guard passes honest partners, bounds what any partner can change, and drops broken ones."""
+
+import math
+
+import numpy as np
+import pytest
+import torch
+
+from p2pgan.mixing._guard import CLIPPED, Guard, Verdict, step_of
+from p2pgan.mixing.averaging import Incoming, merge
+
+SIZE = 400
+
+
+def direction(rng):
+    vector = torch.from_numpy(rng.normal(size=SIZE)).float()
+    return vector / vector.norm()
+
+
+class Site:
+    """A node with networks of norm 100, which has just made a step of length 1."""
+
+    def __init__(self, seed=0, step=1.0):
+        self.rng = np.random.default_rng(seed)
+        self.own = 100 * direction(self.rng)
+        self.guard, self.round = Guard({"G": self.own}), 0
+        self.own += step * direction(self.rng)
+        self.guard.trained()
+
+    def at(self, distance):
+        return self.own + distance * direction(self.rng)
+
+    def meet(self, peer, theirs, *, apart=0.0, after=1, turn=100):
+        self.round += after
+        ours = {"G": self.own}
+        return self.guard.meet(peer, {"G": theirs}, ours, round=self.round, turn=turn, apart=apart)
+
+
+@pytest.mark.parametrize(("distance", "factor"), [(2, 1), (3.9, 1), (5, 0.8), (8.1, 0), (1e30, 0)])
+def test_an_arrival_is_merged_clipped_or_dropped_by_its_distance_in_steps(distance, factor):
+    site = Site()
+    assert site.meet("B", site.at(distance)).factor == pytest.approx(factor, rel=1e-4)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_weight_or_absence_lets_a_partner_move_a_node_beyond_the_bound(seed):
+    site = Site(seed)
+    rng, before = site.rng, site.own.clone()
+    theirs, weight = site.at(10 ** rng.uniform(0, 2)), 10 ** rng.uniform(-2, 6)
+    verdict = site.meet("B", theirs, after=int(rng.integers(1, 1000)), turn=1)
+    merge(site.own, [Incoming(theirs, verdict.weight(weight, 1.0))])
+    assert (site.own - before).norm() <= 1.001 * CLIPPED * 2 * weight / (1 + weight)
+
+
+@pytest.mark.parametrize("forge", [lambda x: -x, lambda x: x.flip(0), lambda x: x * math.nan])
+def test_an_unrelated_network_is_dropped_whatever_lag_it_claims(forge):
+    site = Site()
+    assert site.meet("B", forge(site.own), apart=1000.0).factor == 0
+
+
+def test_a_lag_explains_a_distance_unless_the_partner_is_left_out():
+    site = Site()
+    assert site.meet("B", site.at(20), apart=15.0).factor == 1
+    assert site.meet("B", site.at(20), apart=None, after=1000).factor == 0
+
+
+def test_after_a_partition_a_distant_partner_is_approached_and_not_dropped():
+    site = Site()
+    theirs = site.at(30)
+    for after in (60, *[2] * 12):
+        verdict = site.meet("B", theirs, after=after, turn=2)
+        assert verdict.factor > 0
+        theirs = theirs.lerp(site.own, verdict.factor)  # both move by half of that
+    assert verdict.factor == 1
+
+
+def test_a_node_that_finds_most_partners_far_away_takes_their_networks():
+    site = Site()
+    for peer in "BCDE":
+        site.meet(peer, site.at(2))
+    assert [site.meet(peer, -site.own).factor for peer in "BCD"] == [0, 0, 1]
+
+
+def test_a_minority_does_not_widen_the_bound():
+    site = Site()
+    for peer in "BCD":
+        site.meet(peer, site.at(2))
+    assert {site.meet(peer, site.at(50)).factor for peer in "EFEFEF"} == {0}
+
+
+@pytest.mark.parametrize("step", [0.0, math.nan])
+def test_a_node_that_has_not_trained_or_has_diverged_takes_anything(step):
+    site = Site(step=step)
+    assert site.meet("B", 100 * direction(site.rng)) == Verdict()
+
+
+def test_the_last_mean_is_taken_whole_or_not_at_all_even_after_a_restart():
+    site = Site()
+    restarted = Guard({"G": site.own})
+    restarted.recall(site.guard.memory())
+    verdicts = [restarted.admit("B", {"G": site.at(far)}, apart=0.0) for far in (7, 9)]
+    assert [one.factor for one in verdicts] == [1, 0]
+
+
+def test_a_worker_s_step_is_its_distance_unless_its_networks_are_unrelated():
+    site = Site()
+    assert step_of({"G": site.at(3)}, {"G": site.own}) == pytest.approx(3, rel=1e-4)
+    assert step_of({"G": -site.own}, {"G": site.own}) == math.inf

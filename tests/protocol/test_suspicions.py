@@ -1,0 +1,50 @@
+"""Who is named as out of line, and when."""
+
+import math
+
+import pytest
+
+from p2pgan.protocol._suspicions import Steps, Suspicions
+
+
+def news_of(arrivals):
+    """Returns the place and the content of each piece of news. An `x` is out of line."""
+    suspicions = Suspicions(leaves_out=True)
+    news = (
+        suspicions.note("B", place, "distance" if one == "x" else None)
+        for place, one in enumerate(arrivals)
+    )
+    return [(one.round, one.is_out, one.is_left_out) for one in news if one]
+
+
+@pytest.mark.parametrize(
+    ("arrivals", "news"),
+    [
+        ("xx....xx....x", []),
+        ("xxxxxxxx", [(2, True, True)]),
+        ("x.x.x.x.x.", [(8, True, True)]),
+        ("xxx.....", [(2, True, True), (7, False, False)]),
+        ("x" * 50 + "." * 11, [(2, True, True), (60, False, False)]),
+    ],
+    ids=["accidents", "broken", "every other time", "mended", "mended after long"],
+)
+def test_a_member_is_named_once_and_cleared_when_it_has_been_in_line_for_a_while(arrivals, news):
+    assert news_of(arrivals) == news
+
+
+@pytest.mark.parametrize(
+    ("step", "is_named"),
+    [((4.0, 8), False), ((6.0, 8), True), ((30.0, 80), False), ((math.inf, 80), True)],
+    ids=["long", "too long", "of more iterations", "unrelated"],
+)
+def test_steps_are_compared_with_the_others_and_no_one_is_left_out(step, is_named):
+    steps, usual = Steps(), {"A": (1.0, 8), "B": (0.9, 8), "idle": (0.0, 8)}
+    news = [one for round_ in range(5) for one in steps.note(usual | {"C": step}, round_)]
+    assert [(one.peer, one.is_out, one.is_left_out) for one in news] == [
+        ("C", True, False)
+    ] * is_named
+
+
+def test_a_single_member_has_nothing_to_be_compared_with():
+    steps = Steps()
+    assert not any(steps.note({"A": (1e6, 1)}, round_) for round_ in range(5))
