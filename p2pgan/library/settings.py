@@ -426,6 +426,9 @@ class RobustSettings(TypedDict, total=False):
     than the node's own on 100 local images; 0: off. Honest networks pass at 3. The test costs a few
     forward passes per network.
     """
+    guard: bool
+    """From revision 8 on, paired nodes limit how far a partner can move their networks, and name
+    and leave out one that is out of line again and again. Coordinators and studies only name it."""
 
 
 class PrivacySettings(TypedDict, total=False):
@@ -671,6 +674,7 @@ class AttackSettings(TypedDict, total=False):
         "dissensus",
         "little",
         "free-rider",
+        "long-steps",
         "wrong-labels",
         "one-class",
         "inverted-images",
@@ -681,8 +685,9 @@ class AttackSettings(TypedDict, total=False):
     as far from the mean (`dissensus`); the others' mean, shifted by S standard deviations
     (`little`); or the vectors it received, untrained, plus noise S times their size (`free-rider`).
     For `dissensus` and `little`, a daemon knows only the vectors that it received, while in
-    lockstep an attacker knows all. The other kinds poison the training images: `wrong-labels` (each
-    class is labeled as the next), `one-class`, `inverted-images` and `noise-images`.
+    lockstep an attacker knows all. With `long-steps`, each round changes its networks S times as
+    much as training does. The other kinds poison the training images: `wrong-labels` (each class is
+    labeled as the next), `one-class`, `inverted-images` and `noise-images`.
     """
     strength: float | None
     """The strength S in `attack.kind`; `None`: the default of that kind."""
