@@ -14,6 +14,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.config._uncertainty import Uncertainty
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.seeds import NoiseSource
@@ -111,6 +112,13 @@ class Reference:
         _check_samples(len(features_KF))
         return cls(*_statistics(features_KF), samples=len(features_KF))
 
+    def distance(self, features_KF: Tensor) -> float:
+        """Returns the FID of some images' features, corrected for any privacy noise."""
+        own, other = (self.mean_F, self.covariance_FF), _statistics(features_KF)
+        if self.noise is None:
+            return frechet_distance(*own, *other)
+        return distance_to_noisy(own, self.noise, other)
+
 
 @dataclass(frozen=True)
 class Scores:
@@ -126,6 +134,10 @@ class Scores:
     """The FID against the real data of all nodes, if their statistics were shared."""
     metrics: dict[str, float] | None = None
     """The metrics returned by the `evaluate` of a user's task."""
+    uncertainty: Uncertainty | None = None
+    """How far chance may have moved the FID; `None` before revision 8, and for a loss."""
+    initial_fid: float | None = None
+    """The FID of the generator that the run began with, in the scores that a run logs."""
 
 
 def reference(scorer: Scorer, images_KCHW: Tensor, *, batch: int = _BATCH) -> Reference:
@@ -152,12 +164,7 @@ def score(
     _check_samples(len(images_KCHW))
     probabilities, features = activations(scorer, images_KCHW)
     (scores,) = scores_of(real, probabilities[None], features[None])
-    if everybody is None:
-        return scores
-    both = (everybody.mean_F, everybody.covariance_FF), _statistics(features)
-    if everybody.noise is None:
-        return replace(scores, fid_all=frechet_distance(*both[0], *both[1]))
-    return replace(scores, fid_all=distance_to_noisy(both[0], everybody.noise, both[1]))
+    return scores if everybody is None else replace(scores, fid_all=everybody.distance(features))
 
 
 def score_nodes(scorer: Scorer, real: Reference, images_NKCHW: Tensor) -> list[Scores]:
