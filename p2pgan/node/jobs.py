@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
 
+from p2pgan.config._uncertainty import Uncertainty
 from p2pgan.errors import CheckpointError, RemoteProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -43,6 +44,8 @@ class NodeScores:
     is_single: bool = False
     """Whether the scores are the loss and accuracy of a single network rather than of a GAN."""
     metrics: dict[str, float | None] | None = None
+    uncertainty: Uncertainty | None = None
+    initial_fid: float | None = None
 
     @property
     def beside(self) -> tuple[SamplesSaved | Recognition, ...]:
@@ -65,6 +68,9 @@ class NodeWork:
     Each kind of node (peer, coordinator, worker) implements only the methods that it needs. Only
     the training thread may call them.
     """
+
+    is_result = False
+    """Whether the run ends with the generator that `score` is asked to score."""
 
     def train(self, iterations: int) -> tuple[float, float]:
         """Trains, and returns the mean losses of generator and discriminator."""
@@ -351,6 +357,7 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
                 work.end_training()
             if job.totals:
                 work.learn_of(job.totals)
+            work.is_result = job.is_result
             scores = work.score()
             event = ev.ScoringDone(
                 samples=scores.samples,
@@ -361,6 +368,8 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
                 nodes_all=sum(len(total.nodes) for total in job.totals) or None,
                 images_all=scores.images_all,
                 metrics=scores.metrics,
+                uncertainty=scores.uncertainty,
+                initial_fid=scores.initial_fid,
             )
             return JobDone(
                 event=event,

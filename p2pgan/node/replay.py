@@ -243,12 +243,14 @@ class _Player:
 def _as_logged(instruction: Plain) -> Plain:
     """Returns an instruction ready for comparison: a log record loses its unlogged fields.
 
-    Those fields vary between versions of p2pgan. `Generate` loses its workers, which recordings of
-    earlier versions lack. Other instructions are returned unchanged.
+    Those fields vary between versions of p2pgan. `Generate` loses its workers and `Score` its
+    `is_result`, which recordings of earlier versions lack. Other instructions stay as they are.
     """
     match instruction:
         case ["Generate", iteration, slots, _]:
             return ["Generate", iteration, slots]
+        case [("Score" | "FinalScore") as name, totals, _]:
+            return [name, totals]
         case ["Record", kind, dict(fields), clock]:
             logged = {name: value for name, value in fields.items() if value is not None}
             if kind == "vector_returned":

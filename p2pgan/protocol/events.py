@@ -6,6 +6,7 @@ at the end, with a default.
 
 from typing import Final
 
+from p2pgan.config._uncertainty import Uncertainty
 from p2pgan.protocol.messages import Message
 from p2pgan.protocol.structs import Value
 
@@ -232,6 +233,8 @@ class ScoringDone(WorkDone, frozen=True, kw_only=True):
     images_all: int | None = None
     metrics: dict[str, float | None] | None = None
     """Additional metrics by name, as in `record.schema.Scores`."""
+    uncertainty: Uncertainty | None = None
+    initial_fid: float | None = None
 
 
 class SavingDone(WorkDone, frozen=True, kw_only=True):

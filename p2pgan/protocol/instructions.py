@@ -273,6 +273,8 @@ class Score(Instruction, frozen=True, kw_only=True):
 
     totals: tuple[Total, ...] = ()
     """Shared statistics of disjoint sets of nodes; empty if none are known."""
+    is_result: bool = False
+    """Whether the run ends with this generator, after any last step."""
 
 
 class FinalScore(Score, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ from typing import Literal
 
 import msgspec
 
+from p2pgan.config._uncertainty import Uncertainty
 from p2pgan.protocol.events import ScoringDone
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.vectors.gate import reason_of
@@ -95,6 +96,8 @@ class ScoreStatistics:
     nodes_all: int | None = None
     images_all: int | None = None
     metrics: dict[str, float | None] | None = None
+    uncertainty: Uncertainty | None = None
+    initial_fid: float | None = None
 
     @classmethod
     def of(cls, event: ScoringDone, *, round: int, iterations: int) -> "ScoreStatistics":
@@ -118,6 +121,8 @@ class ScoreStatistics:
             nodes_all=self.nodes_all,
             images_all=self.images_all,
             metrics=self.metrics,
+            uncertainty=self.uncertainty,
+            initial_fid=self.initial_fid,
         )
 
 

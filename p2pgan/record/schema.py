@@ -13,6 +13,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
+from p2pgan.config._uncertainty import Uncertainty
 from p2pgan.types import Net
 
 SCHEMA = "1.0"
@@ -424,6 +425,11 @@ class Scores(Body, frozen=True, kw_only=True):
     """Number of test images that `fid_all` uses."""
     metrics: dict[str, float | None] | None = None
     """The metrics of a user's `Task`, by name."""
+    uncertainty: Uncertainty | None = None
+    """[How far chance may have moved the FID](scores.md#uncertainty). `fid` and `ms` are means over
+    its `draws`, each of `samples` images. Left out before revision 8, and for a loss."""
+    initial_fid: float | None = None
+    """The score of the network with which the run began; left out before revision 8."""
 
 
 class Evaluated(Scores, frozen=True, kw_only=True):
@@ -474,7 +480,13 @@ class Quality(Body, frozen=True, kw_only=True):
     nearest: float | None = None
     """Mean Euclidean distance to the nearest training image, over the pixels in [-1, 1]."""
     nearest_samples: int
-    """Number of generated images used for `nearest`."""
+    """Number of generated images used for `nearest` and `copies`."""
+    copies: float | None = None
+    """Share of generated images nearer to a training image than 99 % of the test images are."""
+    copies_limit: float | None = None
+    """The share of copies above which the generator counts as copying."""
+    margin: float | None = None
+    """Half the width of the FID's 95 % interval."""
     histogram: list[float | None]
     """Share of the generated images in each class, by the scorer."""
 

@@ -577,7 +577,7 @@ class CoordinatorMachine(Machine):
     def _score(self) -> None:
         self._scored_parts = self._limit.parts_over(self._settings.timed_scores, self._core.now)
         self._enter(Cause.SCORE_DUE)
-        self._core.emit(do.Score(totals=self.totals()))
+        self._core.emit(do.Score(totals=self.totals(), is_result=self._is_finished()))
 
     def _keep_or(self, cause: Cause) -> None:
         if self._saves.is_due(self._round, self._core.now):

@@ -496,7 +496,8 @@ class PeerMachine(Machine):
         self._wants_scores = False
         self._enter(Cause.SCORE_DUE)
         job = do.FinalScore if self._ends_early() else do.Score
-        self._core.emit(job(totals=self.totals()))
+        is_result = self._last is not None and self._last.is_over
+        self._core.emit(job(totals=self.totals(), is_result=is_result))
 
     def _keep_or_train(self, cause: Cause) -> None:
         if self._saves.is_due(self._round, self._core.now):
