@@ -5,6 +5,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 import torch
 
@@ -16,6 +17,7 @@ from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.sampler import Sampler
+from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.pictures import png, rows_figure
 from p2pgan.library.generators import Choice, check_conditional
 from p2pgan.library.paths import data_dir
@@ -41,8 +43,15 @@ def scores_document(run: Run, samples: int | None, data: str | None) -> Document
     scores = run.scores(data_dir(), samples, data)
     taken = next(iter(scores.values())).samples
     statistics = score_statistics([(s.fid, s.ms) for s in scores.values()], taken)
-    by_node = {node: asdict(s) for node, s in scores.items()}
+    by_node = {node: _plain(s) for node, s in scores.items()}
     return {"scorer": run.config.scorer, "scores": statistics, "nodes": by_node}
+
+
+def _plain(scores: Scores) -> Document:
+    document = asdict(replace(scores, uncertainty=None))
+    del document["initial_fid"], document["uncertainty"]
+    unsure = scores.uncertainty
+    return document | ({"uncertainty": msgspec.structs.asdict(unsure)} if unsure else {})
 
 
 def quality_document(run: Run, samples: int | None, data: str | None) -> Document:

@@ -1,8 +1,9 @@
 """Whether the scores of a run's nodes can be ranked."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
+from p2pgan.config._uncertainty import Uncertainty
 from p2pgan.record.schema import Agreed, Averaged, Record, RunStarted, Scores
 
 SAME_GENERATOR: Final = "all nodes hold the same generator"
@@ -49,3 +50,17 @@ class Comparability:
     def _are_alike(self, scores: Mapping[str, Scores]) -> bool:
         origins = {one.after and self._origins.get(node) for node, one in scores.items()}
         return len(origins) == 1 and None not in origins
+
+
+def mean_uncertainty(scores: Collection[Scores]) -> Uncertainty | None:
+    """Returns the uncertainty of the nodes' mean FID, or `None` if a node's scores have none.
+
+    The nodes share their latents and often their test images, so their errors do not average out.
+    """
+    each = [one.uncertainty for one in scores if one.uncertainty is not None]
+    if not each or len(each) < len(scores):
+        return None
+    names = ("margin", "of_samples", "of_tests", "margin_all")
+    columns = {name: [getattr(one, name) for one in each] for name in names}
+    means = {name: sum(row) / len(row) for name, row in columns.items() if None not in row}
+    return Uncertainty(draws=min(one.draws for one in each), **means)

@@ -242,6 +242,9 @@ def _point(scores: Collection[Score]) -> ScorePoint:
 QUALITY_FIGURES = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest", "sure")
 """The fields of a `quality` record that are aggregated over nodes."""
 
+_LATER_FIGURES: Final = ("copies", "copies_limit", "margin")
+"""Further such fields, which older records lack."""
+
 
 def score_statistics(
     scores: Iterable[tuple[float | None, float | None]], samples: int, of_all: Sequence[OfAll] = ()
@@ -286,7 +289,7 @@ def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
         "nearest_samples": first["nearest_samples"],
         **{
             name: msgspec.structs.asdict(spread([row.get(name) for row in rows.values()]))
-            for name in QUALITY_FIGURES
+            for name in (*QUALITY_FIGURES, *(name for name in _LATER_FIGURES if name in first))
         },
         "histogram": [spread(of_class).mean for of_class in zip(*shares, strict=True)],
         "least_share": spread([share for of_node in shares for share in of_node]).min,

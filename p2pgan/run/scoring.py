@@ -2,7 +2,8 @@
 
 Every metric draws its images and latents from its own stream, which restarts at each call. A curve
 therefore shows changes in the generator and not sampling noise, and scoring does not affect
-training.
+training. From revision 8, all nodes are also scored on the same latents (`_draws.py`). Votes and
+merits steer training, so they are the same in every revision.
 
 Shape letters: P values of a network, K generated images, M real ones, C H W image.
 """
@@ -15,20 +16,23 @@ from typing import Literal
 
 import numpy as np
 import torch
-from msgspec.structs import asdict
+from msgspec import structs
 from torch import Tensor
 
 from p2pgan import optional
+from p2pgan.config.scorers import TRAINED
 from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import images
 from p2pgan.gan.models import Model
 from p2pgan.gan.scoring import merit
+from p2pgan.gan.scoring._margins import KnownReference, Origins
 from p2pgan.gan.scoring.quality import Quality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
-from p2pgan.gan.scoring.scores import Reference, Scores, reference, score
+from p2pgan.gan.scoring.scores import Reference, Scores, activations, reference, score
 from p2pgan.record import schema
+from p2pgan.run._draws import DRAWS_MAX, Draws, Generators, in_even_order
 from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import EVERYONE, SecretStream, stream
 from p2pgan.types import COORDINATOR, SUMMANDS_MIN, Net
@@ -38,6 +42,9 @@ JUDGED_IMAGES = 1000
 
 TRAINING_AT_ONCE = 5_000
 """Training images converted to floats at a time: 16 MB of MNIST, 61 MB of CIFAR-10."""
+
+_UNTRAINED_SAMPLES = 64
+"""The images from which a slow scorer rates the untrained generator, whose FID is huge anyway."""
 
 
 def scores_record(
@@ -71,12 +78,14 @@ def scores_record(
         epsilon=epsilon,
         after=after,
         metrics=None if scores.metrics is None else {**scores.metrics},
+        uncertainty=scores.uncertainty,
+        initial_fid=scores.initial_fid,
     )
 
 
 def as_logged(body: schema.Scores, plan: RunPlan) -> schema.Scores:
     """Returns the scores `body` for the log; for a non-GAN network, as an `Evaluated` record."""
-    return schema.Evaluated(**asdict(body)) if plan.model.objective else body
+    return schema.Evaluated(**structs.asdict(body)) if plan.model.objective else body
 
 
 @dataclass(frozen=True, kw_only=True, eq=False, repr=False)
@@ -96,6 +105,7 @@ class Scoring:
     _test_references: dict[str, Reference] = field(default_factory=dict, init=False)
     _shard_references: dict[str, Reference] = field(default_factory=dict, init=False)
     _shard_features: dict[str, Tensor] = field(default_factory=dict, init=False)
+    _initial_fids: dict[str, float] = field(default_factory=dict, init=False)
 
     @cached_property
     def scorer(self) -> Scorer:
@@ -119,18 +129,87 @@ class Scoring:
         If `shared`, the pooled statistics of all nodes' test images, is given, the result also has
         the FID against those.
         """
-        rng = stream(self._seed, node, "scores")
-        own = self.reference_of(node) if self.can_score else shared
+        return self._scored(vector_P, node, shared, draws=1)
+
+    def _scored(self, vector_P: Tensor, node: str, shared: Reference | None, draws: int) -> Scores:
+        rng, own = stream(self._seed, node, "scores"), self._real_for(node, shared)
+
+        def of(weights_P: Tensor, pooled: Reference | None) -> Scores:
+            if self._is_even:
+                return self._draws.scores({node: weights_P}, own, pooled, draws=draws)
+            images_KCHW = self._generated(weights_P, self._samples, rng, node)
+            return self.score_images(images_KCHW, own, pooled)
+
         if self.dataset.name != OWN or not (self.plan.config.score.all_sites and self.shards):
-            return self.score_images(
-                self._generated(vector_P, self._samples, rng, node), own, shared
-            )
-        images_KCHW = self._generated(self.plan.for_site(vector_P, node), self._samples, rng, node)
-        scores = self.score_images(images_KCHW, own)
+            return of(vector_P, shared)
+        scores = of(self.plan.for_site(vector_P, node), None)
         if shared is None:
             return scores
-        mixed = self.score_images(self._generated(vector_P, self._samples, rng, node), own, shared)
-        return replace(scores, fid_all=mixed.fid_all)
+        mixed, uncertainty = of(vector_P, shared), scores.uncertainty
+        if uncertainty and mixed.uncertainty:
+            uncertainty = structs.replace(uncertainty, margin_all=mixed.uncertainty.margin_all)
+        return replace(scores, fid_all=mixed.fid_all, uncertainty=uncertainty)
+
+    def _real_for(self, node: str, shared: Reference | None) -> Reference:
+        return shared if shared and not self.can_score else self.reference_of(node)
+
+    def _result_scores(
+        self, vector_P: Tensor, node: str, shared: Reference | None = None
+    ) -> Scores:
+        """Scores the generator that a run ends with, after any last step."""
+        if self._result_draws > 1:
+            return self._scored(vector_P, node, shared, self._result_draws)
+        return self.score(vector_P, node, shared)
+
+    @cached_property
+    def _result_draws(self) -> int:
+        """The draws for the final score of a generator that all nodes share: one for each node.
+
+        A simulation thus spends the time that it saves by scoring the generator once. Every daemon
+        scores its own copy, so slow scorers and a user's own networks keep to one draw.
+        """
+        plan = self.plan
+        is_exact = plan.config.final == "agree" or (plan.config.final != "none" and plan.is_paired)
+        is_cheap = plan.config.scorer in TRAINED and not (plan.model.outline or plan.model.sites)
+        is_wanted = self._is_even and is_cheap and (is_exact or plan.system.hubs)
+        return min(len(plan.nodes), DRAWS_MAX) if is_wanted else 1
+
+    def _initial_fid(self, node: str, shared: Reference | None) -> float | None:
+        """Returns the FID, or else the loss, of the network with which the run began."""
+        plan, whose = self.plan, node if node in self.tests else EVERYONE
+        if not self._is_even or (plan.model.objective and plan.model.step == "own"):
+            return None  # a task's `evaluate` may need the state that its steps build up
+        if whose not in self._initial_fids:
+            first_P = plan.first_vectors["G"].to(self.device)
+            is_rough = plan.config.scorer not in TRAINED and plan.config.start_from is None
+            count = min(self._samples, _UNTRAINED_SAMPLES) if is_rough else None
+            self._initial_fids[whose] = (
+                self.score(first_P, node)
+                if plan.model.objective
+                else self._draws.scores({node: first_P}, self._real_for(node, shared), count=count)
+            ).fid
+        return fid if math.isfinite(fid := self._initial_fids[whose]) else None
+
+    def _pool_scores(self, generators: Generators, draws: int) -> Scores:
+        """Scores the pooled samples of some generators against the common test images."""
+        if self._is_even:
+            return self._draws.scores(generators, self.reference, draws=draws)
+        return self.score_images(self._pooled(generators, self._samples))
+
+    def _pool_quality(self, generators: Generators) -> Quality:
+        if self._is_even:
+            return self._draws.quality(generators, self.yardstick)
+        count = self.plan.config.score.final_samples
+        return self.yardstick.quality(self._pooled(generators, count))
+
+    def _pooled(self, generators: Generators, samples: int) -> Tensor:
+        each, more = divmod(samples, len(generators))
+        parts = [
+            self.part_of_all(vector_P, node, count)
+            for index, (node, vector_P) in enumerate(generators.items())
+            if (count := each + (index < more))
+        ]
+        return torch.cat(parts)
 
     def score_images(
         self, images_KCHW: Tensor, real: Reference | None = None, shared: Reference | None = None
@@ -154,7 +233,8 @@ class Scoring:
 
         They come from the whole data set, even if the setting `images` limits training to a subset.
         """
-        return _choose(self.whole.images, count, stream(self._seed, EVERYONE, "sample"))
+        order = self._order(self.whole.labels, stream(self._seed, EVERYONE, "sample"))
+        return torch.from_numpy(to_float(self.whole.images[order[:count]]))
 
     def part_of_all(
         self, vector_P: Tensor, node: str, count: int, *, _label: int | None = None
@@ -169,21 +249,37 @@ class Scoring:
     @cached_property
     def reference(self) -> Reference:
         """The feature statistics of up to `score.samples` test images, which FID compares with."""
-        return self._reference(self.dataset.test_images)
+        return self._reference(np.arange(len(self.dataset.test_images)))
 
     def reference_of(self, node: str) -> Reference:
         """Returns the feature statistics of a node's own test images, or else the common ones."""
         if node not in self.tests or self.has_all_sites:
             return self.reference
         if node not in self._test_references:
-            places = self.tests[node]  # a site's images are adjacent, so a slice avoids a copy
-            own = self.dataset.test_images[places[0] : places[-1] + 1]
-            self._test_references[node] = self._reference(own)
+            places = self.tests[node]
+            self._test_references[node] = self._reference(np.arange(places[0], places[-1] + 1))
         return self._test_references[node]
 
-    def _reference(self, tests_u8: np.ndarray) -> Reference:
+    def _reference(self, places: np.ndarray) -> Reference:
         rng = stream(self._seed, EVERYONE, "scores")
-        return reference(self.scorer, _choose(tests_u8, self._samples, rng))
+        images_MCHW, origins = self._tests(places, self._samples, rng)
+        if origins is None or len(images_MCHW) < 2:
+            return reference(self.scorer, images_MCHW)
+        return KnownReference.with_origins(activations(self.scorer, images_MCHW)[1], origins)
+
+    def _tests(
+        self, places: np.ndarray, count: int, rng: np.random.Generator
+    ) -> tuple[Tensor, Origins | None]:
+        """Draws up to `count` of the test images at `places`, with what their margin needs."""
+        data = self.dataset
+        chosen = places[self._order(data.test_labels[places], rng)[:count]]
+        patients = chosen if data.test_patients is None else data.test_patients[chosen]
+        origins = Origins(data.test_labels[chosen], patients, len(chosen) / max(1, len(places)))
+        images_MCHW = torch.from_numpy(to_float(data.test_images[chosen]))
+        return images_MCHW, origins if self._is_even else None
+
+    def _order(self, labels: np.ndarray, rng: np.random.Generator) -> np.ndarray:
+        return in_even_order(labels, rng) if self._is_even else rng.permutation(len(labels))
 
     # Statistics that nodes share of their own test images.
 
@@ -317,6 +413,8 @@ class Scoring:
 
     def quality(self, vector_P: Tensor, node: str) -> Quality:
         """Computes FID, precision, recall and more from `score.final_samples` generated images."""
+        if self._is_even:
+            return self._draws.quality({node: vector_P}, self.yardstick)
         count, rng = self.plan.config.score.final_samples, stream(self._seed, node, "quality")
         return self.yardstick.quality(self._generated(vector_P, count, rng, node))
 
@@ -333,12 +431,24 @@ class Scoring:
         """The evaluator that compares images with the run's test and training images."""
         data, rng = self.dataset, stream(self._seed, EVERYONE, "quality")
         counts = np.bincount(data.labels, minlength=data.classes)
+        places = np.arange(len(data.test_images))
+        images_MCHW, origins = self._tests(places, self.plan.config.score.final_samples, rng)
         return Yardstick(
             self.scorer,
-            _choose(data.test_images, self.plan.config.score.final_samples, rng),
+            images_MCHW,
             lambda: _float_parts(data.images),
             torch.from_numpy(counts / counts.sum()),
+            origins,
         )
+
+    @property
+    def _is_even(self) -> bool:
+        """Whether all nodes get the same even latents, and real images have fixed class shares."""
+        return self.plan.config.revision > 7
+
+    @cached_property
+    def _draws(self) -> Draws:
+        return Draws(self.plan, self.scorer)
 
     @property
     def _seed(self) -> int:
@@ -372,15 +482,10 @@ def sample_noise(seed: int) -> np.random.Generator:
 
 
 def _choose(
-    images_u8: np.ndarray, count: int, rng: np.random.Generator, among: np.ndarray | None = None
+    images_u8: np.ndarray, count: int, rng: np.random.Generator, among: np.ndarray
 ) -> Tensor:
-    """Draws up to `count` images without replacement, and returns them as floats.
-
-    `among` limits the draw to some indices. The images stay in random order, so that any prefix is
-    a fair sample even if the data set is sorted.
-    """
-    chosen = rng.permutation(len(images_u8) if among is None else among)[:count]
-    return torch.from_numpy(to_float(images_u8[chosen]))
+    """Draws up to `count` of the images at the indices `among`, and returns them as floats."""
+    return torch.from_numpy(to_float(images_u8[rng.permutation(among)[:count]]))
 
 
 def _float_parts(images_u8: np.ndarray) -> Iterator[Tensor]:

@@ -17,6 +17,7 @@ from typing import Final
 import torch
 from torch import Tensor
 
+from p2pgan.gan.scoring._margins import KnownReference, Origins, joined, margins
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Reference, activations, scores_of
 
@@ -87,8 +88,11 @@ class Copies:
         test images give an unreliable distance threshold. A generator that copies nothing exceeds
         the latter with a probability of about `exp(-5)`.
         """
-        by_chance = min(5 / (self.tests + 1), 0.9)
-        return self.near > max(TOO_MANY, by_chance) * self.images
+        return self.near > self._limit * self.images
+
+    @property
+    def _limit(self) -> float:
+        return max(TOO_MANY, min(5 / (self.tests + 1), 0.9))
 
 
 # --------------------------------------------------------------------------------------------------
@@ -274,7 +278,14 @@ class Quality:
     nearest: float
     """Mean Euclidean distance to the nearest training image, over the pixels in [-1, 1]."""
     nearest_samples: int
-    """The number of images used for `nearest`."""
+    """The number of images used for `nearest` and `copies`."""
+    copies: float = math.nan
+    """Share of the images that are nearer to a training image than 99 % of the test images are."""
+    copies_limit: float = math.nan
+    """The share of copies above which a generator counts as copying; see `Copies.are_many`."""
+    margin: float = math.nan
+    """Half the width of the FID's 95 % interval; NaN with too few test images, or before revision
+    8."""
     histogram: tuple[float, ...]
     """Share of the images in each class, by the scorer."""
 
@@ -308,8 +319,12 @@ class Yardstick:
     """A function that yields all training images in chunks."""
     shares_C: Tensor
     """The fraction of training images in each class, float64."""
+    _origins: Origins | None = None
+    """The labels and patients of the test images, without which an FID gets no margin."""
 
-    def quality(self, images_KCHW: Tensor, *, probes_KCHW: Tensor | None = None) -> Quality:
+    def quality(
+        self, images_KCHW: Tensor, *, probes_KCHW: Tensor | None = None, _classes: int = 0
+    ) -> Quality:
         """Computes FID, precision, recall and the other quality metrics of generated images.
 
         Args:
@@ -327,6 +342,8 @@ class Yardstick:
         precision, recall = precision_recall(self._manifold(compared), features_KF[:compared])
         histogram_C = self._histogram(probabilities_KC)
         nearest_K = nearest_distances(probes_KCHW, self.training(), self.scorer.device)
+        copies = Copies.of(nearest_K, self._nearest_M, training=0)
+        margin = self._origins and joined(*margins(self._reference, [features_KF], _classes))
         return Quality(
             samples=len(images_KCHW),
             fid=scores.fid,
@@ -339,6 +356,9 @@ class Yardstick:
             sure=self._sure(probabilities_KC),
             nearest=float(nearest_K.mean()),
             nearest_samples=len(probes_KCHW),
+            copies=copies.near / copies.images,
+            copies_limit=copies._limit,
+            margin=math.nan if margin is None else margin,
             histogram=tuple(histogram_C.tolist()),
         )
 
@@ -356,7 +376,14 @@ class Yardstick:
 
     @cached_property
     def _reference(self) -> Reference:
-        return Reference.of(self._features_MF)
+        if self._origins is None:
+            return Reference.of(self._features_MF)
+        return KnownReference.with_origins(self._features_MF, self._origins)
+
+    @cached_property
+    def _nearest_M(self) -> Tensor:
+        """The distances of test images to the nearest training image, which define a copy."""
+        return nearest_distances(self.test_MCHW[:NEAREST_MAX], self.training(), self.scorer.device)
 
     @property
     def _compared(self) -> int:

@@ -12,7 +12,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.record.schema import Evaluated
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.results.scoring_step import score_and_keep
+from p2pgan.run.results._logged_scores import keep_best, record_of
 from p2pgan.types import Net
 
 
@@ -41,9 +41,8 @@ class ScoredWork(NodeWork):
         saved = place.save_samples(plan, networks.generator, networks.iterations)
         if not has_tests and shared is None:
             return NodeScores(samples=0, saved=saved)
-        scores = score_and_keep(
-            plan, networks, place.checkpoint, shared, epsilon, has_tests=has_tests
-        )
+        scores = record_of(plan, networks, shared, epsilon, is_result=self.is_result)
+        keep_best(plan, place.checkpoint, networks, scores, has_tests=has_tests)
         return NodeScores(
             fid=scores.fid if has_tests else scores.fid_all,
             ms=scores.ms,
@@ -52,6 +51,8 @@ class ScoredWork(NodeWork):
             fid_all=scores.fid_all,
             images_all=scores.images_all,
             metrics=scores.metrics,
+            uncertainty=scores.uncertainty,
+            initial_fid=scores.initial_fid,
             saved=saved,
             is_single=isinstance(scores, Evaluated),
         )

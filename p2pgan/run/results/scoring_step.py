@@ -6,8 +6,7 @@ from p2pgan import optional
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.record import schema
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.results.best_checkpoint import keep_if_best
-from p2pgan.run.scoring import as_logged, scores_record
+from p2pgan.run.results._logged_scores import keep_best, record_of
 
 
 def score_and_keep(
@@ -30,8 +29,6 @@ def score_and_keep(
     Returns:
         The log record of the scores. The caller fills in the round and logs it.
     """
-    measured = plan.score(networks.generator, networks.node, shared.real if shared else None)
-    scores = scores_record(measured, shared, iterations=networks.iterations, epsilon=epsilon)
-    is_shared = not has_tests or (plan.config.score.all_sites and shared is not None)
-    keep_if_best(plan, last, networks, scores.fid_all if is_shared else scores.fid)
-    return as_logged(scores, plan)
+    scores = record_of(plan, networks, shared, epsilon)
+    keep_best(plan, last, networks, scores, has_tests=has_tests)
+    return scores

@@ -2,7 +2,7 @@
 
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, replace
 from typing import Literal
@@ -12,6 +12,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.config._uncertainty import as_numbers, of_numbers
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.models import Model
 from p2pgan.gan.scoring.quality import Quality
@@ -25,6 +26,7 @@ from p2pgan.record.scores import OfAll, spread
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run import resume
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results._logged_scores import scores_for_log
 from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.results.summary import Costs, LastStep, Standing, consensus_record
 from p2pgan.run.scoring import as_logged, scores_record
@@ -299,8 +301,42 @@ class Simulation(ABC):
         return every > 0 and self.round % every == 0 and self.round < self.experiment.rounds
 
     def _score_generator(self, vector_P: Tensor, node: str) -> Scores:
-        shared = self.experiment.scoring.shared_reference
-        return self.experiment.score(vector_P, node, None if shared is None else shared.real)
+        plan, shared = self.experiment, self.experiment.scoring.shared_reference
+        is_result = self.round >= plan.rounds if plan.system.hubs else self.last_rounds > 0
+        return scores_for_log(plan, vector_P, node, shared, is_result=is_result)
+
+    def _of_all_ranks(self, own: Sequence[Scores]) -> dict[str, Scores]:
+        """Returns the scores of every honest node, given those of this process's nodes."""
+        plan = self.experiment
+        figures = [
+            [
+                one.fid,
+                one.ms,
+                one.samples,
+                one.fid_all,
+                one.initial_fid,
+                *as_numbers(one.uncertainty),
+            ]
+            for one in own
+        ]
+        rows = self.rank.gather(np.array(figures, dtype=np.float64)).tolist()
+        metrics = {plan.nodes[at]: one.metrics for at, one in zip(self.rank.own, own, strict=True)}
+        is_shared = plan.scoring.shared_reference is not None
+        return {
+            node: Scores(
+                fid,
+                ms,
+                int(samples),
+                fid_all if is_shared else None,
+                metrics.get(node),
+                of_numbers(margins),
+                None if math.isnan(initial) else initial,
+            )
+            for node, (fid, ms, samples, fid_all, initial, *margins) in zip(
+                plan.nodes, rows, strict=True
+            )
+            if node not in plan.attackers
+        }
 
     def _finish_scoring(self, scores: Mapping[str, Scores], sampled: Mapping[str, Tensor]) -> None:
         """Stores and logs this round's `scores`, and saves sample images.

@@ -60,12 +60,13 @@ def test_test_images_are_as_good_as_themselves(yardstick: Yardstick) -> None:
 def test_training_images_are_copies(yardstick: Yardstick, train: Tensor) -> None:
     """Their nearest training images are themselves; `real` asks for those of the test images."""
     copies, real = yardstick.quality(train[:400]), yardstick.real(train[:400])
-    assert copies.nearest == 0
+    assert (copies.nearest, copies.copies, copies.copies_limit) == (0, 1, 0.05)
     assert copies.nearest_samples == 400
     assert real == dataclasses.replace(
         copies,
         nearest=yardstick.quality(yardstick.test_MCHW).nearest,
         nearest_samples=197,
+        copies=2 / 197,
     )
 
 

@@ -7,6 +7,7 @@ import torch
 
 from p2pgan.config.toml import config_from
 from p2pgan.pixels import to_float
+from p2pgan.run._draws import Draws
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.coverage import site_coverage
 from p2pgan.run.scoring import Scoring
@@ -22,6 +23,7 @@ def test_forgetting_a_site_is_seen_and_not_rewarded(tmp_path, monkeypatch):
     everything = plan.scoring.real_images(100)
     own = torch.from_numpy(to_float(plan.dataset.images[plan.shards["0"][:100]]))
     monkeypatch.setattr(Scoring, "_generated", lambda self, images, *more: images)
+    monkeypatch.setattr(Draws, "_generated", lambda self, images, *more: images)
     kept, forgotten = site_coverage(plan, own)
     assert (kept["name"], kept["share"], forgotten["share"]) == ("a", 1, 0)
     assert kept["coverage"] > 0.8

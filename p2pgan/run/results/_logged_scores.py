@@ -1,0 +1,59 @@
+"""The scores that a run logs: the same in daemons, in both simulators and in a study."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from torch import Tensor
+
+from p2pgan import optional
+from p2pgan.gan.checkpoint import Checkpoint
+from p2pgan.gan.scoring.scores import Scores
+from p2pgan.record import schema
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
+from p2pgan.run.results.best_checkpoint import keep_if_best
+from p2pgan.run.scoring import as_logged, scores_record
+
+
+def scores_for_log(
+    plan: RunPlan,
+    vector_P: Tensor,
+    node: str,
+    shared: "optional.sums.SharedReference | None",
+    *,
+    is_result: bool = False,
+) -> Scores:
+    """Scores a node's generator, and adds the FID from which the run's trend starts.
+
+    Args:
+        shared: the pooled statistics of all nodes' test images, if there are any.
+        is_result: whether the run ends with this generator, which may then get more draws.
+    """
+    real = None if shared is None else shared.real
+    if not isinstance(plan, Experiment):
+        return plan.score(vector_P, node, real)
+    scoring = plan.scoring
+    scores = (scoring._result_scores if is_result else plan.score)(vector_P, node, real)
+    return replace(scores, initial_fid=scoring._initial_fid(node, real))
+
+
+def record_of(
+    plan: RunPlan,
+    networks: Checkpoint,
+    shared: "optional.sums.SharedReference | None",
+    epsilon: float | None,
+    *,
+    is_result: bool = False,
+) -> schema.Scores:
+    """Returns `scores_for_log` as a record, whose round the caller fills in."""
+    scores = scores_for_log(plan, networks.generator, networks.node, shared, is_result=is_result)
+    record = scores_record(scores, shared, iterations=networks.iterations, epsilon=epsilon)
+    return as_logged(record, plan)
+
+
+def keep_best(
+    plan: RunPlan, last: Path, networks: Checkpoint, scores: schema.Scores, *, has_tests: bool
+) -> None:
+    """Saves `networks` beside the checkpoint `last` if `scores` are the node's best so far."""
+    is_shared = not has_tests or (plan.config.score.all_sites and scores.nodes_all is not None)
+    keep_if_best(plan, last, networks, scores.fid_all if is_shared else scores.fid)
