@@ -33,6 +33,7 @@ from p2pgan.run import _guarantee
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results._erasure import Erasure
 from p2pgan.run.results._gaps import gaps_of
+from p2pgan.run.results._logged_scores import scores_for_log
 from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.scoring import as_logged, scores_record
 from p2pgan.run.start import first_record
@@ -676,7 +677,7 @@ class _Site:
         if not (plan.scoring.can_score and (iterations or not plan.model.sites)):
             return None, self._networks(generator_P)
         measured, round_ = (
-            plan.score(generator_P, self._name),
+            scores_for_log(plan, generator_P, self._name, None),
             -(-iterations // plan.exchange_every),
         )
         spent = plan.epsilon(iterations, self._name)

@@ -412,10 +412,12 @@ class Run:
         score = self.config.score
         score = msgspec.structs.replace(score, samples=samples or score.samples)
         prepared = self.prepared(data_dir, score, data)
-        return {
-            node: prepared(node).score(self.checkpoint(node).generator, node)
-            for node in self.saved_nodes
-        }
+        by_node = {}
+        for node in self.saved_nodes:
+            scoring, generator_P = prepared(node).scoring, self.checkpoint(node).generator
+            measure = scoring._result_scores if self.kept == "last" else scoring.score
+            by_node[node] = measure(generator_P, node)
+        return by_node
 
     def quality(
         self, data_dir: Path, samples: int | None = None, data: str | None = None

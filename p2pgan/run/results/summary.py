@@ -8,7 +8,6 @@ from typing import Any, Literal
 
 import msgspec
 import numpy as np
-import torch
 from torch import Tensor
 
 from p2pgan.config.run import partition_of
@@ -17,6 +16,7 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.mixing.averaging import consensus_of
 from p2pgan.record import schema
+from p2pgan.record._comparable import mean_uncertainty
 from p2pgan.record.history import RunHistory
 from p2pgan.record.recognition import recognition_statistics
 from p2pgan.record.rundir import RunDirectory
@@ -182,7 +182,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     node trains on, and `unheld_names` their names. `unusable` names the nodes whose generators
     collapsed or diverged. `sites` says how well each site's images are covered. `speed` splits the
     time by activity only in lockstep simulations. Only a user's task has `metrics`, which holds its
-    own by name.
+    own by name. `uncertainty` is that of the mean FID, from revision 8.
     """
     config = design.config
     real, everybody = design.score_real(), Ensemble.of(design, directory)
@@ -195,7 +195,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         RunHistory.of(directory) if directory.event_files() else RunHistory()
     )
     verdict = history.verdict(real_fid=real.fid if real.samples else None)
-    metrics = history._task_metrics()
+    metrics, unsure = history._task_metrics(), mean_uncertainty(history.counted().values())
     return {
         "run": directory.path.name,
         "algorithm": config.algorithm,
@@ -218,11 +218,12 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "unheld_names": [*_unheld(design).values()],
         "hostile": [node for node in design.nodes if node in design.attackers],
         "scores": after["scores"],
+        **({"uncertainty": msgspec.structs.asdict(unsure)} if unsure else {}),
         **({"metrics": metrics} if metrics else {}),
         "best": best,
         "sites": _sites(design, directory, best, failures),
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
-        "together": everybody.scores() if everybody else None,
+        "together": everybody.scores(_draws=unsure.draws if unsure else 1) if everybody else None,
         "quality": quality_summary(design, outcome.standing.quality, everybody),
         "privacy": _privacy(design, outcome),
         "guarantee": msgspec.to_builtins(in_directory(directory)),
@@ -285,27 +286,18 @@ class Ensemble:
         has_several = len(saved) > 1 and design.model.objective is None
         return cls(design, saved) if isinstance(design, Experiment) and has_several else None
 
-    def scores(self) -> dict[str, float]:
+    def scores(self, *, _draws: int = 1) -> dict[str, float]:
         """Scores the ensemble on `score.samples` images."""
-        images_KCHW = self._images(self.experiment.config.score.samples)
-        scores = self.experiment.scoring.score_images(images_KCHW)
+        scores = self.experiment.scoring._pool_scores(self._generators(), _draws)
         return {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
 
     def quality(self) -> dict[str, Any]:
         """Measures the ensemble's quality on `score.final_samples` images."""
-        images_KCHW = self._images(self.experiment.config.score.final_samples)
-        return asdict(self.experiment.scoring.yardstick.quality(images_KCHW))
+        return asdict(self.experiment.scoring._pool_quality(self._generators()))
 
-    def _images(self, samples: int) -> Tensor:
-        each, more = divmod(samples, len(self.saved))
-        parts = [
-            self.experiment.scoring.part_of_all(
-                load(path, self.experiment.model).generator, node, count
-            )
-            for index, (node, path) in enumerate(self.saved.items())
-            if (count := each + (index < more))
-        ]
-        return torch.cat(parts)
+    def _generators(self) -> dict[str, Tensor]:
+        model = self.experiment.model
+        return {node: load(path, model).generator for node, path in self.saved.items()}
 
 
 def _privacy(plan: RunPlan, outcome: Outcome) -> dict[str, float] | None:

@@ -23,7 +23,6 @@ from p2pgan.gan._moving_average import follow_round
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
-from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.mixing._newest import Versions
@@ -239,23 +238,11 @@ class Lockstep(Simulation):
     def score(self) -> None:
         nodes = self.experiment.nodes
         with self._timed("score_s"):
-            is_shared = self.experiment.scoring.shared_reference is not None
             own = [
                 self._score_generator(vector_P, nodes[index])
                 for vector_P, index in zip(self.cohort.scored, self.rank.own, strict=True)
             ]
-            figures = [[s.fid, s.ms, s.samples, s.fid_all] for s in own]
-            figures_NK = self.rank.gather(np.array(figures, dtype=np.float64))
-            metrics = {nodes[i]: s.metrics for i, s in zip(self.rank.own, own, strict=True)}
-            scores = {
-                node: Scores(
-                    fid, ms, int(samples), fid_all if is_shared else None, metrics=metrics.get(node)
-                )
-                for node, (fid, ms, samples, fid_all) in zip(
-                    nodes, figures_NK.tolist(), strict=True
-                )
-                if node not in self.experiment.attackers
-            }
+            scores = self._of_all_ranks(own)
             self.distances = self._distances()
             if self.experiment.config.score.discriminators:
                 self.recognition = self._recognition()

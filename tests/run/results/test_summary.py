@@ -165,7 +165,7 @@ def test_an_ensemble_consists_of_several_honest_peers(tmp_path, settings, saved,
     assert "".join(ensemble.saved if ensemble else "") == members
 
 
-def test_an_ensemble_shares_its_samples_evenly(tmp_path, monkeypatch):
+def test_an_ensemble_of_revision_7_shares_its_samples_evenly(tmp_path, monkeypatch):
     counts = {}
 
     def part(_, vector, node, count):
@@ -173,7 +173,7 @@ def test_an_ensemble_shares_its_samples_evenly(tmp_path, monkeypatch):
         return torch.zeros(count, 1, 8, 8)
 
     monkeypatch.setattr(Scoring, "part_of_all", part)
-    run = saved_by(tmp_path, dict.fromkeys("012", 1), score=ScoreConfig(samples=8))
+    run = saved_by(tmp_path, dict.fromkeys("012", 1), score=ScoreConfig(samples=8), revision=7)
     assert Ensemble.of(*run).scores()["samples"] == 8
     assert counts == {"0": 3, "1": 3, "2": 2}
 
