@@ -75,7 +75,20 @@ OWN_TO_A_PLAY: Final = ("wall",)
 OWN_TO_A_VERSION: Final = ("versions", "commit", "shards", "class_names", "real_fid")
 """The fields of the first record that depend on the version, or that some versions lack."""
 
-COMPUTED: Final = dict.fromkeys(("loss_d", "loss_g", "fid", "fid_all", "ms", "g", "d", "distances"))
+COMPUTED: Final = dict.fromkeys(
+    (
+        "loss_d",
+        "loss_g",
+        "fid",
+        "fid_all",
+        "ms",
+        "g",
+        "d",
+        "distances",
+        "uncertainty",
+        "initial_fid",
+    )
+)
 """The fields that are computed from the networks' weights."""
 
 ROUNDING: Final = 1e-5

@@ -338,8 +338,8 @@ def assert_close(one: list[dict[str, Any]], other: list[dict[str, Any]]) -> None
     """The same records in the same order, rounding apart."""
     assert len(one) == len(other)
     for a, b in zip(one, other, strict=True):
-        distances = a.pop("distances", {}), b.pop("distances", {})
-        assert distances[0] == pytest.approx(distances[1], rel=1e-3, abs=1e-6)
+        for table in ("distances", "uncertainty"):
+            assert a.pop(table, {}) == pytest.approx(b.pop(table, {}), rel=1e-3, abs=1e-6)
         numbers = [key for key, value in a.items() if isinstance(value, float)]
         assert {key: a[key] for key in numbers} == pytest.approx(
             {key: b[key] for key in numbers}, rel=1e-3, abs=1e-6
