@@ -13,8 +13,8 @@ PATIENTS_MIN: Final = 3
 """The fewest patients that those images must come from, where patients are known."""
 
 FEW_TESTS: Final = (
-    f"too few test images to judge a generator: that takes {TESTS_MIN}, "
-    f"and {PATIENTS_MIN} patients if images are grouped"
+    f"too few test images to judge a generator, which takes {TESTS_MIN} "
+    f"(of {PATIENTS_MIN} or more patients, where those are known)"
 )
 
 

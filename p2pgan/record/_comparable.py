@@ -1,14 +1,16 @@
-"""Whether the scores of a run's nodes can be ranked."""
+"""Whether the scores of a run's nodes can be ranked, and how uncertain they are."""
 
-from collections.abc import Collection, Mapping
-from typing import Final
+import math
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Final
 
-from p2pgan.config._uncertainty import Uncertainty
+from p2pgan.config._uncertainty import FEW_TESTS, Uncertainty, is_lower
 from p2pgan.record.schema import Agreed, Averaged, Record, RunStarted, Scores
 
 SAME_GENERATOR: Final = "all nodes hold the same generator"
 OWN_TESTS: Final = "each node scores on its own test images"
 OTHER_SAMPLES: Final = "the nodes score different numbers of samples"
+BY_CHANCE: Final = "no score stands apart from the others by more than its uncertainty"
 
 
 class Comparability:
@@ -45,11 +47,41 @@ class Comparability:
             OWN_TESTS: self._has_own_tests and not is_pooled,
             OTHER_SAMPLES: len({one.samples for one in scores.values()}) > 1,
         }
-        return ", and ".join([reason for reason, holds in reasons.items() if holds][:2])
+        if found := [reason for reason, holds in reasons.items() if holds]:
+            return ", and ".join(found[:2])
+        if lack_tests(scores.values()) and not is_pooled:
+            return FEW_TESTS
+        return "" if any(stand_apart(scores, of_all=is_pooled)) else BY_CHANCE
 
     def _are_alike(self, scores: Mapping[str, Scores]) -> bool:
         origins = {one.after and self._origins.get(node) for node, one in scores.items()}
         return len(origins) == 1 and None not in origins
+
+
+def stand_apart(scores: Mapping[str, Scores], *, of_all: bool = False) -> tuple[bool, bool]:
+    """Returns whether the lowest FID, and the highest, differ from all others beyond chance.
+
+    Scores without an uncertainty, such as losses and those of older runs, are taken as they are.
+    """
+    rated = []
+    for one in scores.values():
+        fid, unsure = one.fid_all if of_all else one.fid, one.uncertainty
+        if fid is not None and unsure is not None:
+            margin = unsure.margin_all if of_all else unsure.margin
+            rated.append((fid, math.inf if margin is None else margin))
+    if len(rated) < 2:
+        return True, True
+    rated.sort()
+    return (
+        all(is_lower(*rated[0], *other) for other in rated[1:]),
+        all(is_lower(*other, *rated[-1]) for other in rated[:-1]),
+    )
+
+
+def lack_tests(scores: Collection[Scores]) -> bool:
+    """Returns whether none of these scores rests on enough test images to judge a generator."""
+    unsure = mean_uncertainty(scores)
+    return unsure is not None and unsure.margin is None
 
 
 def mean_uncertainty(scores: Collection[Scores]) -> Uncertainty | None:
@@ -61,6 +93,31 @@ def mean_uncertainty(scores: Collection[Scores]) -> Uncertainty | None:
     if not each or len(each) < len(scores):
         return None
     names = ("margin", "of_samples", "of_tests", "margin_all")
-    columns = {name: [getattr(one, name) for one in each] for name in names}
-    means = {name: sum(row) / len(row) for name, row in columns.items() if None not in row}
+    means = {name: _mean(getattr(one, name) for one in each) for name in names}
     return Uncertainty(draws=min(one.draws for one in each), **means)
+
+
+def with_standing(
+    best: dict[str, Any] | None, last: Collection[Scores], *, all_sites: bool
+) -> dict[str, Any] | None:
+    """Adds `is_better` to the summary of the best checkpoint, if the `last` scores have margins.
+
+    It says whether that checkpoint's FID lies below the interval of their mean.
+    """
+    if best is None or (unsure := mean_uncertainty(last)) is None:
+        return best
+    of_all = all_sites and unsure.margin_all is not None  # as the checkpoints were chosen
+    fid = _mean(one.fid_all if of_all else one.fid for one in last)
+    margin = unsure.margin_all if of_all else unsure.margin
+    is_better = fid is not None and margin is not None and is_lower(best["fid"], 0, fid, margin)
+    return best | {"is_better": is_better}
+
+
+def initial_fid(scores: Collection[Scores]) -> float | None:
+    """Returns the nodes' mean FID before any training, or `None` if the scores do not say."""
+    return _mean(one.initial_fid for one in scores)
+
+
+def _mean(values: Iterable[float | None]) -> float | None:
+    known = [value for value in values if value is not None]
+    return sum(known) / len(known) if known else None

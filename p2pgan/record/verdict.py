@@ -7,8 +7,8 @@ from typing import Any, Final, Literal
 import msgspec
 import numpy as np
 
-from p2pgan.config._model_kind import model_kind
 from p2pgan.config.scorers import OF_SINGLE, scorer_of
+from p2pgan.record._skew import class_skew, minds_skew
 from p2pgan.record.schema import Shard
 from p2pgan.record.scores import Spread
 
@@ -97,12 +97,16 @@ class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
     fid: Spread | None = None
     """The latest scores of the nodes that count, as in `summary.json`."""
     ms: Spread | None = None
+    margin: float | None = None
+    """Half the width of the 95 % interval around the mean FID, if the scores have one."""
     first_fid: float | None = None
+    """The FID from which the trend starts: that before any training, if the log has it."""
     lowest_fid: float | None = None
     real_fid: float | None = None
     best: Ranked | None = None
     worst: Ranked | None = None
-    """The worst node. Nodes are ranked by their scores after about equally many iterations."""
+    """The worst node. Nodes are ranked by their scores after about equally many iterations. A node
+    is the best or the worst only if its score stands apart from all others."""
     unranked: str = ""
     """Why the nodes' scores cannot be ranked, in which case there is no best or worst node."""
 
@@ -111,28 +115,40 @@ class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.title}{detail}{f'; {self.remedy}' if self.remedy else ''}"
 
 
-def trend(fids: Sequence[float], real_fid: float | None = None) -> Trend:
+def trend(
+    fids: Sequence[float],
+    real_fid: float | None = None,
+    *,
+    initial: float | None = None,
+    margin: float = 0.0,
+) -> Trend:
     """Classifies a series of FIDs as `learning`, `plateau`, `worse`, `diverged` and so on.
 
-    `fids` are in training order and about evenly spaced. `real_fid` is the FID of real images,
-    which serves as a baseline.
+    Args:
+        fids: in training order, and about evenly spaced.
+        real_fid: the FID of real images, which serves as a baseline.
+        initial: the FID before any training. Without it, the first of `fids` stands in.
+        margin: the uncertainty of the last FID, within which it is neither better nor worse.
     """
     if fids and not math.isfinite(fids[-1]):
         return "diverged"
     fids = [fid for fid in fids if math.isfinite(fid)]
-    if len(fids) < 2:
+    if len(fids) < (2 if initial is None else 1):
         return "unknown"
-    first, best, last = fids[0], min(fids), fids[-1]
-    if last > best * (1 + 2 * NOISE) and last > (first + best) / 2:  # half of the gain is lost
+    first, last = fids[0] if initial is None else initial, fids[-1]
+    best = min(first, *fids)
+    has_lost_half = last > (min(first, fids[0]) + best) / 2  # of the gain since the first score
+    if last > max(best * (1 + 2 * NOISE), best + margin) and has_lost_half:
         return "worse"
-    if last > first * (1 - NOISE):
+    if last > min(first * (1 - NOISE), first - margin):
         return "plateau" if real_fid and last < NEAR_REAL * real_fid else "flat"
     later = fids[len(fids) // 3 :]
     half = len(later) // 2
     is_level = half > 1 and sum(later[-half:]) > sum(later[:half]) * (1 - NOISE / 2)
-    if not is_level:
+    was_level = len(fids) > 1 and last > fids[0] * (1 - NOISE)
+    if not (is_level or was_level):
         return "learning"
-    return "far" if real_fid and last > FAR_FROM_REAL * real_fid else "plateau"
+    return "far" if real_fid and last - margin > FAR_FROM_REAL * real_fid else "plateau"
 
 
 def trend_text(tendency: Trend, *, is_over: bool, has_sound: bool) -> str:
@@ -160,14 +176,21 @@ def in_steps(curve: Sequence[tuple[int, float]]) -> list[float]:
     return [first, *(sum(fids) / len(fids) for fids in steps.values()), last]
 
 
-def judged(fids: Sequence[float], real_fid: float | None, *, is_over: bool) -> tuple[Trend, str]:
+def judged(
+    fids: Sequence[float],
+    real_fid: float | None,
+    *,
+    is_over: bool,
+    initial: float | None = None,
+    margin: float = 0.0,
+) -> tuple[Trend, str]:
     """Returns the trend of a series of FIDs, and its rating: `good`, `warn`, `bad` or empty.
 
     Unlike `trend`, it marks a run that has ended (`is_over`) as `far` or `failed` if its last FID
     is many times `real_fid`, the FID of real images, even if the FID was still falling.
     """
-    tendency = trend(fids, real_fid)
-    ratio = fids[-1] / real_fid if fids and real_fid else 0
+    tendency = trend(fids, real_fid, initial=initial, margin=margin)
+    ratio = (fids[-1] - margin) / real_fid if fids and real_fid else 0
     if is_over and ratio > _FAILED and tendency not in ("diverged", "unknown"):
         tendency = "failed"
     elif ratio > FAR_FROM_REAL and tendency == "learning":
@@ -187,8 +210,7 @@ def remedy(
             "try a lower `train.learning_rate`; `p2pgan sample --checkpoint best` uses any earlier "
             "good networks"
         )
-    is_plain_gan = model_kind(str(settings.get("model"))).family in ("dense", "convolutional")
-    can_swap = is_plain_gan and scorer_of(settings) not in OF_SINGLE
+    can_swap = minds_skew(str(settings.get("model"))) and scorer_of(settings) not in OF_SINGLE
     if can_swap and settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
         return SWAP_HINT
     length = "--minutes" if settings.get("minutes") else "--iterations"
@@ -208,10 +230,4 @@ def are_uneven(shards: Iterable[Shard]) -> bool:
     sizes = [shard.images for shard in shards if shard.images and not shard.is_private]
     counts_NC = np.array([shard.classes for shard in shards if shard.classes], dtype=float).clip(0)
     is_sized = max(sizes, default=0) > UNEVEN_SIZE * min(sizes, default=0)
-    if is_sized or not (total := counts_NC.sum()):
-        return is_sized
-    # Total variation between each node's class mix and the overall mix, minus that of a random
-    # split.
-    even_NC = np.outer(counts_NC.sum(1), counts_NC.sum(0)) / total
-    chance_NC = np.sqrt(2 / np.pi * even_NC)  # about the mean deviation of a Poisson count
-    return bool((abs(counts_NC - even_NC) - chance_NC).sum() / (2 * total) > UNEVEN_SHARE)
+    return is_sized or class_skew(counts_NC) > UNEVEN_SHARE

@@ -92,3 +92,29 @@ def test_a_time_limit_that_is_too_short_names_one_that_suffices():
     assert too_short(2, 100, done=200) == []
     assert too_short(2, 100)[0].endswith("`--minutes 6`, or a smaller `--size`")
     assert too_short(2, 100, done=100, other_s=30)[0].endswith("`--minutes 5`")
+
+
+@pytest.mark.parametrize(
+    ("fids", "without", "tendency"),
+    [
+        ([40.0], "unknown", "learning"),
+        ([40.0, 41.0], "flat", "plateau"),
+        ([90.0, 88.0, 91.0], "flat", "far"),
+        ([40.0, 20.0], "learning", "learning"),
+        ([20.0, 200.0], "worse", "worse"),
+        ([3000.0, 1950.0], "learning", "flat"),
+        ([3000.0, 2600.0], "learning", "worse"),
+    ],
+)
+def test_a_trend_starts_from_the_untrained_generator(fids, without, tendency):
+    assert trend(fids, 10.0) == without
+    assert trend(fids, 10.0, initial=2000.0) == tendency
+
+
+def test_nothing_is_better_or_worse_within_the_margin():
+    assert trend([20.0, 30.0], initial=2000.0, margin=9.0) == "worse"
+    assert trend([20.0, 30.0], initial=2000.0, margin=11.0) == "plateau"
+    assert trend([20.0], initial=30.0, margin=9.0) == "learning"
+    assert trend([20.0], initial=30.0, margin=11.0) == "flat"
+    assert judged([500.0, 110.0], 10.0, is_over=True)[0] == "failed"
+    assert judged([500.0, 110.0], 10.0, is_over=True, margin=20.0)[0] == "far"

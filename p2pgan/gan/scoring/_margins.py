@@ -85,10 +85,11 @@ class KnownReference(Reference):
         return _Factors.of(self.features_MF)
 
     def margin(self, influences_M: Tensor) -> float | None:
-        """Returns the margin of a mean over these test images; `None` if they are too few."""
+        """Returns the margin of a mean over these test images; `None` if the run has too few."""
         labels_M, patients_M = (np.unique(one, return_inverse=True)[1] for one in self.origins[:2])
         patients = int(patients_M.max()) + 1
-        if self.samples < TESTS_MIN or patients < PATIENTS_MIN:
+        is_few = round(self.samples / self.origins.share) < TESTS_MIN
+        if is_few or patients < min(PATIENTS_MIN, self.samples):
             return None
         values_M = (influences_M - influences_M.mean()).numpy()
         # The class shares are those of all test images, so they vary only as much as theirs.

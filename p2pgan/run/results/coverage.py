@@ -9,6 +9,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.config._uncertainty import TESTS_MIN
 from p2pgan.gan.scoring.quality import Manifold
 from p2pgan.gan.scoring.scores import activations
 from p2pgan.pixels import to_float
@@ -17,7 +18,7 @@ from p2pgan.run.images import site_names
 from p2pgan.seeds import EVERYONE
 
 _TESTS_MAX: Final = 600
-"""Maximum number of test images of all sites. Each site gets its share, and at least two."""
+"""Maximum number of test images of all sites. Each site gets its share, and enough to judge it."""
 
 
 def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]:
@@ -27,6 +28,7 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
     near as their third-nearest test image (Naeem et al. 2020). `real_coverage` is the same with
     training images in place of generated ones. `share` is the fraction of generated images whose
     nearest test image is from this site, and `due` is the site's fraction of all training images.
+    From revision 8, `tests` is the number of test images behind a row.
     """
     scoring, count = plan.scoring, plan.config.score.samples
 
@@ -34,7 +36,9 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
         return activations(scoring.scorer, images)[1]
 
     step = -(-len(plan.dataset.test_images) // _TESTS_MAX)
-    chosen = {node: tests[:: min(step, len(tests) // 2)] for node, tests in plan.tests.items()}
+    is_counted = plan.config.revision > 7
+    least = TESTS_MIN if is_counted else 2
+    chosen = {node: own[:: min(step, len(own) // least) or 1] for node, own in plan.tests.items()}
     tests = {
         node: Manifold.of(features(torch.from_numpy(to_float(plan.dataset.test_images[places]))))
         for node, places in chosen.items()
@@ -52,6 +56,7 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
             "share": float(share),
             "coverage": _covered(own, generated_KF),
             "real_coverage": _covered(own, real_KF),
+            **({"tests": len(own.centers_MF)} if is_counted else {}),
         }
         for (node, own), share in zip(tests.items(), shares, strict=True)
     ]

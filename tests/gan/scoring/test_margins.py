@@ -65,7 +65,7 @@ def test_about_95_of_100_intervals_cover_the_mean(kind):
             real = known(0.8 * normal(rng, 20)[patients] + 0.6 * tests, patients)
         if kind == "class shares":
             labels = np.arange(120) % 2
-            real = known(tests + 4 * torch.from_numpy(labels)[:, None], labels=labels, share=0.0)
+            real = known(tests + 4 * torch.from_numpy(labels)[:, None], labels=labels, share=1e-6)
         fids.append(real.distance(made))
         widths.append(joined(*margins(real, [made], 0)))
     assert 0.9 <= np.mean(abs(np.array(fids) - np.mean(fids)) <= widths) <= 0.99
@@ -83,6 +83,7 @@ def test_too_few_test_images_or_patients_give_no_margin():
     rng = np.random.default_rng(0)
     made, tests = [normal(rng, 2)], normal(rng, TESTS_MIN)
     assert margins(known(tests), made, 10)[1] > 0
+    assert margins(known(tests[:2], share=0.1), made, 10)[1] > 0  # `score.samples` took only two
     for real in (known(tests[1:]), Reference.of(tests[1:]), known(tests, np.arange(20) % 2)):
         assert joined(*margins(real, made, 10)) is None
 
