@@ -16,6 +16,7 @@ from p2pgan.cli.terminal import print_json, print_whole
 from p2pgan.config._metrics import main_metric, shown_metrics
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._sites import dataset_text, names_by_node
+from p2pgan.config._uncertainty import FEW_TESTS, TESTS_MIN
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import (
     DINO,
@@ -45,7 +46,7 @@ from p2pgan.run.compatibility import conflicts
 from p2pgan.run.plan import DISTANCE
 from p2pgan.run.results.saved import Run
 from p2pgan.run.resume import stored_config
-from p2pgan.text.wording import bytes_text, count_text, duration_text, printable
+from p2pgan.text.wording import bytes_text, count_text, duration_text, names_text, printable
 
 QUALITY_TITLES = {
     "fid": "FID (lower is better)",
@@ -61,6 +62,8 @@ QUALITY_TITLES = {
 NEED_CLASSES: Final = ("ms", "classes", "class_kl", "sure")
 """Metrics that are meaningless if the scorer does not classify images."""
 
+
+_MORE_TESTS: Final = "a larger `site.test_share` holds out more"
 
 _LISTED_NODES: Final = 16
 """The most nodes whose iterations are listed one by one."""
@@ -84,9 +87,14 @@ def print_results(
     for line in (*_settings_lines(summary), *_iterations_lines(summary, directory)):
         print_line(console, line)
     console.print()
-    if summary["scores"]:
+    lacks_tests = _lacks_tests(summary)
+    if lacks_tests:
+        for line in (f"no scores: {FEW_TESTS}; {_MORE_TESTS}", *_unheld_lines(summary)):
+            print_line(console, line)
+    elif summary["scores"]:
         console.print(_scores_table(summary))
         for line in (
+            *_margin_lines(summary),
             *_together_lines(summary["together"], summary["scorer"]),
             *_apart_lines(summary, directory),
             *_unheld_lines(summary),
@@ -99,11 +107,11 @@ def print_results(
             print_line(console, line)
     else:
         print_line(console, "not scored: the run ended before the first scores were due")
-    if summary.get("sites"):
+    if summary.get("sites") and not lacks_tests:
         _print_sites(summary["sites"])
     for line in summary.get("warnings", ()):
         print_line(console, f"warning: {line}")
-    if summary["quality"]:
+    if summary["quality"] and not lacks_tests:
         _print_quality(console, summary["quality"], summary["scorer"])
     for line in _privacy_lines(summary):
         print_line(console, line)
@@ -154,6 +162,30 @@ def _iterations_lines(summary: Mapping[str, Any], directory: RunDirectory) -> li
     return [f"iterations by node: {each}"]
 
 
+def _lacks_tests(summary: Mapping[str, Any]) -> bool:
+    unsure = summary.get("uncertainty")
+    return unsure is not None and unsure["margin"] is None and unsure["margin_all"] is None
+
+
+def _margin_lines(summary: Mapping[str, Any]) -> list[str]:
+    """Returns a line with the 95 % interval of each final FID, if the scores have one."""
+    if not (unsure := summary.get("uncertainty")):
+        return []
+    scores, lines = summary["scores"], [f"FID on own test images: {FEW_TESTS}"]
+    if unsure["margin"] is not None:
+        sources = f"± {unsure['of_tests']:.2f} from the test images"
+        sources += f", ± {unsure['of_samples']:.2f} from the samples"
+        lines = [f"{_interval_text(scores['fid']['mean'], unsure['margin'])}: {sources}"]
+    if unsure["margin_all"] is not None and "fid_all" in scores:
+        interval = _interval_text(scores["fid_all"]["mean"], unsure["margin_all"])
+        lines.append(f"{interval}, on the test images of all nodes")
+    return lines
+
+
+def _interval_text(fid: float | None, margin: float) -> str:
+    return f"FID {fixed_text(fid, '{:.2f}')} ± {margin:.2f} with 95 % confidence"
+
+
 def _print_sites(sites: Sequence[Mapping[str, Any]]) -> None:
     heads = {
         "due": "of the images",
@@ -162,8 +194,19 @@ def _print_sites(sites: Sequence[Mapping[str, Any]]) -> None:
         "real_coverage": "covered by real images",
     }
     typer.echo()
-    rows = ([printable(row["name"]), *(f"{row[key]:.0%}" for key in heads)] for row in sites)
-    _print(["site", *heads.values()], rows)
+    small = [row for row in sites if row.get("tests", TESTS_MIN) < TESTS_MIN]
+    rows = [
+        [printable(row["name"]), *(f"{row[key]:.0%}" for key in heads)]
+        for row in sites
+        if row not in small
+    ]
+    if rows:
+        _print(["site", *heads.values()], rows)
+    if small:
+        names = names_text([row["name"] for row in small]) if rows else "any site"
+        typer.echo(
+            f"too few test images to say how well the generator covers {names}; {_MORE_TESTS}"
+        )
 
 
 def _print_quality(console: Console, quality: Mapping[str, Any], scorer: str) -> None:
@@ -173,8 +216,28 @@ def _print_quality(console: Console, quality: Mapping[str, Any], scorer: str) ->
     titles = {name: title for name, title in QUALITY_TITLES.items() if says(name, scorer)}
     console.print(_spread_table(titles, quality, quality["real"], "{:.3f}"))
     shares = [least_share_text(quality)] if says("classes", scorer) else []
-    for line in (*shares, *_together_lines(quality.get("together"), scorer)):
+    for line in (
+        *_trust_lines(quality),
+        *shares,
+        *_together_lines(quality.get("together"), scorer),
+    ):
         print_line(console, line)
+
+
+def _trust_lines(quality: Mapping[str, Any]) -> list[str]:
+    """Returns lines on what limits the trust in a final FID: its interval, and copies."""
+    margin, copies, limit = (
+        quality.get(name, {}).get("mean") for name in ("margin", "copies", "copies_limit")
+    )
+    lines = []
+    if margin is not None and math.isfinite(margin):
+        lines.append(_interval_text(quality["fid"]["mean"], margin))
+    if copies is not None and math.isfinite(copies):
+        how = "more than" if copies > limit else "within what"
+        lines.append(
+            f"copies of training images: {copies:.1%} of the samples, {how} chance explains"
+        )
+    return lines
 
 
 def says(figure: str, scorer: str) -> bool:
@@ -220,9 +283,12 @@ def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str
 def _best_lines(summary: Mapping[str, Any]) -> list[str]:
     """Returns a line with the score and path of the run's best networks, if there are any.
 
-    Scores are not private, so a private run does not recommend the networks that they choose.
+    Scores are not private, so a private run does not recommend the networks that they choose. Nor
+    are networks named whose score lies within the uncertainty of the final one.
     """
     if not (best := summary.get("best")) or summary["privacy"] is not None:
+        return []
+    if not best.get("is_better", True):
         return []
     iterations = count_text(best["iterations"], "iteration")
     main = shown_metrics(summary["scorer"], summary.get("metrics"))["fid"]
@@ -241,7 +307,8 @@ def _verdict_lines(summary: Mapping[str, Any]) -> list[str]:
 def _apart_lines(summary: Mapping[str, Any], directory: RunDirectory) -> list[str]:
     """Returns a line of advice if each node's generator has learned little beyond its own data."""
     together, each = (summary["together"] or {}).get("fid"), summary["scores"]["fid"]["mean"]
-    is_apart = None not in (together, each) and together < APART * each
+    margin = summary.get("uncertainty", {}).get("margin") or 0.0
+    is_apart = None not in (together, each) and together < min(APART * each, each - margin)
     if not is_apart or not summary["traffic"]["messages"] or summary["algorithm"] in FOR_UNEVEN:
         return []
     if summary["algorithm"] == "gossip-sites" or summary.get("verdict", {}).get("remedy"):
@@ -430,9 +497,16 @@ def _scores(document: Mapping[str, Any]) -> None:
     scorer, nodes = document["scorer"], document["nodes"]
     metrics = list(metrics_of(scorer))
     rows = [*nodes.items(), *_statistics(document["scores"], metrics)]
+    unsure = [row["uncertainty"]["margin"] for row in nodes.values() if "uncertainty" in row]
+    if unsure and not any(unsure):
+        typer.echo(f"no scores: {FEW_TESTS}")
+        return
+    margins, mean = [*filter(None, unsure)], document["scores"]["fid"]["mean"]
+    intervals = [_interval_text(mean, fmean(margins))] if margins else []
     _print(
         ["node", *(titles_of(scorer)[name] for name in metrics)],
         ([title, *(_form(scorer).format(row[name]) for name in metrics)] for title, row in rows),
+        *intervals,
         f"{rows[0][1]['samples']} {samples_of(scorer)}"
         + (f" per generator, scored by `{scorer}`" if scorer in SCORERS else ""),
     )
@@ -469,6 +543,9 @@ def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:
 
 def _quality(document: Mapping[str, Any]) -> None:
     scorer, summary = document["scorer"], document["quality"]
+    if document.get("lacks_tests"):
+        typer.echo(f"no scores: {FEW_TESTS}")
+        return
     metrics = [name for name in QUALITY_FIGURES if says(name, scorer)]
     rows = [
         *document["nodes"].items(),
@@ -478,6 +555,7 @@ def _quality(document: Mapping[str, Any]) -> None:
     _print(
         ["node", *metrics],
         ([title, *(fixed_text(row[name], "{:.3f}") for name in metrics)] for title, row in rows),
+        *_trust_lines(summary),
         f"{quality_head(summary)}, scored by `{scorer}`",
     )
 

@@ -1,5 +1,6 @@
 """Evaluates saved generators for `p2pgan score` and `Run`, in the format that `--json` prints."""
 
+import math
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -58,7 +59,9 @@ def quality_document(run: Run, samples: int | None, data: str | None) -> Documen
     """Returns the quality metrics of every saved generator."""
     measured, summary = run.quality(data_dir(), samples, data)
     by_node = {node: asdict(quality) for node, quality in measured.items()}
-    return {"scorer": run.config.scorer, "quality": summary, "nodes": by_node}
+    document = {"scorer": run.config.scorer, "quality": summary, "nodes": by_node}
+    is_unsure = all(math.isfinite(one.fid) and math.isnan(one.margin) for one in measured.values())
+    return document | ({"lacks_tests": True} if is_unsure and run.config.revision > 7 else {})
 
 
 def check_samples(samples: object) -> None:

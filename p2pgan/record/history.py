@@ -12,7 +12,13 @@ from msgspec.structs import asdict, replace
 from p2pgan.config._metrics import shown_metrics
 from p2pgan.config.scorers import scorer_of
 from p2pgan.record import schema, verdict
-from p2pgan.record._comparable import Comparability
+from p2pgan.record._comparable import (
+    Comparability,
+    initial_fid,
+    lack_tests,
+    mean_uncertainty,
+    stand_apart,
+)
 from p2pgan.record._young import is_young
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
@@ -31,6 +37,8 @@ from p2pgan.types import COORDINATOR
 
 _SERIES_MAX: Final = 100
 """The most scores kept per node for the trend. Above it, every second score is dropped."""
+
+_FEW_TESTS: Final = "Too few test images to say"
 
 
 class RunHistory:
@@ -226,7 +234,12 @@ class RunHistory:
         fids, has_diverged = self._mean_course(sound, last), bool(self.diverged - self.hostile)
         course = [*fids, math.nan] if has_diverged else fids
         floor = real_fid and real_fid * verdict.LEEWAY.get(scorer_of(self.settings), 1)
-        trend, tone = verdict.judged(course, floor, is_over=standing != "running")
+        initial, unsure = initial_fid(last.values()), mean_uncertainty(last.values())
+        margin = unsure.margin if unsure else None
+        trend, tone = verdict.judged(
+            course, floor, is_over=standing != "running", initial=initial, margin=margin or 0.0
+        )
+        fids = [initial, *fids] if fids and initial is not None else fids
         if (
             trend == "failed" and standing != "finished"
         ):  # the remaining iterations might have helped
@@ -239,12 +252,14 @@ class RunHistory:
             trend, tone, title = "unknown", "", verdict.VERDICTS["unknown"][0]
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))
         main = shown_metrics(scorer_of(self.settings), self._task_metrics())["fid"]
-        detail = f"{main.title} {way}"
+        detail = f"{main.title} {way}" + (f" ± {figure_text(margin)}" if margin else "")
         has_floor = real_fid is not None and math.isfinite(real_fid)
         detail += f"; real images score {figure_text(real_fid)}" if has_floor else ""
         if last and not any(scores.samples for scores in last.values()):
             trend, tone, title, has_diverged, fids = "unknown", "", "No networks trained", False, []
-        unranked = self.comparability.obstacle(last)
+        if lack_tests(last.values()) and not has_diverged:
+            trend, tone, title, fids, is_noise = "unknown", "", _FEW_TESTS, [], False
+        unranked, (has_best, has_worst) = self.comparability.obstacle(last), stand_apart(last)
         ranked, advice = [] if unranked else self._ranked(sound, last), ""
         if tone in ("warn", "bad") or (is_noise and standing != "running"):
             shards = self.shards()[1].values()
@@ -260,11 +275,12 @@ class RunHistory:
             remedy=advice,
             fid=spread([scores.fid for scores in last.values()]) if last else None,
             ms=spread([scores.ms for scores in last.values()]) if last else None,
+            margin=margin,
             first_fid=fids[0] if len(fids) > 1 else None,
             lowest_fid=min(fids, default=None),
             real_fid=real_fid,
-            best=ranked[0] if len(ranked) > 1 else None,
-            worst=ranked[-1] if len(ranked) > 1 else None,
+            best=ranked[0] if len(ranked) > 1 and has_best else None,
+            worst=ranked[-1] if len(ranked) > 1 and has_worst else None,
             unranked=unranked,
         )
 

@@ -109,7 +109,8 @@ def test_without_a_node_the_best_is_taken(run: Path, tmp_path: Path) -> None:
     nodes = {node.node: node.fid for node in summarise(RunDirectory(run)).nodes}
     best = min(nodes, key=lambda node: nodes[node] or 0)
     text = output("sample", run, "--count", 3, "--out", tmp_path / "best.npy")
-    assert text.startswith(f"3 images of node {best}, the best of 2 (FID ")
+    assert text.startswith(f"3 images of node {best}, one of 2 (FID ")
+    assert "by more than its uncertainty" in text
     output("sample", run, "--count", 3, "--node", best, "--out", tmp_path / "named.npy")
     assert (tmp_path / "best.npy").read_bytes() == (tmp_path / "named.npy").read_bytes()
 
@@ -176,6 +177,7 @@ def test_scores_are_a_row_per_node(run: Path) -> None:
     lines = output("score", run).splitlines()
     assert lines[0].split() == ["node", "FID", "MS"]
     assert [line.split()[0] for line in lines[1:5]] == ["0", "1", "mean", "std"]
+    assert re.fullmatch(r"FID [\d.]+ ± [\d.]+ with 95 % confidence", lines[-2])
     assert lines[-1] == "50 samples per generator, scored by `digits`"
 
 

@@ -91,7 +91,7 @@ def test_a_run_without_networks_has_curves():
 @pytest.mark.slow
 def test_a_run_of_images_in_memory_is_scored_with_a_file_of_them(tmp_path):
     images = pixels(seed=41)
-    path = p2pgan.simulate(nodes=2, data=images, **QUICK).path
+    path = p2pgan.simulate(nodes=2, data=images, site={"test_share": 0.4}, **QUICK).path
     gc.collect()
     assert "--data" in str(CliRunner().invoke(app, f"score {path}").exception)
     np.save(tmp_path / "images.npy", images)

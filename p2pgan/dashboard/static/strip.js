@@ -52,16 +52,21 @@ export class Strip {
     const name = troubles.dead ? "Worst living node" : "Worst node";
     if (is_shared) return { name: "Generator", big: ["Shared"], note: ["all nodes use the coordinator's generator"] };
     if (unranked) return { name: "Nodes", big: ["Not ranked"], note: [unranked] };
+    if (best && !worst) return { name, big: ["None"], note: ["best: ", ...this._named(best)] };
     if (!worst) {
       const unscored = trend === "diverged" ? "no node has a finite score" : "no scores to compare";
       return { name, big: ["–"], note: [fid === null ? unscored : "only one node has a score"] };
     }
-    if (worst.fid < NOISE * best.fid) return { name, big: ["None"], note: ["the scores differ only by sampling noise"] };
+    if (best && worst.fid < NOISE * best.fid) return { name, big: ["None"], note: ["the scores differ only by sampling noise"] };
     return {
       name: trend === "diverged" ? "Worst of the other nodes" : name,
       big: [nodeButton(this.page, worst.id, this.page.run.titleOf(worst.id)), element("small", {}, titled(` FID ${number(worst.fid)}`))],
-      note: ["best: ", nodeButton(this.page, best.id, this.page.run.called(best.id)), titled(`, FID ${number(best.fid)}`)],
+      note: best ? ["best: ", ...this._named(best)] : ["no other node is clearly the best"],
     };
+  }
+
+  _named({ id, fid }) {
+    return [nodeButton(this.page, id, this.page.run.called(id)), titled(`, FID ${number(fid)}`)];
   }
 
   _troubles() {

@@ -13,6 +13,7 @@ from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.inspect._named import site_names
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.attacks import attackers
+from p2pgan.record._comparable import stand_apart
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import skimmed
 from p2pgan.record.schema import Scores
@@ -110,6 +111,8 @@ def taken(run: Run, node: str | None) -> ChosenNode:
         return ChosenNode(best, among, None, None, 0, scorer, best_at=at, _site=site)
     fid, fid_all = score.fid, score.fid_all
     why = history.comparability.obstacle(finite, of_all=True)
+    if not (why or stand_apart(finite, of_all=all(one.fid_all for one in finite.values()))[0]):
+        why = "others score as well, within the uncertainty"
     return ChosenNode(best, among, fid, score.ms, score.samples, scorer, fid_all, at, site, why)
 
 

@@ -16,7 +16,7 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.mixing.averaging import consensus_of
 from p2pgan.record import schema
-from p2pgan.record._comparable import mean_uncertainty
+from p2pgan.record._comparable import mean_uncertainty, with_standing
 from p2pgan.record.history import RunHistory
 from p2pgan.record.recognition import recognition_statistics
 from p2pgan.record.rundir import RunDirectory
@@ -220,7 +220,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "scores": after["scores"],
         **({"uncertainty": msgspec.structs.asdict(unsure)} if unsure else {}),
         **({"metrics": metrics} if metrics else {}),
-        "best": best,
+        "best": with_standing(best, history.counted().values(), all_sites=config.score.all_sites),
         "sites": _sites(design, directory, best, failures),
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
         "together": everybody.scores(_draws=unsure.draws if unsure else 1) if everybody else None,
