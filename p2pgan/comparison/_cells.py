@@ -36,6 +36,7 @@ def named_settings(comparison: GridResults) -> list[str]:
 def metric_text(group: Group, figure: str, put: Callable[[float], str] = number_text) -> str:
     """Formats a metric's median and range over seeds, and notes diverged or missing runs."""
     put = bytes_text if figure == "traffic.bytes_per_node" else put
+    put = share_text if "copies" in figure else put
     median = group.median(figure)
     is_single = group.nodes == 1 or (
         # Such algorithms still have several discriminators, with a distance if they are alike.
@@ -66,6 +67,10 @@ def counted(group: Group, figure: str) -> str:
         if count and group.whole:
             parts.append(f"{count} {words}")
     return ", ".join(parts)
+
+
+def share_text(share: float) -> str:
+    return f"{share:.1%}"
 
 
 def median_text(median: Median, put: Callable[[float], str]) -> str:

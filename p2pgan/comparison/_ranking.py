@@ -4,14 +4,16 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from p2pgan.comparison._cells import aligned_table, has_costs, median_text, metric_text
+from p2pgan.comparison._cells import aligned_table, has_costs, median_text, metric_text, share_text
+from p2pgan.comparison._contests import COPIES, flaw_of, lacks_tests
+from p2pgan.comparison._pooling import ALONE, is_pool, with_pools
 from p2pgan.comparison.panels import samples_of
 from p2pgan.comparison.read import GridResults, Group, median_of
 from p2pgan.comparison.tables import REAL, varied_texts
 from p2pgan.text.escaping import markdown_code, markdown_text
 from p2pgan.text.wording import bytes_text, figure_text, number_text
 
-_ALONE, _POOLED = "standalone", "centralised"
+_CENTRAL: Final = "centralised"
 
 
 class _Column(NamedTuple):
@@ -19,48 +21,34 @@ class _Column(NamedTuple):
     path: str
     """The metric of a run; `{}` stands for the kind of its final scores."""
     put: Callable[[float], str]
-    together: str = ""
-    """The metric of the mixed samples of all nodes, if it is another."""
     real: str = ""
     """The metric of real images; `{}` stands for `quality.` or nothing."""
 
 
-_FID: Final = _Column("FID", "{}.fid.mean", number_text, "{}together.fid", "{}real.fid")
-_COLUMNS: Final = (
+_FID: Final = _Column("FID", "{}.fid.mean", number_text, "{}real.fid")
+_OF_TESTS: Final = (
     _FID,
-    _Column("recall", "quality.recall.mean", "{:.2f}".format, "{}together.recall", "{}real.recall"),
-    _Column(
-        "usefulness",
-        "usefulness.samples",
-        "{:.1%}".format,
-        "usefulness.together",
-        "usefulness.real",
-    ),
+    _Column("copies", COPIES, share_text, "{}real.copies"),
+    _Column("recall", "quality.recall.mean", "{:.2f}".format, "{}real.recall"),
+    _Column("usefulness", "usefulness.samples", share_text, "usefulness.real"),
+)
+"""The columns that need test images."""
+
+_COSTS: Final = (
     _Column("iterations", "iterations", "{:,.0f}".format),
     _Column("processor seconds", "speed.processor_s", figure_text),
     _Column("sent per node", "traffic.bytes_per_node", bytes_text),
 )
 
 
-class _Way(NamedTuple):
-    """A row of the table: a group of runs, or the mixed samples of its nodes."""
-
-    group: Group
-    is_mixed: bool = False
-
-    @property
-    def name(self) -> str:
-        mark = ", samples mixed" if self.is_mixed else " (default)" if self.group.is_default else ""
-        return markdown_text(self.group.name) + mark
-
-
 def ranking_text(comparison: GridResults) -> str:
     """Returns the ranking of a comparison's GANs in Markdown; empty if it has no costs to show."""
     if not has_costs(comparison) or comparison.scorer:
         return ""
-    table = _Ranking(comparison)
+    table = _Ranking(with_pools(comparison))
     notes = "\n".join(f"- {note}" for note in table.notes())
-    return "\n\n".join(["## The best first", aligned_table(table.header(), table.rows()), notes])
+    title = "## Costs" if lacks_tests(comparison) else "## The lowest FID first"
+    return "\n\n".join([title, aligned_table(table.header(), table.rows()), notes])
 
 
 class _Ranking:
@@ -69,10 +57,10 @@ class _Ranking:
         self._prefix = "quality." if comparison.judged == "quality" else ""
         self._keys = [key for key in comparison.manifest.vary if key != "model"]
         self._has_nodes = len({*comparison.axis("nodes")} - {1}) > 1
-        ways = [_Way(group) for group in self._groups]
-        self._columns = [one for one in _COLUMNS if self._path(ways[0], one) in comparison.figures]
-        alone = [_Way(group, is_mixed=True) for group in self._groups if group.algorithm == _ALONE]
-        self._ways = sorted([*ways, *(w for w in alone if self._fid(w) < math.inf)], key=self._fid)
+        self._is_judged = not lacks_tests(comparison)
+        columns = (*_OF_TESTS, *_COSTS) if self._is_judged else _COSTS
+        self._columns = [one for one in columns if self._path(one) in comparison.figures]
+        self._ways = sorted(self._groups, key=self._place) if self._is_judged else self._groups
 
     def header(self) -> list[str]:
         axes = [*["nodes"] * self._has_nodes, *(f"`{key}`" for key in self._keys)]
@@ -80,11 +68,13 @@ class _Ranking:
 
     def rows(self) -> list[list[str]]:
         rows = []
-        for way in self._ways:
-            group = way.group
+        for group in self._ways:
             axes = [*[str(group.nodes)] * self._has_nodes, *varied_texts(group.vary, self._keys)]
-            cells = [self._text(way, column) for column in self._columns]
-            rows.append([way.name, *axes, _model_of(group), *cells])
+            cells = [self._text(group, column) for column in self._columns]
+            name = markdown_text(group.name) + " (default)" * group.is_default
+            if group.diverged and not self._is_judged:  # no column of scores says so
+                name += f", {group.diverged} diverged"
+            rows.append([name, *axes, _model_of(group), *cells])
         blank, tested = [""] * (self._has_nodes + len(self._keys)), self._tested_alike()
         for groups in tested:
             models = ", ".join(dict.fromkeys(map(_model_of, groups)))
@@ -97,11 +87,15 @@ class _Ranking:
         comparison, titles = self._comparison, [column.title for column in self._columns]
         scorers = {row.settings["scorer"] for row in comparison.rows if "scorer" in row.settings}
         tests = "the test images of all nodes" if self._prefix else "test images"
-        yield (
-            f"FID (lower is better) compares {samples_of(comparison, at_end=True)} of a node's "
-            f"generator with {tests}, by the features of "
-            f"{' or '.join(map(markdown_code, sorted(scorers)))}. It is the mean over the nodes."
-        )
+        if self._is_judged:
+            yield (
+                f"FID (lower is better) compares {samples_of(comparison, at_end=True)} of a node's "
+                f"generator with {tests}, by the features of "
+                f"{' or '.join(map(markdown_code, sorted(scorers)))}. "
+                "It is the mean over the nodes."
+            )
+        if self._is_judged and any(flaw_of(group) == "copies" for group in self._groups):
+            yield "A way that copies its training images comes last, whatever its FID."
         if "recall" in titles:
             yield "Recall is the share of the test images that look like some of the samples."
         if "usefulness" in titles:
@@ -112,41 +106,38 @@ class _Ranking:
         if "processor seconds" in titles:
             yield "Processor seconds count all nodes' training and exchanges, and no scoring."
         algorithms = comparison.axis("algorithm")
-        if _ALONE in algorithms:
+        if ALONE in algorithms:
             yield (
-                f"In `{_ALONE}`, each node trains alone, so its scores count what it lacks of the "
+                f"In `{ALONE}`, each node trains alone, so its scores count what it lacks of the "
                 'other nodes\' images. For "samples mixed", the nodes then pool equally many '
                 "samples each; training together pays off only if it beats that."
             )
-        if _POOLED in algorithms:
-            yield f"In `{_POOLED}`, one node has all images."
+        if _CENTRAL in algorithms:
+            yield f"In `{_CENTRAL}`, one node has all images."
         if self._tested_alike()[1:]:
             yield (
                 "The runs see the test images differently, as models of different image sizes do. "
                 f'Judge each against its own row "{REAL}".'
             )
-        if len(comparison.axis("seed")) == 1:
-            yield "Small differences may be chance; `--seeds 3` shows the range over three seeds."
+        if self._is_judged and len(comparison.axis("seed")) == 1:
+            yield "With one seed, this order may be chance."
         for label, why in comparison.manifest.left_out.items():
             yield f"{label} is left out: {why}."
         for row in comparison.rows:
             if warnings := row.settings.get("warnings"):
                 yield markdown_text(f"{row.cell.run}: {warnings[0]}.".replace("`", ""))
 
-    def _path(self, way: _Way, column: _Column) -> str:
-        if way.is_mixed and column.together:
-            return column.together.format(self._prefix)
+    def _path(self, column: _Column) -> str:
         return column.path.format(self._comparison.judged)
 
-    def _fid(self, way: _Way) -> float:
-        median = way.group.median(self._path(way, _FID))
-        return math.inf if median is None else median.median
+    def _place(self, group: Group) -> tuple[bool, bool, float]:
+        median = group.median(self._path(_FID))
+        return median is None, flaw_of(group) == "copies", median.median if median else math.inf
 
-    def _text(self, way: _Way, column: _Column) -> str:
-        is_pooled = way.is_mixed or way.group.algorithm == _POOLED
-        if column.put is bytes_text and is_pooled:
-            return "samples" if way.is_mixed else "all images"
-        return metric_text(way.group, self._path(way, column), column.put)
+    def _text(self, group: Group, column: _Column) -> str:
+        if column.put is bytes_text and (is_pool(group) or group.algorithm == _CENTRAL):
+            return "samples" if is_pool(group) else "all images"
+        return metric_text(group, self._path(column), column.put)
 
     def _real_text(self, groups: Sequence[Group], column: _Column) -> str:
         path = column.real.format(self._prefix)
@@ -157,7 +148,7 @@ class _Ranking:
         """Divides the groups by the FID of real images, which scorer and test set decide."""
         path, seed = _FID.real.format(self._prefix), self._comparison.axis("seed")[0]
         by_fid: dict[str, list[Group]] = {}
-        for group in self._groups:
+        for group in self._groups if self._is_judged else ():
             for row in group.whole:
                 if row.cell.seed == seed and row.figures.get(path) is not None:
                     by_fid.setdefault(figure_text(row.figures[path]), []).append(group)

@@ -82,6 +82,12 @@ SOURCES = (
     SummaryField("quality.real.classes", "classes of real data"),
     SummaryField("quality.real.class_kl", "class KL of real data"),
     SummaryField("quality.real.nearest", "nearest of real data"),
+    SummaryField("quality.copies.mean", "copies"),
+    SummaryField("quality.together.copies", "copies of all together"),
+    SummaryField("quality.real.copies", "copies of real data"),
+    SummaryField("quality.copies_limit.mean", "limit of copies"),
+    SummaryField("quality.margin.mean", "margin of FID"),
+    SummaryField("uncertainty.margin", "margin of FID"),
 )
 """All metrics, in table order. Tables leave out those that no run has."""
 

@@ -4,13 +4,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from p2pgan.comparison._contest_tables import contests_text
+from p2pgan.comparison._contests import contests, lacks_tests
 from p2pgan.comparison._differences import differences_of, differences_text
+from p2pgan.comparison._pooling import with_pools
 from p2pgan.comparison._ranking import ranking_text
 from p2pgan.comparison.costs import costs_document, costs_text
 from p2pgan.comparison.curves import Curve, FinalRecord, read_curve
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.read import GridResults, Group, Row, read
 from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
+from p2pgan.config._uncertainty import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.terminal.sentences import node_name
@@ -55,11 +59,18 @@ def write_results(directory: ComparisonDirectory) -> Results:
     readable = _Readable(comparison, directory)
     costs = costs_text(comparison, readable.curves)
     differences = differences_of(comparison, directory)
-    parts = (ranking_text(comparison) or overview(comparison), differences_text(differences))
+    pooled = with_pools(comparison)
+    decided, scores = contests(pooled), ranking_text(comparison)
+    if lacks_tests(comparison):
+        parts = [f"No scores: there are {FEW_TESTS}.", scores]
+    else:
+        parts = [scores or overview(comparison), contests_text(pooled, decided)]
+    parts.append(differences_text(differences))
     first = "\n\n".join(filter(None, parts))
     more = {
         "costs": costs_document(comparison, readable.curves),
         "differences": [one.to_dict() for one in differences],
+        "contests": [one.to_dict() for one in decided],
     }
     texts = {
         "md": comparison.titled(to_markdown(comparison, costs, first)),

@@ -19,8 +19,11 @@ from p2pgan.comparison._cells import (
     median_text,
     metric_text,
     named_settings,
+    share_text,
     value_text,
 )
+from p2pgan.comparison._contests import COPIES
+from p2pgan.comparison._pooling import with_pools
 from p2pgan.comparison.directory import decides_runs
 from p2pgan.comparison.panels import samples_of
 from p2pgan.comparison.read import TITLES, GridResults, Group, median_of
@@ -54,6 +57,9 @@ COORDINATED = tuple(name for name, one in ALGORITHMS.items() if one.system != "p
 """Algorithms in which a coordinator sends as well."""
 
 REAL = "real images"
+
+_UNLISTED = ("samples", "copies_limit.mean", "together.copies")
+"""The endings of the final metrics that have no column in the full table."""
 
 
 def to_csv(comparison: GridResults) -> str:
@@ -130,6 +136,7 @@ def overview(comparison: GridResults) -> str:
 
     With only one algorithm and one node count, it shows FID by the first varied setting instead.
     """
+    comparison = with_pools(comparison)
     varied = [key for key in comparison.manifest.vary if len(comparison.values(key)) > 1]
     if not varied or len(comparison.axis("name")) * len(comparison.axis("nodes")) > 1:
         return "\n\n".join(_pivots(comparison))
@@ -144,7 +151,7 @@ def _parts(comparison: GridResults, costs: str, first: str) -> Iterator[str]:
     yield first or overview(comparison)
     yield costs
     yield f"## All figures at the end{_on_samples(comparison)}"
-    yield _full_table(comparison)
+    yield _full_table(with_pools(comparison))
     if some := [name for name in comparison.axis("algorithm") if name in COORDINATED]:
         note = "messages and bytes per node include the coordinator's, divided among the nodes"
         yield f"{', '.join(some)}: {note}."
@@ -152,7 +159,7 @@ def _parts(comparison: GridResults, costs: str, first: str) -> Iterator[str]:
     for key in comparison.manifest.vary:
         if len(comparison.values(key)) > 1:
             yield f"## By `{key}`{_on_samples(comparison)}"
-            yield from _side_by_side(comparison, key)
+            yield from _side_by_side(with_pools(comparison), key)
 
 
 def _grid_words(comparison: GridResults) -> str:
@@ -269,10 +276,16 @@ def _pivots(comparison: GridResults) -> Iterator[str]:
         for name in comparison.axis("name"):
             by_size = {group.nodes: group for group in groups if group.name == name}
             if by_size:
-                cells = [counted(by_size[n], figure) if n in by_size else "" for n in sizes]
+                cells = [_with_copies(by_size[n], figure) if n in by_size else "" for n in sizes]
                 rows.append([markdown_text(name), *cells])
         yield f"## FID at the end{_on_samples(comparison)}{_where(combination)}"
         yield markdown_table(header, rows)
+
+
+def _with_copies(group: Group, figure: str) -> str:
+    """Formats a metric. An FID gets the share of copies beside it, if that was measured."""
+    copies = group.median(COPIES) if figure.endswith(".fid.mean") else None
+    return counted(group, figure) + (f"; {share_text(copies.median)} copies" if copies else "")
 
 
 def _where(combination: Mapping[str, Any]) -> str:
@@ -283,6 +296,7 @@ def _where(combination: Mapping[str, Any]) -> str:
 def _full_table(comparison: GridResults) -> str:
     prefix = f"{comparison.judged}."
     figures = [path for path in comparison.figures if _is_of_end(path, prefix)]
+    figures.sort(key=lambda path: not path.startswith((f"{prefix}fid.", COPIES)))
     figures += [path for path in ALWAYS if path in comparison.figures]
     figures = [path for path in figures if is_telling(comparison, path)]
     keys = comparison.manifest.vary
@@ -320,7 +334,8 @@ def _of_real(comparison: GridResults, path: str) -> str:
         return ""
     real = f"{_prefix_of_real(comparison)}{score}"
     median = median_of(row.figures.get(real) for row in comparison.rows if row.is_whole)
-    return "" if median is None else median_text(median, number_text)
+    put = share_text if path == COPIES else number_text
+    return "" if median is None else median_text(median, put)
 
 
 def _prefix_of_real(comparison: GridResults) -> str:
@@ -330,7 +345,7 @@ def _prefix_of_real(comparison: GridResults) -> str:
 def _is_of_end(path: str, prefix: str) -> bool:
     is_of_all = prefix == "scores." and path.startswith("together.")
     is_of_end = is_of_all or path.startswith(prefix)
-    return is_of_end and ".real." not in path and not path.endswith("samples")
+    return is_of_end and ".real." not in path and not path.endswith(_UNLISTED)
 
 
 def _last_step(comparison: GridResults) -> Iterator[str]:
@@ -389,12 +404,12 @@ def _rows_by(comparison: GridResults, key: str, figure: str) -> Iterator[tuple[G
     values = comparison.values(key)
     for first in comparison.groups:
         if key not in first.vary:
-            cell = counted(first, figure)
+            cell = _with_copies(first, figure)
             yield first, [cell, *([SAME] * (len(values) - 1))]
             continue
         alike = [group for group in comparison.groups if _differ_in(group, first, key)]
         if alike[0] == first:
-            by_value = {repr(group.vary[key]): counted(group, figure) for group in alike}
+            by_value = {repr(group.vary[key]): _with_copies(group, figure) for group in alike}
             yield first, [by_value.get(repr(value), "") for value in values]
 
 

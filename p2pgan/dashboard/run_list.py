@@ -15,6 +15,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from p2pgan.comparison._contests import COPIES, contests
+from p2pgan.comparison._pooling import is_pool, with_pools
 from p2pgan.comparison.read import Group, median_of, read
 from p2pgan.config._sites import dataset_text
 from p2pgan.config.run import partition_of
@@ -231,7 +233,12 @@ class Overview:
         places = {row.cell.run: str(directory.run(row.cell)) for row in comparison.rows}
         begun = {cell: at[place] for cell, place in places.items() if place in at}
         is_whole = _read(begun.values())
-        groups = [_group(group, begun, comparison.judged) for group in comparison.groups]
+        pooled = with_pools(comparison)
+        winners = {one.winner.group.key for one in contests(pooled) if one.winner}
+        groups = [
+            _group(group, begun, comparison.judged) | {"is_winner": group.key in winners}
+            for group in pooled.groups
+        ]
         return {"groups": groups, "is_whole": is_whole}
 
 
@@ -291,7 +298,9 @@ def _group(group: Group, begun: Mapping[str, _Entry], judged: str) -> dict[str, 
         "runs": [{"seed": seed, "run": entry and entry.row} for seed, entry in entries.items()],
         **{score: group.median(f"{judged}.{score}.mean") for score in SCORES},
         "bytes": group.median("traffic.bytes_per_node"),
-        "curves": _over_seeds([entry.scores for entry in entries.values() if entry]),
+        "is_pool": is_pool(group),
+        "copies": group.median(COPIES),
+        "curves": _over_seeds([one.scores for one in entries.values() if one]),
     }
 
 

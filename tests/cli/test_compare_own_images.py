@@ -23,7 +23,7 @@ QUICK = "--set score.times=1 --set score.samples=16 --set score.final_samples=16
 
 @pytest.fixture(autouse=True)
 def small_sites(tmp_path, monkeypatch):
-    write_sites(tmp_path / "sites")
+    write_sites(tmp_path / "sites", count=50)  # enough test images for scores
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
     monkeypatch.setattr("p2pgan.comparison.results.publish", lambda figure, path: None)

@@ -35,24 +35,25 @@ const isDrawn = (group, i) => ticked.get(nameOf(group)) ?? i < LINES;
 
 function show(told) {
   groups = told.groups;
-  const states = groups.flatMap(({ runs }) => runs.map(({ run }) => run?.state));
+  const trained = groups.filter(({ is_pool }) => !is_pool);
+  const states = trained.flatMap(({ runs }) => runs.map(({ run }) => run?.state));
   const are = (...wanted) => states.filter((state) => wanted.includes(state)).length;
   const [done, running] = [are("finished", "diverged"), are("running")];
   Object.assign(host.querySelector("progress"), { max: states.length || 1, value: done });
   byId("done").textContent = `${count(done)} of ${many(states.length, "run")} done${running ? `, ${running} running` : ""}`;
   nameScoresBy(...groups.flatMap(({ runs }) => runs.flatMap(({ run }) => run ?? [])));
-  const best = Math.min(...groups.map(({ fid }) => fid?.median ?? Infinity));
-  fill(host.querySelector("tbody"), groups.map((group) => cells(group, group.fid?.median === best)));
-  host.querySelectorAll("tbody input").forEach((box, i) => (box.checked = isDrawn(groups[i], i)));
-  const lines = groups.filter(isDrawn).map((group) => ({
+  fill(host.querySelector("tbody"), groups.map(cells));
+  host.querySelectorAll("tbody input").forEach((box, i) => (box.checked = !groups[i].is_pool && isDrawn(groups[i], i)));
+  const lines = groups.filter((group, i) => !group.is_pool && isDrawn(group, i)).map((group) => ({
     run: nameOf(group), curves: group.curves, end_s: group.curves.scored?.at(-1)[0] ?? 0,
   }));
   byId("method-curves").parentElement.hidden = !lines.some((line) => line.curves.fid);
   curves.compare(lines);
 }
 
-function cells(group, isBest) {
+function cells(group) {
   const box = element("input", { type: "checkbox", value: nameOf(group), "aria-label": `Draw ${nameOf(group)}` });
+  box.disabled = group.is_pool; // pooled samples are scored only at the end
   const seeds = group.runs.map(({ seed, run }) =>
     run
       ? element("a", { href: linkTo({ run: run.name }), title: run.note }, `${seed}: `, standing(run))
@@ -61,16 +62,17 @@ function cells(group, isBest) {
   return [
     th(box, element("b", {}, group.method), small(varied(group))),
     td(element("div", { class: "links" }, ...seeds)),
-    median(group.fid, number, isBest),
+    median(group.fid, number, group.is_winner, group.copies),
     median(group.ms, number),
     median(group.bytes, bytes),
   ];
 }
 
-function median(found, said, isBest = false) {
+function median(found, said, isBest = false, copies = null) {
   if (!found) return td("–");
   const range = found.min < found.max ? `(${said(found.min)} to ${said(found.max)})` : "";
-  return td(element(isBest ? "strong" : "span", {}, said(found.median)), small(range));
+  const copied = copies ? ` ${number(100 * copies.median)}% copies` : "";
+  return td(element(isBest ? "strong" : "span", {}, said(found.median)), small(range + copied));
 }
 
 host.querySelector("tbody").addEventListener("change", ({ target }) => {
