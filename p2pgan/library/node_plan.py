@@ -32,6 +32,7 @@ from p2pgan.library.sources import Sources
 from p2pgan.node import roles
 from p2pgan.overlay.graph import composed
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._known_failures import failure_warning
 from p2pgan.run._scoring_time import fewer_scorings
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
@@ -119,6 +120,8 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
         _check_came_early(options)
     node = _node_id(options.id, options.role, overlay.nodes)
     _tell_left_out(experiment, node, say)
+    if is_new and experiment.shards and (line := failure_warning(experiment, plain, "daemons")):
+        say(line)
     check_addresses(experiment, overlay, node, options.address)
     if is_new:
         experiment = _in_time(experiment, node, given)

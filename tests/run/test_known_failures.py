@@ -1,0 +1,42 @@
+"""A run that is known to fail says so before it trains, and names a remedy that works."""
+
+import re
+
+import pytest
+
+from p2pgan.config.toml import config_from
+from p2pgan.library.sources import Sources
+from p2pgan.library.starting import new_config
+
+ONE_CLASS = {"partition": "by-class", "nodes": 10}
+
+
+def warnings_of(clock="lockstep", **settings):
+    lines, sources = [], Sources(options=settings)
+    new_config(config_from(settings, at="test"), sources, clock, lines.append)
+    return [line for line in lines if "will probably fail" in line]
+
+
+@pytest.mark.parametrize("clock", ["lockstep", "virtual", "daemons"])
+@pytest.mark.parametrize("algorithm", ["gossip", "fl-gan"])
+def test_averaging_with_one_class_a_node_is_warned_of_and_its_remedy_is_not(clock, algorithm):
+    (line,) = warnings_of(clock, algorithm=algorithm, **ONE_CLASS)
+    remedies = re.findall(r"--set algorithm=([\w-]+)", line)
+    assert "gossip-swap" in remedies
+    for remedy in remedies:
+        assert not warnings_of(clock, algorithm=remedy, **ONE_CLASS)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"partition": "iid"},
+        {"partition": "dirichlet:2"},
+        {"partition": "quantity:5"},
+        {"algorithm": "standalone"},
+        {"algorithm": "md-gan"},
+        {"algorithm": "fl-gan", "train": {"tracking": True}},
+    ],
+)
+def test_runs_that_are_not_known_to_fail_are_left_alone(settings):
+    assert not warnings_of(**ONE_CLASS | settings)
