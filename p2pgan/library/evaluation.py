@@ -1,10 +1,12 @@
 """Evaluates saved generators for `p2pgan score` and `Run`, in the format that `--json` prints."""
 
+import math
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 import torch
 
@@ -16,6 +18,7 @@ from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.sampler import Sampler
+from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.pictures import png, rows_figure
 from p2pgan.library.generators import Choice, check_conditional
 from p2pgan.library.paths import data_dir
@@ -41,15 +44,24 @@ def scores_document(run: Run, samples: int | None, data: str | None) -> Document
     scores = run.scores(data_dir(), samples, data)
     taken = next(iter(scores.values())).samples
     statistics = score_statistics([(s.fid, s.ms) for s in scores.values()], taken)
-    by_node = {node: asdict(s) for node, s in scores.items()}
+    by_node = {node: _plain(s) for node, s in scores.items()}
     return {"scorer": run.config.scorer, "scores": statistics, "nodes": by_node}
+
+
+def _plain(scores: Scores) -> Document:
+    document = asdict(replace(scores, uncertainty=None))
+    del document["initial_fid"], document["uncertainty"]
+    unsure = scores.uncertainty
+    return document | ({"uncertainty": msgspec.structs.asdict(unsure)} if unsure else {})
 
 
 def quality_document(run: Run, samples: int | None, data: str | None) -> Document:
     """Returns the quality metrics of every saved generator."""
     measured, summary = run.quality(data_dir(), samples, data)
     by_node = {node: asdict(quality) for node, quality in measured.items()}
-    return {"scorer": run.config.scorer, "quality": summary, "nodes": by_node}
+    document = {"scorer": run.config.scorer, "quality": summary, "nodes": by_node}
+    is_unsure = all(math.isfinite(one.fid) and math.isnan(one.margin) for one in measured.values())
+    return document | ({"lacks_tests": True} if is_unsure and run.config.revision > 7 else {})
 
 
 def check_samples(samples: object) -> None:
