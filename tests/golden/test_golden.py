@@ -9,6 +9,8 @@ from types import ModuleType
 
 import pytest
 
+from tools import make_golden_joint
+
 HERE = Path(__file__).parent
 TOOL = HERE.parents[1] / "tools" / "make_golden.py"
 
@@ -28,6 +30,14 @@ def tool() -> ModuleType:
 def test_training_gives_the_recorded_curves(tool: ModuleType) -> None:
     """If you meant to change training, record anew with `tools/make_golden.py` and say why."""
     assert tool.check(HERE) == []
+
+
+@pytest.mark.always
+@pytest.mark.usefixtures("pretrained")
+def test_the_default_model_gives_the_recorded_run() -> None:
+    """The run has revision 7, so a change that is meant needs a new revision, not a new record."""
+    differences = make_golden_joint.differences()
+    assert max(differences.values()) < make_golden_joint.TOLERANCE, differences
 
 
 def test_every_recorded_curve_is_compared(tool: ModuleType) -> None:
