@@ -60,6 +60,16 @@ class Setup(NamedTuple):
     """The fewest patients that a group of images may have."""
 
 
+class Finding(NamedTuple):
+    """How one site's images contradict those of most sites that they can be compared with."""
+
+    site: str
+    others: list[str]
+    looks: dict[int, int]
+    """For some of its classes, the class that they look like elsewhere. It is empty if the site's
+    images are negatives."""
+
+
 class Family:
     """What a model does in its family's own way. The defaults suit a generator that is averaged.
 
@@ -183,6 +193,16 @@ class Family:
     ) -> tuple[str, bool]:
         """Words which sites have hardly trained, and tells if their earlier images are made."""
         return "", False
+
+    def odd_sites(self, generator_V: Tensor, slots: Mapping[str, int]) -> list[Finding] | None:
+        """Returns the sites that have taught a generator the opposite of what the others have.
+
+        It returns `None` if the generator cannot tell, or not yet.
+        """
+
+    def odd_shards(self, config: RunConfig, data: SiteImages) -> list[Finding]:
+        """Returns the sites that `odd_sites` would name, from their images and without training."""
+        return []
 
     def has_other_images(self, setup: Setup, generator_V: Tensor) -> bool:
         """Returns whether the slot of the only node in `setup` is known to hold other images."""

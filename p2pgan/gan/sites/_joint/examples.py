@@ -15,6 +15,7 @@ from torch import Tensor
 
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages, standardized
+from p2pgan.gan.sites._joint.disagreement import Classes, Summary
 from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
@@ -124,6 +125,16 @@ class Examples:
     @cached_property
     def class_means(self) -> ClassMeans:
         return class_means_of(self.clusters)
+
+    @property
+    def summaries(self) -> Classes:
+        """What each class looks like, from the images that are clustered."""
+        return {
+            int(self.labels[indices[0]]): Summary.of(
+                torch.stack([self._descriptions[index] for index in indices]), len(indices)
+            )
+            for indices in (self.shard[places].tolist() for places in self._clustered)
+        }
 
     @cached_property
     def softness(self) -> float:

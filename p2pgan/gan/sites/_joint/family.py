@@ -19,8 +19,9 @@ from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules.network import ModuleNetwork
-from p2pgan.gan.sites._family import NamedFamily, Setup, SiteImages, model_from
+from p2pgan.gan.sites._family import Finding, NamedFamily, Setup, SiteImages, model_from
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages
+from p2pgan.gan.sites._joint.disagreement import ITERATIONS_MIN, findings, taught_classes
 from p2pgan.gan.sites._joint.examples import Examples
 from p2pgan.gan.sites._joint.networks import JointDiscriminator, JointGenerator, new_joint
 from p2pgan.gan.sites._joint.site_table import VALUE_MAX, SiteTable, keeping_newest_rows
@@ -30,7 +31,7 @@ from p2pgan.gan.sites._joint.tuned import TunedGenerator
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
 from p2pgan.gan.sites._shared.features import Features, frozen_network
 from p2pgan.gan.sites._shared.merging import Merger
-from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.gan.sites.groups import SIZE_UNIT, SizeTable
 from p2pgan.gan.sites.networks import views_of
 from p2pgan.text.wording import count_text, names_text
 
@@ -171,6 +172,30 @@ class JointFamily(NamedFamily):
         if not (behind := table.behind(is_young=is_young)):
             return "", False
         return _behind_text(table, behind, slots, classes), bool(table.editions_S[behind].any())
+
+    def odd_sites(self, generator_V: Tensor, slots: Mapping[str, int]) -> list[Finding] | None:
+        table = self.site_table(generator_V).on_cpu().restored()
+        clocks, sizes_KS = table.clocks(), table.sizes_KS1[..., 0] * SIZE_UNIT
+        if not any(clocks.values()):  # a robust rule lets no clock through
+            clocks = dict.fromkeys(clocks, table.iterations())
+            sizes_KS = self.sizes(generator_V)[..., 0].cpu() * SIZE_UNIT
+        known = {
+            site: slot for site, slot in slots.items() if clocks.get(slot, 0) >= ITERATIONS_MIN
+        }
+        if len(known) < 2:
+            return None
+        module = cast(ModuleNetwork, self.model.generator).with_weights(generator_V)
+        generator = TunedGenerator(cast(JointGenerator, module))
+        weights = dict(generator.weights.items())
+        sites = {
+            site: taught_classes(generator, weights, sizes_KS[:, slot], slot)
+            for site, slot in known.items()
+        }
+        return findings(sites, generator.channels)
+
+    def odd_shards(self, config: RunConfig, data: SiteImages) -> list[Finding]:
+        examples = zip(data.shards, self.examples(config, data, torch.device("cpu")), strict=True)
+        return findings({site: own.summaries for site, own in examples}, self.model.kind.channels)
 
     def erase_site(self, generator_V: Tensor, slot: int) -> None:
         for rows in self.site_table(generator_V).by_slot():
