@@ -30,7 +30,7 @@ S = TypeVar("S", bound=Struct)
 _HEAD_RECORDS: Final = 100
 """The number of records at the head of a log among which the run's settings are looked for."""
 
-_OF_ONE_NODE: Final = frozenset({"node", "about", "peer", "origin", "relay", "by"})
+_OF_ONE_NODE: Final = frozenset({"node", "about", "peer", "origin", "relay", "by", "site"})
 _BY_NODE: Final = frozenset({"shards", "distances", "parts"})
 """The fields of records that hold a node's id, and those whose keys are ids."""
 
@@ -160,8 +160,10 @@ def _with_names(struct: S, names: Names) -> S:
             changes[field] = names.get(value, value)
         elif field in _BY_NODE:
             changes[field] = {names.get(node, node): each for node, each in value.items()}
-        elif field == "groups":
+        elif field in ("groups", "others"):
             changes[field] = [names.get(node, node) for node in value]
+        elif field == "disagreements":
+            changes[field] = [_with_names(one, names) for one in value]
     return replace(struct, **changes)
 
 

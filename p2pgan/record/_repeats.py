@@ -95,6 +95,8 @@ def _condition(kind: str, fields: Mapping[str, Any]) -> tuple[str, str]:
             return kind, f"{fields['nodes']} {fields['edges']}"
         case "checkpoint_failed" | "records_dropped" | "update_clipped":
             return kind, kind
+        case "sites_compared":
+            return kind, str(fields["disagreements"] or "")
         case "checkpoint_saved":
             return "checkpoint_failed", ""
     return "", ""

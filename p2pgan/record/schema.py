@@ -492,6 +492,30 @@ class Recognition(Body, frozen=True, kw_only=True):
     [0, 1]. Near 0, the class is forgotten; `null` means that it has no test images."""
 
 
+class Disagreement(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """How one site's images contradict those of most sites that they can be compared with."""
+
+    site: str
+    """Id of the site's node."""
+    others: list[str]
+    """Ids of the nodes that it contradicts. If there is only one, either may be right."""
+    reason: Literal["labels", "negatives"]
+    """`labels`: some of its classes look like other classes there. `negatives`: its images look
+    like negatives of theirs."""
+    classes: dict[str, str] | None = None
+    """For `labels`, the names of those classes, each with the class that it looks like there."""
+
+
+class SitesCompared(Body, frozen=True, kw_only=True):
+    """A node has compared what its `joint-` generator has learned of each site's classes. This
+    comes with the scores, once two sites have trained enough. A node's latest record holds."""
+
+    iterations: int
+    """Iterations of the node so far."""
+    disagreements: list[Disagreement]
+    """The sites whose images contradict the others'. They go on training like all others."""
+
+
 class Consensus(Body, frozen=True, kw_only=True):
     """How far the nodes' network weights are from their mean, as a root mean square over the nodes:
     `sqrt(1/n Σ ‖x_i - x̄‖²)`."""
@@ -602,6 +626,7 @@ AnyBody = (
     | Evaluated
     | Quality
     | Recognition
+    | SitesCompared
     | Consensus
     | SamplesSaved
     | CheckpointSaved

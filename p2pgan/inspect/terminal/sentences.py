@@ -9,13 +9,17 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal
 
+from msgspec import convert
+
 from p2pgan.inspect._named import Names, renamed
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.liveness import Liveness
 from p2pgan.inspect.terminal.tail import fields_of, head_of, plain
+from p2pgan.record._disagreement import disagreement_text
 from p2pgan.record._repeats import Repeats
 from p2pgan.record.recognition import FORGOTTEN
 from p2pgan.record.schema import (
+    Disagreement,
     FaultInjected,
     LinkChanged,
     NodeStarted,
@@ -139,6 +143,8 @@ def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
             return "warning"
         case "records_dropped":
             return "warning"
+        case "sites_compared":
+            return "warning" if fields["disagreements"] else "detail"
         case "node_stopped" if fields["reason"] in {"failed", "refused"}:
             return "warning"
         case "peer_lost":
@@ -337,6 +343,9 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
         case "update_clipped":
             clipped = count_text(fields["values"], "value")
             return f"round {fields['round']}: {clipped} of the update clipped to `fl.secure_limit`"
+        case "sites_compared":
+            found = convert(fields["disagreements"], list[Disagreement], from_attributes=True)
+            return "; ".join(map(disagreement_text, found)) or "no site's images disagree"
         case "records_dropped":
             return f"slow disk: {count_text(sum(fields['kinds'].values()), 'record')} not logged"
         case "averaged":
