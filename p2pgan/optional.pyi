@@ -3,6 +3,7 @@
 
 # Views
 from p2pgan.inspect.terminal import sentences as sentences
+from p2pgan.inspect import _named as named_sites
 from p2pgan.daemon import doctor as doctor
 from p2pgan.daemon import http as health
 
@@ -151,6 +152,7 @@ __all__ = [
     "module_layer",
     "module_network",
     "module_state",
+    "named_sites",
     "own_images",
     "own_step",
     "partial_links",

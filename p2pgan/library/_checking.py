@@ -7,6 +7,7 @@ from pathlib import Path
 from statistics import median_low
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 
 from p2pgan.config._sample_form import sample_size
@@ -18,13 +19,16 @@ from p2pgan.data.images._examples import evenly_spaced
 from p2pgan.data.images._words import is_id
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.own import OwnImages
-from p2pgan.errors import P2PGanError
+from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.models import model
+from p2pgan.gan.sites._family import SiteImages
 from p2pgan.inspect.pictures import image_rows
 from p2pgan.library.paths import absolute, data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
+from p2pgan.record._disagreement import disagreement_text
+from p2pgan.record.schema import Disagreement
 from p2pgan.run._min_patients import (
     census_of,
     check_applicable,
@@ -36,9 +40,13 @@ from p2pgan.run._reading import check_labeled, read_sites, wanted_shape
 from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import Say
+from p2pgan.run.results._disagreement import disagreements
 
 _COLUMNS: Final = 10
 _ROWS_MIN, _ROWS_MAX = 4, 24
+
+_COMPARED: Final = 100
+"""The images of each class at each site by which the sites are compared."""
 
 _LISTED_MAX: Final = 20
 """The number of classes that the table lists."""
@@ -65,6 +73,7 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
             sites, plan = read_sites(config, wanted, said.append, only)
             check_labeled(config, sites)
             census = _census(config, sites, said.append)
+            found = _disagreements(config, sites, census, said.append)
     finally:
         lines = [line for line in said if is_of_plan(line)]
         remarks = [line for line in said if line not in lines]
@@ -91,6 +100,7 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
             for name, count in own.items()
         ],
         "missing_classes": census.lacking() if config.uses_labels else [],
+        "disagreements": msgspec.to_builtins(found),
         "table": census.table() if census.least > 1 else [],
         "images_by_patient": sorted(patients),
         "has_patient_ids": all(own.dataset.unit == "patient" for own in owns),
@@ -115,6 +125,38 @@ def _census(config: RunConfig, sites: Mapping[str, OwnImages], say: Say) -> Cens
         for line in warnings_of(census):
             say(line)
     return census
+
+
+def _disagreements(
+    config: RunConfig, sites: Mapping[str, OwnImages], census: Census, say: Say
+) -> list[Disagreement]:
+    """Warns of the sites whose images contradict the others', in the classes that they train on."""
+    if len(sites) < 2 or not config.model or not model(config.model).sites:
+        return []
+    names = max((own.classes for own in sites.values()), key=len) if config.uses_labels else ()
+    small, shards = census.having("left out", "pooled"), dict[str, list[int]]()
+    parts: list[tuple[np.ndarray, np.ndarray]] = []
+    for site, own in sites.items():
+        labels = own.dataset.labels * bool(names)
+        for label in np.unique(labels).tolist():
+            if not names or names[label] not in small[site]:
+                places = evenly_spaced(np.flatnonzero(labels == label).tolist(), _COMPARED)
+                start = sum(len(of_part) for _, of_part in parts)
+                shards.setdefault(site, []).extend(range(start, start + len(places)))
+                parts.append((own.dataset.images[places], labels[places]))
+    if len({int(labels[0]) for _, labels in parts}) == len(parts):  # no class is at two sites
+        return []
+    images, labels = map(np.concatenate, zip(*parts, strict=True))
+    data = SiteImages(images, labels, {site: np.array(shard) for site, shard in shards.items()})
+    try:
+        odd = model(config.model).with_classes(len(names)).family.odd_shards(config, data)
+    except ConfigError as error:  # the pretrained network cannot be downloaded
+        say(f"the sites' images were not compared with each other: {error}")
+        return []
+    found = disagreements(odd, names)
+    for one in found:
+        say(f"warning: {disagreement_text(one)}")
+    return found
 
 
 _Row = tuple[int, bool, tuple[str, str]]

@@ -11,7 +11,9 @@ from torch import Tensor
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import Model
 from p2pgan.gan.sampler import lacks_text, unknown_classes
+from p2pgan.record._disagreement import disagreement_text
 from p2pgan.record._young import ITERATIONS_MIN
+from p2pgan.run.results._disagreement import learned_disagreements
 from p2pgan.text.wording import count_text, names_text
 
 
@@ -49,6 +51,7 @@ def gaps_of(
     if config.robust.is_trusting:  # a robust rule lets no clock through
         lagging, is_outdated = model.family.lagging(vector_V, slots, classes, bool(short))
         lines += [lagging] if lagging else []
+    lines += map(disagreement_text, learned_disagreements(model, vector_V, slots, classes) or ())
     warnings = [f"warning: {line}" for line in lines]
     if classes and (unknown := unknown_classes(model, vector_V)):
         elsewhere = ", unless it is one that is missing" if missing else ""
