@@ -9,7 +9,7 @@ from p2pgan.errors import CheckpointError, RemoteProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.record.schema import Recognition, SamplesSaved
+from p2pgan.record.schema import Body, Recognition, SamplesSaved, SitesCompared
 from p2pgan.types import Net
 
 Judging = do.Judge | do.Adopt | do.Describe | do.Score | do.Save
@@ -40,14 +40,17 @@ class NodeScores:
     """The record of the sample images saved during this scoring, if any."""
     recognition: Recognition | None = None
     """The discriminator's results by class, if `score.discriminators` is on."""
+    compared: SitesCompared | None = None
+    """Whether the sites' images disagree, if the generator can tell."""
     is_single: bool = False
     """Whether the scores are the loss and accuracy of a single network rather than of a GAN."""
     metrics: dict[str, float | None] | None = None
 
     @property
-    def beside(self) -> tuple[SamplesSaved | Recognition, ...]:
-        """The extra log records of this scoring: discriminator results and saved sample images."""
-        return tuple(body for body in (self.recognition, self.saved) if body is not None)
+    def beside(self) -> tuple[Body, ...]:
+        """The extra log records of this scoring: discriminator results, sites and samples."""
+        bodies = self.recognition, self.compared, self.saved
+        return tuple(body for body in bodies if body is not None)
 
 
 class Criticised(NamedTuple):
@@ -236,7 +239,7 @@ class JobDone:
     """The generated images to send from now on; empty if they have not changed."""
     error: BaseException | None = None
     """The exception that the job raised, if it failed."""
-    beside: tuple[SamplesSaved | Recognition, ...] = ()
+    beside: tuple[Body, ...] = ()
     """Records to log after the job's scores."""
     is_single: bool = False
     """Whether the scores are those of a single network; see `NodeScores.is_single`."""

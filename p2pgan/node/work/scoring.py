@@ -12,6 +12,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.record.schema import Evaluated
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.results._disagreement import sites_compared
 from p2pgan.run.results.scoring_step import score_and_keep
 from p2pgan.types import Net
 
@@ -39,8 +40,9 @@ class ScoredWork(NodeWork):
         """
         plan, place, shared = self._experiment, self._place, self._reference
         saved = place.save_samples(plan, networks.generator, networks.iterations)
+        compared = sites_compared(plan, networks.generator, networks.iterations)
         if not has_tests and shared is None:
-            return NodeScores(samples=0, saved=saved)
+            return NodeScores(samples=0, saved=saved, compared=compared)
         scores = score_and_keep(
             plan, networks, place.checkpoint, shared, epsilon, has_tests=has_tests
         )
@@ -53,6 +55,7 @@ class ScoredWork(NodeWork):
             images_all=scores.images_all,
             metrics=scores.metrics,
             saved=saved,
+            compared=compared,
             is_single=isinstance(scores, Evaluated),
         )
 

@@ -25,6 +25,7 @@ from p2pgan.record.scores import OfAll, spread
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run import resume
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results._disagreement import sites_compared, warn_of
 from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.results.summary import Costs, LastStep, Standing, consensus_record
 from p2pgan.run.scoring import as_logged, scores_record
@@ -312,7 +313,17 @@ class Simulation(ABC):
             self._record_scores(scores)
             self._record_recognition()
         self._save_samples(sampled)
+        self._compare_sites()
         self.scored_round = self.round
+
+    def _compare_sites(self) -> None:
+        """Logs whether the sites' images disagree, by the first generator."""
+        if self.records is None or not self.experiment.model.sites:
+            return
+        with self._timed("score_s"):
+            if compared := sites_compared(self.experiment, self.generator, self.iterations):
+                self._record(compared, self.experiment.generators[0])
+                warn_of(compared, self.directory)
 
     def _record_scores(self, scores: Mapping[str, Scores]) -> None:
         """Logs each node's scores, and how far the nodes' weights are from their mean."""

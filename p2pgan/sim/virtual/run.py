@@ -29,6 +29,7 @@ from p2pgan.record.writer import RecordWriter, exclusive
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.prepare import prepare_all
+from p2pgan.run.results._disagreement import sites_compared, warn_of
 from p2pgan.run.results.scoring_step import score_and_keep
 from p2pgan.run.results.summary import consensus_record
 from p2pgan.run.scoring import spread_out
@@ -494,6 +495,8 @@ class VirtualRun:
             self.design, networks, self.directory.checkpoint(node), shared, epsilon
         )
         self._write(msgspec.structs.replace(body, round=state.round), node, state.clock)
+        if compared := sites_compared(self.design, vectors["G"], state.iterations):
+            self._write(compared, node, state.clock)
         return body.fid
 
     def _recognise(self, node: str, vectors: Mapping[Net, Tensor]) -> None:
@@ -585,6 +588,8 @@ class VirtualRun:
         self.records.write(body, node=node, clock=clock)
         if isinstance(body, schema.RoundFinished):
             self._made[node] = body.iterations
+        elif isinstance(body, schema.SitesCompared):
+            warn_of(body, self.directory)
         elif isinstance(body, schema.Scores):
             if node not in self.design.attackers:
                 self._scores[node] = self._latest[node] = body
