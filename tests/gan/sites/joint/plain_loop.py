@@ -204,7 +204,8 @@ class Site:
         triples = zip(self.heads.parameters(), gradients, self.head_squares, strict=True)
         for weight, gradient, squares in triples:
             squares.copy_(0.99 * squares + 0.01 * gradient**2)
-            weight -= RATE * gradient / ((squares / (1 - 0.99**self.head_steps)).sqrt() + 1e-8)
+            unbiased = (squares / (1 - 0.99**self.head_steps)).sqrt() + 1e-8
+            weight -= self.config.train.learning_rate_d * gradient / unbiased
 
     @torch.no_grad()
     def descend(self, gradients, length):
