@@ -1,13 +1,14 @@
 """Reads the properties of links and machines from the attributes of an overlay.
 
-Any edge may have `latency_s` or `latency_ms`, `bandwidth_mbps` and `loss`, and any node may have
-`iteration_s`.
+Any edge may have `latency_s`, `bandwidth_mbps` and `loss`, and any node may have `iteration_s`. An
+edge may also state them under other usual names that have a unit, such as `rtt_ms`.
 """
 
 import math
+import re
 import sys
 from collections.abc import Callable, Mapping
-from functools import cached_property
+from functools import cached_property, lru_cache
 from itertools import pairwise
 from typing import Final
 
@@ -25,11 +26,38 @@ IDEAL_LINK: Final = {"latency_s": 0.0, "bandwidth_mbps": math.inf, "loss": 0.0}
 
 _RANGES: Final[Mapping[str, tuple[str, Callable[[float], bool]]]] = {
     "latency_s": ("of 0 or more", lambda value: value >= 0),
-    "latency_ms": ("of 0 or more", lambda value: value >= 0),
     "bandwidth_mbps": ("above 0", lambda value: value > 0),
     "loss": ("from 0 to 1", lambda value: 0 <= value <= 1),
     "iteration_s": ("above 0 and at most 86400", lambda value: 0 < value <= 86_400),
 }
+
+
+_SECONDS: Final = {
+    "s": 1.0,
+    "sec": 1.0,
+    "seconds": 1.0,
+    "ms": 1e3,
+    "msec": 1e3,
+    "us": 1e6,
+    "μs": 1e6,
+}
+_MEGABITS: Final = {
+    prefix + unit: 1e6 / size
+    for prefix, size in {"": 1, "k": 1e3, "m": 1e6, "g": 1e9}.items()
+    for unit in ("bps", "bit", "bits", "bitps")
+}
+_SPELLINGS: Final = (
+    ("latency_s", "latency|delay|owd", _SECONDS),
+    ("latency_s", "rtt|ping|roundtrip(time)?", {unit: 2 * n for unit, n in _SECONDS.items()}),
+    ("bandwidth_mbps", "bandwidth|bw|throughput|capacity|speed|(bit|data)?rate|", _MEGABITS),
+    ("loss", "(packet)?loss(rate)?", {"": 1.0, "pct": 100.0, "percent": 100.0}),
+)
+"""Each property with other names for it, and how many of each unit make one of its own."""
+
+_OF_LINKS: Final = re.compile(
+    r"laten|delay|rtt|ping|trip|jitter|band|^bw|throughput|capacity|speed|rate|bps|bit|loss|drop"
+)
+"""Matches the names of attributes that seem to describe a link."""
 
 
 class Routed(dict[Ends, float]):
@@ -66,13 +94,35 @@ def link_values(overlay: Overlay, name: str) -> dict[Ends, float]:
     values: dict[Ends, float] = {}
     for source, target, attributes in overlay.graph.edges(data=True):
         at = f"overlay `{overlay.name}`: edge `{source}` - `{target}`"
-        value = _number(attributes, name, at)
-        if value is None and name == "latency_s":
-            latency_ms = _number(attributes, "latency_ms", at)
-            value = None if latency_ms is None else latency_ms / 1000
-        if value is not None:
+        others = sorted(key for key in attributes if _meaning(key)[0] == name)
+        numbers = (_number(attributes, key, at, *_meaning(key)) for key in (name, *others))
+        if (value := next((one for one in numbers if one is not None), None)) is not None:
             values[source, target] = values[target, source] = value
     return values
+
+
+@lru_cache(maxsize=1024)
+def _meaning(key: str) -> tuple[str, float]:
+    """Returns the property that an edge's attribute states, or "", and what to divide it by."""
+    word = re.sub(r"[\W_]|^(avg|mean|median|link)", "", key.casefold().replace("%", "percent"))
+    for name, quantity, units in _SPELLINGS:
+        for unit, divisor in units.items():
+            if re.fullmatch(f"({quantity})(avg|mean|median)?{unit}", word):
+                return name, divisor
+    return "", 1.0
+
+
+def unread_attributes(overlay: Overlay) -> list[str]:
+    """Returns the attributes of edges that may be meant for a simulation, which cannot read them.
+
+    If no edge states any property, that may be any number but the weight.
+    """
+    edges = [attributes for *_, attributes in overlay.graph.edges(data=True)]
+    keys = {key for attributes in edges for key in attributes}
+    unread = {key for key in keys if not _meaning(key)[0]}
+    numeric = {key for one in edges for key, value in one.items() if type(value) in (int, float)}
+    doubtful = numeric - {"weight", "id", "key"} if unread == keys else set()
+    return sorted(key for key in unread if key in doubtful or _OF_LINKS.search(key.casefold()))
 
 
 def iteration_times(overlay: Overlay) -> dict[str, float]:
@@ -81,8 +131,9 @@ def iteration_times(overlay: Overlay) -> dict[str, float]:
     Raises:
         OverlayError: if a value is no number or out of range.
     """
+    name = "iteration_s"
     times = {
-        node: _number(attributes, "iteration_s", f"overlay `{overlay.name}`: node `{node}`")
+        node: _number(attributes, name, f"overlay `{overlay.name}`: node `{node}`", name)
         for node, attributes in overlay.graph.nodes(data=True)
     }
     return {node: time_s for node, time_s in times.items() if time_s is not None}
@@ -111,17 +162,21 @@ def review_properties(overlay: Overlay) -> set[str]:
     return names
 
 
-def _number(attributes: Attributes, name: str, at: str) -> float | None:
-    value = attributes.get(name)
+def _number(
+    attributes: Attributes, key: str, at: str, name: str, divisor: float = 1.0
+) -> float | None:
+    """Returns the attribute `key` as the property `name`, of whose unit it has `divisor`."""
+    value = attributes.get(key)
     if value is None or value == "":
         return None
     expected, holds = _RANGES[name]
     number = value
     if isinstance(value, str):
-        number = Notation((), " ").number(value.strip(), f"{at}: `{name}`", OverlayError)
+        number = Notation((), " ").number(value.strip(), f"{at}: `{key}`", OverlayError)
     is_whole = type(number) is int and number <= sys.float_info.max
-    if not ((is_whole or isinstance(number, float)) and holds(number)):
+    if not ((is_whole or isinstance(number, float)) and holds(number / divisor)):
+        expected = "from 0 to 100" if (name, divisor) == ("loss", 100) else expected
         raise OverlayError(
-            expected=f"a number {expected} as `{name}`", got=f"`{json_text(value)}`", at=at
+            expected=f"a number {expected} as `{key}`", got=f"`{json_text(value)}`", at=at
         )
-    return float(number)
+    return float(number / divisor)

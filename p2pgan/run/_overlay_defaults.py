@@ -9,12 +9,19 @@ from typing import Any, Final
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import value_of
-from p2pgan.overlay._properties import IDEAL_LINK, is_stated, iteration_times, review_properties
+from p2pgan.overlay._properties import (
+    IDEAL_LINK,
+    is_stated,
+    iteration_times,
+    review_properties,
+    unread_attributes,
+)
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import Say
 from p2pgan.run.systems import system_of
+from p2pgan.text.wording import names_text
 
 _LINK_KEYS: Final = {f"virtual.{name}": name for name in IDEAL_LINK}
 _KEYS: Final = (*_LINK_KEYS, "virtual.speeds", "virtual.iteration_s")
@@ -61,6 +68,11 @@ def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say)
     if why and (omitted := sorted(stated - {*taken})):
         keys = ", ".join(f"`{key}`" for key in omitted)
         say(f"the overlay's values for {keys} are left out, as {why}")
+    if unset & {*_LINK_KEYS} and (unread := unread_attributes(listed)):
+        say(
+            f"warning: the simulated links ignore the overlay's {names_text(unread)}; they read "
+            "names with a unit, such as `latency_ms`, `rtt_ms`, `bandwidth_mbps` and `loss_percent`"
+        )
     return with_settings(config, taken)
 
 

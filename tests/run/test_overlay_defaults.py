@@ -15,6 +15,7 @@ from p2pgan.library.defaults import fresh
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config
 from p2pgan.overlay import files
+from p2pgan.overlay._properties import link_values
 from p2pgan.overlay.graph import Overlay
 from p2pgan.sim.virtual.run import physics_of, prepared, simulate
 
@@ -119,3 +120,40 @@ def test_a_run_in_virtual_time_keeps_its_tuned_defaults(measured: str, is_measur
     config = new_config(sources.config(), sources, "virtual", print)
     assert config.train == fresh(sources.config(), sources, "all nodes").train != RunConfig().train
     assert (config.virtual.loss == "overlay") == is_measured
+
+
+@pytest.mark.parametrize(
+    ("column", "cell", "name", "value"),
+    [
+        ("rtt_ms", 80, "latency_s", 0.04),
+        ("Avg. RTT (ms)", 80, "latency_s", 0.04),
+        ("ping_s", 1, "latency_s", 0.5),
+        ("delay_us", 500, "latency_s", 0.0005),
+        ("bandwidth_kbps", 512, "bandwidth_mbps", 0.512),
+        ("Throughput [Gbit/s]", 2, "bandwidth_mbps", 2000),
+        ("Loss (%)", 0.5, "loss", 0.005),
+        ("packet_loss", 0.5, "loss", 0.5),
+    ],
+)
+def test_usual_names_of_columns_are_read_in_their_units(column, cell, name, value, tmp_path):
+    path = tmp_path / "links.csv"
+    path.write_text(f"source,target,{column}\na,b,{cell}\nb,c,{cell}\n")
+    config, said = settings(str(path))
+    assert (getattr(config.virtual, name), said) == ("overlay", "")
+    assert link_values(files.read(path), name)["b", "a"] == pytest.approx(value)
+
+
+@pytest.mark.parametrize(
+    ("columns", "ignored"),
+    [
+        ("latency,weight", "`latency`"),
+        ("rtt_ms,jitter_ms", "`jitter_ms`"),
+        ("distance_km,weight", "`distance_km`"),
+        ("distance_km,rtt_ms", ""),
+    ],
+)
+def test_columns_that_may_describe_links_but_are_not_read_are_named(columns, ignored, tmp_path):
+    path = tmp_path / "links.csv"
+    path.write_text(f"source,target,{columns}\na,b,20,3\nb,c,30,4\n")
+    said = settings(str(path))[1]
+    assert f"ignore the overlay's {ignored};" in said if ignored else not said

@@ -72,7 +72,7 @@ def split_header(table: Table) -> tuple[list[str], list[Row]]:
             raise OverlayError(message=message, at=table.place(first), hint=hint)
         if _is_header(first, rest):
             note(f"{table.shown(first)} is treated as a header", table.place(first))
-            names = [*ENDS, *map(column_name, first.cells[2:])]
+            names = [*ENDS, *map(_name_of, first.cells[2:])]
             return _checked(names, first, table) if first.cells[2:] else [], rest
         _check_is_edge(rows, table)
     elif len(rows) > 2:
@@ -138,8 +138,13 @@ def is_connected(rows: Sequence[Row]) -> bool:
     return bool(graph) and bool(nx.is_connected(graph))
 
 
+def _name_of(cell: str) -> str:
+    """Returns the name of a column. A percent sign is its unit, as in `Loss (%)`."""
+    return column_name(cell[:1] + cell[1:].replace("%", " percent"))
+
+
 def _known_names(row: Row, counts: Counter[str]) -> list[str]:
-    names = [column_name(cell) for cell in row.cells]
+    names = [*map(_name_of, row.cells)]
     if not any(map(_END_NAMES[0].fullmatch, names)):
         for place in range(1, len(names) - 1):  # such as `id node1 node2`
             pair = " ".join(names[place : place + 2])
