@@ -21,10 +21,11 @@ from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.data.images import _patients
 from p2pgan.data.images._classes import are_ids, missing_from, with_classes
-from p2pgan.data.images._copies import COPIES, copied_tests, with_near_copies
+from p2pgan.data.images._copies import COPIES, copied_tests, with_copies_joined, with_near_copies
 from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
+from p2pgan.data.images._sequences import channel_names, mixed_sequences
 from p2pgan.data.images._sparing import Split, with_enough_tests
 from p2pgan.data.images._words import MASK
 from p2pgan.data.images.archive import archive_of, archive_stem
@@ -279,7 +280,8 @@ def _parted(
     if copies := copied_tests(path, found, groups.names, say):
         found, groups = found.without({COPIES: copies}), groups.without({*copies})
     labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
-    whole = [""] * len(labels) if groups.is_divided else groups.names
+    joined = with_copies_joined(found, groups.names, say)
+    whole = [""] * len(labels) if groups.is_divided else joined
     (is_test, origin), remarks = _cut(found, wanted, whole, ledger, say), found.remarks
     _patients.tell(groups, is_test.tolist(), say, is_given=origin == _MARKED)
     needs_tests = rules.least == 1 or len({*found.digests}) < IMAGES_MIN
@@ -298,9 +300,9 @@ def _parted(
         test_labels=labels[is_test],
         classes=max(1, len(names)),
     )
-    if wanted.together != "none" or groups.is_divided:
+    if wanted.together != "none" or any(joined):
         # An image without a group is a group of its own.
-        each = [group or f"/{n}" for n, group in enumerate(groups.names)]
+        each = [group or f"/{n}" for n, group in enumerate(joined)]
         numbers = np.unique(each, return_inverse=True)[1]
         dataset = replace(
             dataset, patients=numbers[~is_test], test_patients=numbers[is_test], unit=groups.unit
@@ -351,6 +353,11 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
         say(f"left out: {count:,} {kind}; {remedy} trains on them")
     if len(images.files) < IMAGES_MIN:
         raise _too_few(path, len(images.files), tree)
+    if RULES.get().is_thorough:
+        paths = ["/".join(file.stored) for file in images.files]
+        labels = [file.label * RULES.get().needs_labels for file in images.files]
+        for line in mixed_sequences(paths, images.notes, labels, channel_names(listed.tables)):
+            say(line)
     return _with_skipped(images, listed, tree, wanted)
 
 

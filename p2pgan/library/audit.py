@@ -141,7 +141,9 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "images": {"training": len(data.images), "held_out": len(data.test_images)},
         "is_pooled": subject.is_complete,
         "has_separate_parts": run.model.kind.slots > 0,
-        "has_patients": data.patients is not None,
+        # From revision 8 on, copies of an image form a group even if no patients are named.
+        "has_patients": data.patients is not None
+        and (data.unit != "image" or run.config.revision < 8),
         "scorer": run.config.scorer,
         "quality": worst["quality"],
         "copies": worst["copies"],

@@ -105,6 +105,7 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         keeps_form=config.revision > 6,
         aspect=site.aspect,
         units=site.units,
+        is_thorough=config.revision > 7,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))

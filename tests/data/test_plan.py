@@ -443,7 +443,8 @@ def test_one_ct_file_does_not_turn_signed_images_into_ct(tmp_path, rng, name):
 def test_values_far_below_air_are_not_ct(tmp_path, rng):
     centikelvins = (29_800 + 1300 * organs(rng, 6)).astype("u2")
     place = write("16-bit PNG", tmp_path / "thermal", [centikelvins])
-    assert "no contrast" in Read(place).warnings
+    assert "no contrast" in Read(place, revision=7).warnings
+    assert np.ptp(Read(place).all) > 200
     assert Read(place, **{"site.window": "29800..31100"}).all.max() > 200
 
 

@@ -98,9 +98,10 @@ def test_ct_with_an_offset_keeps_its_contrast(scans, padding):
     assert shown(save(scans / "a.png", values))[[0, 2, 8], 8].tolist() == [0, 3, 128]
 
 
-def test_another_offset_is_warned_of(scans):
+def test_another_offset_is_warned_of_in_revision_7(scans):
     np.save(scans / "a.npy", 20_000 + 4 * noise(0, 30, 16, 16).astype(np.uint16))
-    assert "30 of 30 images, such as `0`, have almost no contrast" in read(scans / "a.npy")[1]
+    said = read(scans / "a.npy", revision=7)[1]
+    assert "30 of 30 images, such as `0`, have almost no contrast" in said
 
 
 @pytest.mark.parametrize(("used", "declared"), [(12, 16), (12, 8), (8, 16), (16, 8), (10, 10)])

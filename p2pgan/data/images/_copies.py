@@ -1,14 +1,20 @@
-"""Keeps copies, also in another format or size, from lying on both sides of the split."""
+"""Finds copies of images, also in another format or size.
 
-from collections.abc import Sequence
+They must not lie on both sides of the split, and must not count as further patients.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
+from networkx.utils import UnionFind
 
 from p2pgan.data.images._rules import RULES, ChoiceError
 from p2pgan.data.images._words import common_folders, side_of
+from p2pgan.data.images.cache import digest_of
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import as_text
@@ -36,6 +42,9 @@ _MEAN_ERROR_MAX: Final = 1.0
 """The number of gray levels by which the mean of a copy may differ."""
 
 _AT_ONCE: Final = 256
+
+_SEARCHED_MAX: Final = 1000
+"""A class with more different images is searched only for exact copies, as it has enough anyway."""
 
 
 def copied_tests(
@@ -97,6 +106,64 @@ def with_near_copies(found: FittedImages, is_test: Flags, say: Say) -> Flags:
         return is_test
     say(f"{some}, and are held out with them")
     return is_test | is_copy
+
+
+def with_copies_joined(found: FittedImages, groups: Sequence[str], say: Say) -> list[str]:
+    """Returns each image's group, where all groups that show the same pictures have one name.
+
+    An image without a group counts as a group of its own, and gets a name only if it has copies.
+    Patients who share just some pictures, such as blank slices, stay apart.
+    """
+    rules = RULES.get()
+    if not rules.is_thorough or rules.least == 1 or rules.is_private:
+        return [*groups]
+    units = [group or place for place, group in enumerate(groups)]
+    pictures = defaultdict[str | int, set[bytes]](set)
+    for unit, picture in zip(units, _pictures(found), strict=True):
+        pictures[unit].add(picture)
+    alike = defaultdict[bytes, list[str | int]](list)
+    for unit, own in pictures.items():
+        alike[digest_of(np.frombuffer(b"".join(sorted(own)), np.uint8))].append(unit)
+    names = {
+        unit: f"copies {key.hex()}" for key, some in alike.items() if some[1:] for unit in some
+    }
+    repeated = {unit for some in alike.values() for unit in some[1:]}
+    if copies := [place for place, unit in enumerate(units) if unit in repeated]:
+        name = "/".join(found.files[copies[0]].stored)
+        say(
+            f"{len(copies):,} images, such as `{name}`, are copies of others, and count as no "
+            "further patients (`site.min_patients`)"
+        )
+    return [names.get(unit, group) for unit, group in zip(units, groups, strict=True)]
+
+
+def _pictures(found: FittedImages) -> list[bytes]:
+    """Returns a digest for each image that its copies share, even mirrored or turned ones."""
+    classes = defaultdict[str, dict[bytes, int]](dict)
+    for place, (file, digest) in enumerate(zip(found.files, found.digests, strict=True)):
+        classes[file.label].setdefault(digest, place)
+    same = UnionFind(found.digests)
+    for distinct in classes.values():
+        if len(distinct) <= _SEARCHED_MAX and min(found.pixels.shape[2:]) >= _SIDE_MIN:
+            digests = [*distinct]
+            for one, other in _near_copies(found.pixels[[*distinct.values()]]):
+                same.union(digests[one], digests[other])
+    least = {digest: first for some in same.to_sets() for first in [min(some)] for digest in some}
+    return [least[digest] for digest in found.digests]
+
+
+def _near_copies(pixels: ImagesU8) -> Iterator[tuple[int, int]]:
+    """Yields the places of images, each with that of an earlier one which it nearly equals."""
+    cells = _thumbnails(pixels).astype(np.float32) - 128
+    squares, is_later = (cells**2).sum(axis=1), ~np.tri(len(pixels), k=-1, dtype=bool)
+    for turns in range(0, 4, 1 if pixels.shape[2] == pixels.shape[3] else 2):
+        for seen in (np.rot90(one, turns, (2, 3)) for one in (pixels, pixels[..., ::-1])):
+            own = _thumbnails(seen).astype(np.float32) - 128
+            nearest = np.where(is_later, np.inf, squares - 2 * own @ cells.T).argmin(axis=1)
+            is_near = np.abs(own - cells[nearest]).max(axis=1) <= _CELL_ERROR_MAX
+            for place in np.flatnonzero(is_near[1:]) + 1:
+                if _is_copy(seen[place], pixels[nearest[place]]):
+                    yield int(place), int(nearest[place])
 
 
 def _copies_among(pixels: ImagesU8, digests: Sequence[bytes], is_asked: Flags) -> Flags:

@@ -45,6 +45,9 @@ _NO_DATA: Final = -9999
 _STRAY_SHARE: Final = 0.02
 """The share of a data set's images, and at least one, that may lie outside its window."""
 
+_NARROW_SHARE: Final = 0.2
+"""Values that span less of their usual window lie on an offset, as a thermal camera's do."""
+
 _GAP: Final = 8
 """Images whose values are this many times larger than those of others have another scale."""
 
@@ -203,11 +206,24 @@ def agreed(files: Sequence[Sequence[Levels]]) -> dict[str, Window]:
         windows[kind] = _usual(kind, low, high)
         if kind == "floats" and windows[kind] == (0, 1) and 0 < high < 0.05:
             windows[kind] = Window(0, _round_up(high))
+        if RULES.get().is_thorough and windows[kind].white > (
+            WHITES[0] if kind == "integers" else 1
+        ):
+            windows[kind] = _narrowed(windows[kind], low, high)
     # One scanner's values may be stored as integers at one site and as floats at another.
     pair = [windows[kind] for kind in ("integers", "floats") if kind in windows]
     if len(pair) == 2 and pair[0].black == pair[1].black and max(pair).white < 5 * min(pair).white:
         windows["integers"] = windows["floats"] = max(pair)
     return windows
+
+
+def _narrowed(usual: Window, low: float, high: float) -> Window:
+    """Returns round values around `low … high` if these fill little of the `usual` window."""
+    if not 0 < high - low < _NARROW_SHARE * (usual.white - usual.black) or low <= usual.black:
+        return usual
+    step = 10.0 ** math.floor(math.log10((high - low) / 2))
+    ends = step * math.floor(low / step), step * math.ceil(high / step)
+    return Window(*(float(f"{end:.10g}") for end in ends))
 
 
 def _strays(count: int) -> int:

@@ -36,6 +36,11 @@ _SIDE: Final = 128
 """The longest side at which the content of a file is judged."""
 
 
+_MIDDLE, _INSTANCES_MIN = 512, 16
+"""The side of the part in which numbered objects are looked for at full size, and their least
+number. Fewer are found among the masks with few shades."""
+
+
 class _Content(NamedTuple):
     """What a file shows."""
 
@@ -47,7 +52,7 @@ class _Content(NamedTuple):
 
 _Look = Callable[[ImageEntry], _Content]
 
-_KNOWN: Final[dict[tuple[tuple[str, ...], tuple[int, int, int]], _Content]] = {}
+_KNOWN: Final[dict[tuple[tuple[str, ...], tuple[int, int, int], bool], _Content]] = {}
 """The content of files by path and stamp, since a start lists a folder several times."""
 
 
@@ -372,7 +377,7 @@ def _looks(tree: ImageTree) -> Iterator[_Look]:
             return archive().read(path.relative_to(packed).parts) if packed else path.read_bytes()
 
         def look(file: ImageEntry) -> _Content:
-            if (key := (file.inside, file.stamp)) not in _KNOWN:
+            if (key := (file.inside, file.stamp, RULES.get().is_thorough)) not in _KNOWN:
                 _KNOWN[key] = _Content()
                 with suppress(DataError, *UNREADABLE):  # decoding it reports the damage
                     _KNOWN[key] = _content(file.inside[-1], lambda: read(file))
@@ -390,10 +395,46 @@ def _content(name: str, read: Callable[[], bytes]) -> _Content:
         sides, step = tuple(sorted(image.size)), -(-max(image.size) // _SIDE)
         size = max(1, image.width // step), max(1, image.height // step)
         small = image.resize(size, Image.Resampling.NEAREST)
+        middle = _middle(image) if RULES.get().is_thorough and image.format != "JPEG" else None
     values = np.asarray(
         small if small.mode.startswith(("I", "F")) else small.convert("L"), np.float32
     )
-    return _Content(_look_of(values), sides)
+    look = _look_of(values)
+    if look in ("shades", "strokes") and middle is not None and _are_instances(middle):
+        look = "regions"
+    return _Content(look, sides)
+
+
+def _middle(image: Image.Image) -> np.ndarray:
+    """Returns a number for the value or color of each pixel in the middle of an image."""
+    left, top = (max(0, (side - _MIDDLE) // 2) for side in image.size)
+    part = image.crop(
+        (left, top, min(image.width, left + _MIDDLE), min(image.height, top + _MIDDLE))
+    )
+    if len(part.getbands()) == 1:
+        return np.asarray(part)
+    numbers: np.ndarray = np.asarray(part.convert("RGB")) @ np.array([1, 1 << 8, 1 << 16])
+    return numbers
+
+
+def _are_instances(values_HW: np.ndarray) -> bool:
+    """Returns whether each of many values fills one compact patch, as numbered cells do.
+
+    A photograph's values are scattered. If it has 16 bits and was enlarged, they may be patches,
+    but these neither lie on a background nor have consecutive numbers.
+    """
+    if (values_HW[1:] == values_HW[:-1]).mean() < 0.5:
+        return False
+    values, numbers, counts = np.unique(values_HW, return_inverse=True, return_counts=True)
+    has_background = counts.max() > max(0.02 * values_HW.size, 4 * np.median(counts))
+    is_numbered = float(values[-1]) - float(values[0]) < 2 * len(values)
+    if len(values) < _INSTANCES_MIN or not (has_background or is_numbered):
+        return False
+    order, starts = np.argsort(numbers.ravel(), kind="stable"), np.cumsum(counts) - counts
+    places_2N = np.stack(np.divmod(order, values_HW.shape[1]))
+    ends = np.maximum.reduceat(places_2N, starts, 1), np.minimum.reduceat(places_2N, starts, 1)
+    sides = (ends[0] - ends[1]).max(axis=0) + 1
+    return bool(np.median(counts) >= 4 and np.median(counts / sides**2) > 0.25)
 
 
 def _look_of(values_HW: np.ndarray) -> Literal["shades", "regions", "strokes", "blank"]:
@@ -417,6 +458,8 @@ def _look_of(values_HW: np.ndarray) -> Literal["shades", "regions", "strokes", "
 
 def _is_stark(values_HW: np.ndarray) -> bool:
     """Returns whether an image is black and white, but for soft edges or the noise of JPEG."""
+    if RULES.get().is_thorough and values_HW.max() > 255:  # a deep scan on black has shades
+        return False
     dark, bright = (values_HW < 32).mean(), (values_HW > 223).mean()
     pure = ((values_HW <= 4) | ((values_HW >= 251) & (values_HW <= 255))).mean()
     between = 1 - dark - bright

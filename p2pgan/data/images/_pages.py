@@ -13,6 +13,7 @@ from PIL import Image, ImageOps
 
 from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.data.images import _nifti, _tiff, dicom
+from p2pgan.data.images._deep_color import deep_color_frames, has_deep_color
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES
 from p2pgan.data.types import ImagesU8
@@ -46,6 +47,9 @@ _SUBFILE: Final = 254
 _NO_PAGE: Final = 0b101
 """TIFF's subfile tag, and its bits that mark a thumbnail or a mask."""
 
+_DEEP_STARTS: Final = (b"\x89P", b"P6", b"II", b"MM")
+"""The first bytes of PNG, PPM and TIFF files, which may have color of 16 bits."""
+
 _FILTER: Final = Image.Resampling.LANCZOS
 
 
@@ -67,7 +71,7 @@ class Page:
 
 
 def scans_of(path: Path, file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
-    """Returns the frames of a DICOM, NIfTI or scientific TIFF file; `None` for other formats."""
+    """Returns the frames of a DICOM, NIfTI, scientific TIFF or 16-bit color file, or `None`."""
     file.seek(0)
     if path.name.lower().endswith(_nifti.SUFFIXES):
         return _nifti.slices(file.read())
@@ -77,7 +81,16 @@ def scans_of(path: Path, file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
         return dicom.frames(file)
     if _tiff.is_tiff(head) and RULES.get().is_planned and (frames := _tiff.frames(file)):
         return iter(frames)
-    return None
+    return _deep_color(file) if RULES.get().is_thorough and head[:2] in _DEEP_STARTS else None
+
+
+def _deep_color(file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
+    file.seek(0)
+    with Image.open(file) as opened:
+        pages = {frame.tell(): has_deep_color(frame) for frame in frames_of(opened)}
+        aspect = pixel_aspect(opened) if all(pages.values()) else 1
+    file.seek(0)
+    return deep_color_frames(file, [*pages], aspect) if all(pages.values()) else None
 
 
 def byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 1) -> Page:

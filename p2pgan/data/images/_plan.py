@@ -216,6 +216,8 @@ def _negatives_text(found: Findings) -> str:
 def _reason(reading: Reading, kind: str, window: Window) -> str:
     if reading.given and kind in reading.given.windows:
         return "as the run's plan says"
+    if kind != "ct" and window.black > 0:
+        return "as nearly all values lie in this narrow range"
     if kind != "ct":
         return "the narrowest usual range that covers nearly all images"
     if window == CT_WINDOWS["ct"]:

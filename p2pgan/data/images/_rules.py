@@ -72,6 +72,9 @@ class Rules(NamedTuple):
     """Whether images keep their proportions and gray scans stay gray, as from revision 7 on."""
     aspect: str | None = None
     units: str | None = None
+    is_thorough: bool = False
+    """Whether copies, deep color, narrow ranges, sequences and maps of instances are recognized,
+    as from revision 8 on."""
 
     @property
     def is_planned(self) -> bool:
@@ -90,6 +93,7 @@ class Rules(NamedTuple):
         about = repr((*rules, self.is_private and not self.has_whole_files))
         about += " by structure" if self.is_by_structure else ""
         about += " in their form" if self.keeps_form else ""
+        about += " thoroughly" if self.is_thorough else ""
         return hashlib.sha256(about.encode()).hexdigest()[:8]
 
 

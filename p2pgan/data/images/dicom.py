@@ -26,6 +26,7 @@ from p2pgan.data.images._deep_frames import DicomFrame as DicomFrame
 from p2pgan.data.images._deep_frames import Values as Values
 from p2pgan.data.images._deep_frames import leveled_frame, rounded_to_bytes
 from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._sequences import NOTE, sequence_in
 
 if TYPE_CHECKING:
     from pydicom import Dataset
@@ -199,6 +200,8 @@ def _about(tags: "Dataset") -> tuple[tuple[str, ...], str]:
     notes = ["capture"] if storage.startswith("1.2.840.10008.5.1.4.1.1.7") else []
     if "LOCALIZER" in kind:
         notes.append("localizer")
+    if RULES.get().is_thorough and tags.get("Modality") == "MR" and (name := sequence_in(series)):
+        notes.append(NOTE + name)
     digest = hashlib.sha256(patient.encode(errors="replace")).hexdigest()[:16]
     return tuple(notes), prefix + digest if patient else ""
 
@@ -315,6 +318,9 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
         if tags.PhotometricInterpretation == "PALETTE COLOR":
             colours = apply_color_lut(stored, tags)
             yield DicomFrame(rounded_to_bytes(colours / (255 if colours.max() <= 255 else 65_535)))
+            continue
+        if stored.ndim == 3 and tags.BitsStored > 8 and RULES.get().is_thorough:
+            yield leveled_frame(stored, _levels.measured(stored))
             continue
         if stored.ndim == 3:
             yield DicomFrame(rounded_to_bytes(stored / (2**tags.BitsStored - 1)))

@@ -159,7 +159,7 @@ class FittedImages:
         marked: dict[str, list[int]] = {key: [] for key in (*_NOTES, *PLANES, "blank")}
         for place, keys in enumerate(self.notes):
             for key in keys:
-                marked[key].append(place)
+                marked.setdefault(key, []).append(place)
         spans = brightest - self.pixels.min(axis=(1, 2, 3))
         flat = (spans > 0) & (spans < _FLAT) & (brightest >= DARK)
         marked["flat"] = np.flatnonzero(flat).tolist()
