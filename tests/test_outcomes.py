@@ -77,7 +77,7 @@ SITUATIONS = {
     "a worker dies": Situation({"died"}, (0, 0), settings=FL_GAN, dying={"2": 4}),
 }
 
-INCIDENTAL = {"ended_early", "counts_little", "unsent"}
+INCIDENTAL = {"ended_early", "counts_little", "small_share", "unsent"}
 """Remarks that depend on the pace of a run, and have no say in its status."""
 
 STRUCK = """

@@ -35,6 +35,11 @@ _ERRORS: Final = {"refused": "refused", "diverged": "diverged"} | dict.fromkeys(
 )
 """The problem behind each reason for a stop. Any other but `finished` is a signal or a request."""
 
+_EXPLAINED_BY: Final = {
+    "died": ("absent",),
+    "small_share": ("absent", "alone", "apart", "died", "left_early", "left_out", "fell_behind"),
+}
+
 MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
 """Records that prove contact with a neighbor."""
 
@@ -46,6 +51,10 @@ class NodeFacts:
         self.absences, self.is_alone = absences, has_neighbors
         self.stop: schema.NodeStopped | None = None
         self.confirmed: schema.Confirmed | None = None
+        self.shares: Mapping[str, float] = {}
+        """The nodes' shares in its last mean, where those are known."""
+        self.judged: dict[str, schema.PeerOutOfLine] = {}
+        """Its latest judgment of each peer that was out of line."""
         self.stored: RunOutcome | None = None
         """The outcome that a daemon has logged at its last stop."""
         self.iterations, self.used_s = 0, 0.0
@@ -70,7 +79,12 @@ class NodeFacts:
                     self._note(meeting)
                 self.earlier, self._late, self.confirmed = [], None, None
                 self.iterations, self.used_s = body.iterations, body.used_s or 0.0
+            case schema.PeerOutOfLine():
+                self.judged[body.peer] = body
+            case schema.Averaged():
+                self.shares = body.shares or {}
             case schema.Confirmed():
+                self.shares = {} if body.is_fetched else self.shares
                 self.confirmed = body
                 self.is_alone &= not body.is_fetched
         if isinstance(body, schema.PeerJoined):  # the last step can now be repeated
@@ -221,8 +235,7 @@ def _problems(
         else:  # the group has done without this node, whatever its error was
             reported += [Problem(code="died", nodes=[node])]
             reported += (problem for problem in found if problem.code == "diverged")
-    absent = {node for one in reported if one.code == "absent" for node in one.nodes}
-    yield from (one for one in reported if one.code != "died" or not absent >= {*one.nodes})
+    yield from _without_consequences(reported)
     if facts.is_interrupted:
         return
     # If a node has stopped in the absence of a result, its own reason says why there is none.
@@ -231,6 +244,16 @@ def _problems(
     is_timed = figure_in(facts.settings, "minutes")
     if is_timed and not (_was_stopped(facts) or any(map(_holds_training, nodes.values()))):
         yield Problem(code="untrained")
+
+
+def _without_consequences(problems: list[Problem]) -> Iterator[Problem]:
+    """Leaves out each problem of a node that a graver one of the same node explains."""
+    named = {(problem.code, node) for problem in problems for node in problem.nodes}
+    for problem in problems:
+        causes = _EXPLAINED_BY.get(problem.code, ())
+        nodes = [node for node in problem.nodes if not any((one, node) in named for one in causes)]
+        if nodes or not problem.nodes:
+            yield problem
 
 
 def _holds_training(facts: NodeFacts) -> bool:
@@ -249,6 +272,7 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
         yield Problem(code=code, nodes=[node])
     if stop.reason != "finished":
         return
+    yield from _problems_of_shares(node, facts, run)
     if run.is_study:  # its sites come and go, and its result is agreed by votes
         return
     yield from facts.earlier
@@ -259,3 +283,18 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
         yield Problem(code="alone", nodes=[node])
     if facts.confirmed and 2 * facts.confirmed.holders <= facts.confirmed.members:
         yield Problem(code="apart", nodes=[node])
+
+
+def _problems_of_shares(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:
+    """Yields the nodes that were out of line, or that count little in the last mean."""
+    shares, members = facts.shares, run.members or {*facts.shares}
+    small = {one for one in members if 2 * len(members) * shares.get(one, 0.0) < 1}
+    accused = [one for one in facts.judged.values() if one.is_out]
+    # A node that is out of line sees all others as far away, but the group has kept them.
+    if shares and (cleared := [one for one in accused if one.peer not in small]):
+        accused = [one for one in accused if one not in cleared]
+        yield from [Problem(code="left_out", nodes=[node])] * (node in small)
+    for one in accused:
+        yield Problem(code="left_out" if one.is_left_out else "out_of_line", nodes=[one.peer])
+    if 2 * len(shares) > len(members):
+        yield from (Problem(code="small_share", nodes=[one]) for one in sorted(small))

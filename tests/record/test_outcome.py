@@ -10,11 +10,13 @@ from p2pgan.record._closing import outcome_lines
 from p2pgan.record._outcome import Facts, assess
 from p2pgan.record._problems import KINDS, is_lasting, status_of, warnings_of
 from p2pgan.record.schema import (
+    Averaged,
     Confirmed,
     NodeStarted,
     NodeStopped,
     PeerJoined,
     PeerLost,
+    PeerOutOfLine,
     Problem,
     RoundFinished,
     VectorReceived,
@@ -39,6 +41,14 @@ def rounds(first, last, *peers):
 def confirmed(*holders, is_fetched=None):
     nodes = [*holders]
     return Confirmed(holders=len(nodes), members=3, nodes=nodes, is_fetched=is_fetched)
+
+
+def out_of_line(peer, *, is_out=True, is_left_out=True):
+    return PeerOutOfLine(peer=peer, round=9, is_out=is_out, is_left_out=is_left_out)
+
+
+def mean(**shares):
+    return Averaged(origin="a", nodes=len(shares), shares=shares)
 
 
 MET = [START, PeerJoined(peer="b"), PeerJoined(peer="c")]
@@ -68,6 +78,30 @@ STORIES = {
         3,
     ),
     "one dies late": ([*WHOLE, LOST, confirmed(*"ab"), stop()], ["died"], 0, 0),
+    "leaves one out": (
+        [*WHOLE, out_of_line("c"), mean(a=0.5, b=0.5), confirmed(*"abc"), stop()],
+        ["left_out"],
+        0,
+        0,
+    ),
+    "takes one back": (
+        [*WHOLE, out_of_line("c"), out_of_line("c", is_out=False), confirmed(*"abc"), stop()],
+        [],
+        0,
+        0,
+    ),
+    "cannot leave one out": (
+        [*WHOLE, out_of_line("c", is_left_out=False), stop()],
+        ["out_of_line"],
+        1,
+        1,
+    ),
+    "one returns near the end": (
+        [*WHOLE, mean(a=0.45, b=0.45, c=0.1), confirmed(*"abc"), stop()],
+        ["small_share"],
+        0,
+        0,
+    ),
     "misses the end": ([*WHOLE, confirmed("a"), stop()], ["apart"], 1, 1),
     "diverges": ([*WHOLE, stop("diverged")], ["diverged"], 1, 1),
     "gives up": ([START, stop("alone")], ["failed"], 1, 1),
@@ -115,6 +149,12 @@ def test_a_restart_that_meets_nobody_changes_nothing(name, dataset):
     story = STORIES[name][0]
     before, after = outcome_of(story, dataset), outcome_of([*story, START, stop()], dataset)
     assert after == before
+
+
+def test_a_node_that_is_out_of_line_names_itself_and_not_the_others():
+    story = [*WHOLE, *map(out_of_line, "bc"), mean(b=0.5, c=0.5), confirmed(*"abc"), stop()]
+    (problem,) = outcome_of(story).problems
+    assert (problem.code, problem.nodes) == ("left_out", ["a"])
 
 
 def test_a_failed_last_step_of_an_earlier_revision_stands_until_a_neighbor_is_met():

@@ -12,6 +12,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.record.schema import Evaluated
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.results._disagreement import sites_compared
 from p2pgan.run.results._logged_scores import keep_best, record_of
 from p2pgan.types import Net
 
@@ -39,8 +40,9 @@ class ScoredWork(NodeWork):
         """
         plan, place, shared = self._experiment, self._place, self._reference
         saved = place.save_samples(plan, networks.generator, networks.iterations)
+        compared = sites_compared(plan, networks.generator, networks.iterations)
         if not has_tests and shared is None:
-            return NodeScores(samples=0, saved=saved)
+            return NodeScores(samples=0, saved=saved, compared=compared)
         scores = record_of(plan, networks, shared, epsilon, is_result=self.is_result)
         keep_best(plan, place.checkpoint, networks, scores, has_tests=has_tests)
         return NodeScores(
@@ -54,6 +56,7 @@ class ScoredWork(NodeWork):
             uncertainty=scores.uncertainty,
             initial_fid=scores.initial_fid,
             saved=saved,
+            compared=compared,
             is_single=isinstance(scores, Evaluated),
         )
 

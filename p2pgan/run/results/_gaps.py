@@ -10,8 +10,10 @@ from torch import Tensor
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import Model
 from p2pgan.gan.sampler import lacks_text, unknown_classes
+from p2pgan.record._disagreement import disagreement_text
 from p2pgan.record._young import ITERATIONS_MIN
 from p2pgan.record.schema import Problem
+from p2pgan.run.results._disagreement import learned_disagreements
 from p2pgan.text.wording import count_text, names_text
 
 
@@ -42,6 +44,9 @@ def gaps_of(
         text, is_outdated = model.family.lagging(vector_V, slots, classes, bool(short))
         code = "outdated_site" if is_outdated else "counts_little"
         problems += [Problem(code=code, text=text, remedy="train for longer")] if text else []
+    for found in learned_disagreements(model, vector_V, slots, classes) or ():
+        text = disagreement_text(found)
+        problems.append(Problem(code="disagrees", nodes=[found.site], text=text))
     if classes and (unknown := unknown_classes(model, vector_V)):
         elsewhere = ", unless it is one that is missing" if missing else ""
         late = ", or had them when its part began" if model.kind.traits.starts_by_site else ""
