@@ -257,8 +257,8 @@ def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> 
     # The outcome has judged what single nodes have warned of, and words it for all of them.
     told = {printable(line) for lines in history.warnings.values() for line in lines}
     told |= {printable(problem.text) for problem in outcome.problems}
-    others = [line for line in summary.warnings if line not in told]
-    warnings = dict.fromkeys([*others, *map(printable, warnings_of(outcome.problems))])
+    further = [line for line in summary.warnings if line not in told]
+    warnings = dict.fromkeys([*further, *map(printable, warnings_of(outcome.problems))])
     return msgspec.structs.replace(summary, outcome=outcome, warnings=[*warnings])
 
 

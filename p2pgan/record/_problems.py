@@ -58,7 +58,7 @@ KINDS: Final = {
         is_missing=True),
     "counts_little": Kind(0, 0, "the training of {} counts little in the result"),
     "small_share": Kind(0, 0, "{} had less than half an equal share in the last mean",
-        "that follows from absences, slow links or a slow machine; `p2pgan logs summary` says which"),
+        "`p2pgan logs summary` shows absences, slow links and slow machines"),
     "fell_behind": Kind(0, 0,
         "the training of {} counts little in the result, because other networks were far ahead",
         "check for slow links and outages, and if the machines are unequal, use `--iterations` in "
