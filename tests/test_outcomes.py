@@ -35,7 +35,6 @@ BASE = {
     "exchange_every": PERIOD,
     "score.times": 1,
     "score.samples": 32,
-    "samples.count": 0,
 }
 OWN = {"size": 8, "score.scorer": "random", "site.min_patients": 1}
 FL_GAN = {"algorithm": "fl-gan", "coordinator.wait_s": 8, "coordinator.lost_after_s": 4}
