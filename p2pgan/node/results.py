@@ -1,8 +1,8 @@
 """Summarizes a daemon run or a virtual-time run, using only its logs and checkpoints."""
 
 from collections import Counter
-from collections.abc import Collection, Sequence
-from typing import Any
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, NamedTuple
 
 import torch
 
@@ -33,7 +33,6 @@ def sum_up(
     interrupted: bool,
     busy_s: float | None = None,
     counted: Collection[str] | None = None,
-    _problems: Sequence[Problem] = (),
 ) -> dict[str, Any]:
     """Summarizes a finished run from its logs and checkpoints, as the content of `summary.json`.
 
@@ -45,10 +44,40 @@ def sum_up(
         wall_s: the run's duration in seconds, including startup.
         busy_s: seconds spent on training and exchanging; `None` takes them from the logs.
         counted: the nodes included in the consensus distance; `None` means all honest nodes.
-        _problems: those that the logs do not show.
     Raises:
         RecordError, CheckpointError: if a log or a checkpoint cannot be read.
     """
+    return _sum_up(design, directory, _Seen(wall_s, interrupted, busy_s, counted))
+
+
+def sum_up_processes(
+    design: RunPlan,
+    directory: RunDirectory,
+    *,
+    wall_s: float,
+    interrupted: bool,
+    failed: Mapping[str, str],
+) -> dict[str, Any]:
+    """Does what `sum_up` does, knowing the causes for which processes have ended abnormally."""
+    problems = [
+        Problem(code="process_failed", nodes=[node], text=f"`{node}` failed: {cause}")
+        for node, cause in failed.items()
+    ]
+    return _sum_up(design, directory, _Seen(wall_s, interrupted, problems=problems))
+
+
+class _Seen(NamedTuple):
+    """What the caller knows about a run, beyond its logs."""
+
+    wall_s: float
+    interrupted: bool
+    busy_s: float | None = None
+    counted: Collection[str] | None = None
+    problems: Sequence[Problem] = ()
+
+
+def _sum_up(design: RunPlan, directory: RunDirectory, seen: _Seen) -> dict[str, Any]:
+    wall_s, interrupted, busy_s, counted, problems = seen
     logged, history = read_summary(directory)
     if isinstance(design, Experiment):
         design.read_local_states({node: directory.checkpoint(node) for node in design.nodes})
@@ -84,7 +113,7 @@ def sum_up(
         kinds=measure(directory).kinds,
         history=history,
         facts=_logged_facts(design, directory),
-        problems=_problems,
+        problems=problems,
     )
     base = summary(directory, design, outcome)
     if outcome.last_step is not None and not interrupted:

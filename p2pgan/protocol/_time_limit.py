@@ -10,12 +10,12 @@ SAVING_SHARE: Final = 0.05
 class TimeLimit:
     """Measures for how long a run has trained. Without a limit, `limit_s` is infinite."""
 
-    __slots__ = ("_before_s", "_began_s", "_is_held", "limit_s")
+    __slots__ = ("_before_s", "_began_s", "is_held", "limit_s")
 
     def __init__(self, limit_s: float, before_s: float = 0.0) -> None:
         """`before_s` is the time that the run had used at the node's checkpoint."""
         self.limit_s, self._before_s = limit_s, before_s
-        self._began_s, self._is_held = math.inf, False
+        self._began_s, self.is_held = math.inf, False
 
     @property
     def is_set(self) -> bool:
@@ -28,11 +28,11 @@ class TimeLimit:
 
     def start(self, now: float) -> None:
         """Starts the clock, unless it runs already."""
-        self._began_s, self._is_held = min(self._began_s, now - self._before_s), False
+        self._began_s, self.is_held = min(self._began_s, now - self._before_s), False
 
     def hold(self, now: float) -> None:
         """Stops the clock until it is started again."""
-        self._before_s, self._began_s, self._is_held = self.used_s(now), math.inf, True
+        self._before_s, self._began_s, self.is_held = self.used_s(now), math.inf, True
 
     def skip(self, lost_s: float, now: float) -> None:
         """Leaves out the last `lost_s` seconds."""
@@ -40,9 +40,7 @@ class TimeLimit:
 
     def hear(self, used_s: float, now: float) -> None:
         """Takes the time of a node that began earlier, so that both end together."""
-        if self._is_held:
-            self._before_s = max(self._before_s, used_s)
-        else:
+        if not self.is_held:
             self._began_s = min(self._began_s, now - max(used_s, self._before_s))
 
     def used_s(self, now: float) -> float:

@@ -29,11 +29,10 @@ from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy
 from p2pgan.errors import P2PGanError, RecordError, TransportError
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.terminal.sentences import MergedView
-from p2pgan.node.results import sum_up
+from p2pgan.node.results import sum_up_processes
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import Problem
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.run.resume import extend_daemons
@@ -184,16 +183,13 @@ def up(
     directory = family.directory
     if not directory.event_files():
         raise _nothing_logged(family, directory)
-    result = sum_up(
+    assessed = {child.node for child in family.children if child.lasting}
+    result = sum_up_processes(
         family.experiment,
         directory,
         wall_s=time.monotonic() - start_s,
         interrupted=family.is_interrupted,
-        _problems=[
-            Problem(code="process_failed", nodes=[node], text=f"`{node}` failed: {cause}")
-            for node, cause in family.failed.items()
-            if not any(child.node == node and child.lasting for child in family.children)
-        ],
+        failed={node: cause for node, cause in family.failed.items() if node not in assessed},
     )
     result |= {
         "failed": dict(family.failed),

@@ -39,6 +39,11 @@ class Claims:
         self.is_late = False
         """Whether the node knows by itself that it has not been in the run from the start."""
 
+    def stood_still(self) -> None:
+        """Makes the node as unsure of the time as one that has come late."""
+        self.is_late, self._merges = True, 0
+        self._began_s.clear()
+
     def trained(self) -> None:
         self._rounds += 1
 

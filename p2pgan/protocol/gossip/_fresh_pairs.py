@@ -189,6 +189,10 @@ class FreshPairs(Strategy):
         if self._claims is not None and link.round and not self.lag.trained:
             self._claims.is_late = True
 
+    def stood_still(self) -> None:
+        if self._claims is not None:
+            self._claims.stood_still()
+
     def trained(self, iterations: int) -> None:
         """Adds a round of this length to the progress of the node's networks."""
         whole = self._pace.agreed.length * (_WHOLE_SHARE if self._pace.limit.is_set else 1)

@@ -56,6 +56,9 @@ from p2pgan.record import schema
 ROUND_TIMER: Final = "round"
 _OVERTIME_TIMER: Final = "overtime"
 
+_TIME_BEHIND_S: Final = 5.0
+"""A node answers a neighbor whose time is so far behind its own, which no delay explains."""
+
 _TIME_NEWS_S: Final = 1.0
 """A node passes on a neighbor's time if that is so far ahead of its own."""
 
@@ -285,9 +288,11 @@ class PeerMachine(Machine):
                 message = Elapsed(clock=self._core.tick(), used_s=used_s)
                 self._core.emit(do.Send(peer=link.peer, message=message))
 
-    def _hear_time(self, used_s: float) -> None:
-        if not self._settings.trusts_time:
+    def _hear_time(self, link: Link, used_s: float) -> None:
+        if not self._settings.trusts_time or self._pace.limit.is_held:
             return
+        if self._settings.stops_clock and used_s < self.used_s(self._core.now) - _TIME_BEHIND_S:
+            self._tell_time([link])
         is_news = used_s > self.used_s(self._core.now) + _TIME_NEWS_S
         self._pace.limit.hear(used_s, self._core.now)
         if is_news:
@@ -296,6 +301,12 @@ class PeerMachine(Machine):
 
     def _lose_time(self, lost_s: float) -> None:
         self._pace.limit.skip(lost_s, self._core.now)
+        self._ask_time()
+
+    def _ask_time(self) -> None:
+        """Lets a node whose clock has stood still learn whether the others have trained on."""
+        self._trade.stood_still()
+        self._tell_time(self._neighborhood.links.values())
 
     def _watch_limit(self) -> None:
         if self._pace.limit.is_set and self.phase is Phase.TRAINING:
@@ -389,7 +400,9 @@ class PeerMachine(Machine):
                 self._pace.limit.hold(self._core.now)
             return
         self._enter(cause)
-        self._pace.limit.start(self._core.now)
+        if self._pace.limit.is_held:
+            self._pace.limit.start(self._core.now)
+            self._ask_time()
         self._is_cut = False
         job = do.Train
         if self._round_end is None:
@@ -851,7 +864,7 @@ class PeerMachine(Machine):
             self._give(link)
             return True
         if isinstance(message, Elapsed):
-            self._hear_time(message.used_s)
+            self._hear_time(link, message.used_s)
             return True
         if isinstance(message, Readiness):
             return self._trade.hear(link, message, is_away=self._is_away())

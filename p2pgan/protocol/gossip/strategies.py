@@ -64,6 +64,10 @@ class Strategy(ABC):
         """Called when training begins, after so many `rounds` that are over already."""
         del rounds
 
+    def stood_still(self) -> None:
+        """Called when the node goes on after a pause or a freeze, which its clock has left out."""
+        return
+
     def trained(self, iterations: int) -> None:
         """Called when a round of this length has been trained."""
         del iterations

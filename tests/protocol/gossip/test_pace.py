@@ -81,7 +81,9 @@ def test_a_peer_of_an_earlier_release_is_not_told_the_time(party_of, monkeypatch
     for member in map(party.members.get, "AB"):
         us = replace(member.settings.identity, settings=(("revision", "7"),), lists_settings=True)
         member.machine = PeerMachine(replace(member.settings, identity=us))
-    monkeypatch.setattr(PeerMachine, "_hear_time", lambda peer, _: told.add(peer.statistics().node))
+    monkeypatch.setattr(
+        PeerMachine, "_hear_time", lambda peer, *_: told.add(peer.statistics().node)
+    )
     party.start()
     party.settle()
     assert told == {"A", "B"}

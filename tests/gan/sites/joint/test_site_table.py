@@ -423,7 +423,7 @@ def test_a_lagging_site_is_named_with_only_the_classes_that_no_other_site_has():
     table.sizes_KS1[1, 0] = 0.01
     text, is_renewed = MODEL.family.lagging(vector, {"a": 0, "b": 1, "c": 2}, CLASSES, False)
     assert "`b` and `c` have had at most 30 iterations" in text
-    assert "no other site has `y`;" in text
+    assert text.endswith("no other site has `y`")
     assert "restart" not in text
     assert not is_renewed
     assert "of 2 sites" in MODEL.family.lagging(vector, {"b": 1}, CLASSES, False)[0]
