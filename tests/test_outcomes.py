@@ -202,7 +202,7 @@ def test_every_command_and_view_tells_the_same(tmp_path, monkeypatch, name, way,
 
 def check_views(directory, outcome):
     run = directory.path
-    assert p2pgan.Run.open(run).outcome == outcome
+    assert p2pgan.open(run).outcome == outcome
     (row,) = json.loads(command("runs", run.parent, "--json")[1])
     assert (row["state"], row["fingerprint"]) == (outcome.state, outcome.fingerprint)
     summary = command("logs", "summary", run)[1]

@@ -36,6 +36,7 @@ _ERRORS: Final = {"refused": "refused", "diverged": "diverged"} | dict.fromkeys(
 """The problem behind each reason for a stop. Any other but `finished` is a signal or a request."""
 
 _EXPLAINED_BY: Final = {
+    "apart": ("diverged",),
     "died": ("absent",),
     "small_share": ("absent", "alone", "apart", "died", "left_early", "left_out", "fell_behind"),
 }
