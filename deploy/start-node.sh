@@ -30,13 +30,14 @@ outcome() {
     tail -n 2 "$log" 2>/dev/null | grep '"kind":"run_outcome"' || true
 }
 
-# A signal has killed the node, or this start has logged an outcome with the problem `failed`. Wrong
-# settings, a diverged generator and an incomplete run would only come again.
+# A signal has killed the node, it has logged the problem `failed`, or it could not log an outcome, as
+# with a full disk or a busy port. A diverged generator or an incomplete run would only come again.
 may_pass() {
     if [ "$status" -gt 130 ]; then
         return 0
     fi
-    [ "$status" -eq 1 ] && [ "$(outcome)" != "$before" ] && outcome | grep -q '"code":"failed"'
+    [ "$status" -eq 1 ] || return 1
+    [ -z "$(outcome)" ] || [ "$(outcome)" = "$before" ] || outcome | grep -q '"code":"failed"'
 }
 
 left=${NODE_RESTARTS:-0}

@@ -36,7 +36,7 @@ BASE = {
     "score.times": 1,
     "score.samples": 32,
 }
-OWN = {"size": 8, "score.scorer": "random", "site.min_patients": 1}
+OWN = {"model": "mlp-digits", "size": 8, "score.scorer": "random", "site.min_patients": 1}
 FL_GAN = {"algorithm": "fl-gan", "coordinator.wait_s": 8, "coordinator.lost_after_s": 4}
 ABSURD = {"train.optimizer": "sgd", "train.learning_rate": 1e12}
 

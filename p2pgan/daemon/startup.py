@@ -114,7 +114,7 @@ def place_of(
         checkpoint=checkpoint,
         boot=secrets.token_hex(8),
         resumption=resumption,
-        is_fresh=not (plan.resume or plan.config.daemon.inherit),
+        is_fresh=not plan.resume,
         keys=_as_bytes(keys),
         write=partial(write_checkpoint, reached=reached),
     )

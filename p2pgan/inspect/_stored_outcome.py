@@ -13,6 +13,7 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.record._closing import with_names
 from p2pgan.record._outcome import Facts, assess
 from p2pgan.record._recency import is_summed_up
+from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import Log, RunDirectory, skimmed
 from p2pgan.record.schema import NodeStopped, Problem, RunOutcome
@@ -30,6 +31,8 @@ def outcome_of(log: Log, history: RunHistory | None = None) -> RunOutcome | None
     names: Mapping[str, str] = getattr(log, "names", {})
     plain = RunDirectory(log.path) if isinstance(log, RunDirectory) else Path(str(log))
     outcome = _outcome_of(plain, None if names else history)
+    if outcome and isinstance(plain, RunDirectory) and withdrawn(plain):  # that changes the weights
+        outcome = msgspec.structs.replace(outcome, fingerprint=None, confirmed=[])
     return outcome and with_names(outcome, names)
 
 

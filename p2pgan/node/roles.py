@@ -298,6 +298,7 @@ def peer_settings(
         is_site=bool(design.images_told and design.algorithm.groups) and config.revision > 2,
         is_paced=design.model.kind.traits.is_paced,
         stops_clock=config.revision > 7,
+        inherits=config.daemon.inherit,
         is_fresh=seat.is_fresh if config.revision > 7 else None,
         trusts_time=config.robust.is_trusting,
         paces_links=design.model.kind.traits.is_paced and config.revision > 6,
@@ -384,6 +385,8 @@ def _last_step(
     around = overlay.adjacency
     daemon = config.daemon
     result_bytes = 4 * plan.codecs["G"].values if config.revision > 7 else 0
+    components = overlay.components() if config.allow_disconnected else []
+    voters = next((one for one in components if node in one), ())
     # Under a robust rule, no single node may decide the result.
     result: Literal["first", "near"] = "first" if config.robust.is_trusting else "near"
     if config.final == "average":
@@ -398,8 +401,10 @@ def _last_step(
             round_s=daemon.final_round_s,
             is_paced=config.revision > 6,
             result_bytes=result_bytes,
+            voters=voters,
             result="same" if is_exact else "near" if config.defaults == "plain" else result,
         )
+    are_copies = plan.codecs["G"].is_exact and not plan.model.sites
     schedule = optional.last_step.Schedule(plan.rehearsed_rounds)
     return LastStepSettings(
         name="agree",
@@ -413,5 +418,6 @@ def _last_step(
         round_s=daemon.final_round_s,
         is_paced=config.revision > 6,
         result_bytes=result_bytes,
-        result=result,
+        voters=voters,
+        result="same" if result == "near" and are_copies else result,
     )

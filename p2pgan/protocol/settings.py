@@ -309,6 +309,8 @@ class LastStepSettings:
     """Whether pushing nodes take the exact mean along a tree too, which needs no table of them."""
     result_bytes: int = 0
     """The size of the generator as float32; 0 if the nodes do not confirm their result."""
+    voters: Collection[str] = ()
+    """The nodes that can reach this one, if the overlay may have several components."""
     result: Literal["same", "first", "near"] = "near"
     """`same`: the step gives all nodes the same bytes. `first`: they then take those of the first
     node. `near`: they keep their own, nearly equal networks."""
@@ -465,6 +467,8 @@ class PeerSettings(NodeSettings):
     """
     stops_clock: bool = False
     """Whether the time in which the node is paused is left out of the time limit."""
+    inherits: bool = False
+    """Whether a node of a new run may take the result of a finished one."""
     is_fresh: bool | None = None
     """Whether the user has begun a run with this start; `None` if handshakes do not tell that."""
     trusts_time: bool = True

@@ -87,7 +87,6 @@ class NodeFacts:
             case schema.Confirmed():
                 self.shares = {} if body.is_fetched else self.shares
                 self.confirmed = body
-                self.is_alone &= not body.is_fetched
         if isinstance(body, schema.PeerJoined):  # the last step can now be repeated
             self.earlier = [one for one in self.earlier if one.code != "apart"]
         if self._late is None:
@@ -276,14 +275,21 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
     yield from _problems_of_shares(node, facts, run)
     if run.is_study:  # its sites come and go, and its result is agreed by votes
         return
+    if facts.confirmed and facts.confirmed.is_fetched:  # it was cut off, and not its neighbors
+        yield from [Problem(code="absent", nodes=[node])] * facts.is_alone
+    else:
+        yield from _problems_with_neighbors(node, facts, run)
+    if facts.confirmed and 2 * facts.confirmed.holders <= facts.confirmed.members:
+        yield Problem(code="apart", nodes=[node])
+
+
+def _problems_with_neighbors(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:
     yield from facts.earlier
     absences = facts.absences.problems()
     # Where all hold the same kind of data, it does no harm that a fast neighbor has left.
     yield from (one for one in absences if run.has_own_images or one.code != "counts_little")
     if facts.is_alone:
         yield Problem(code="alone", nodes=[node])
-    if facts.confirmed and 2 * facts.confirmed.holders <= facts.confirmed.members:
-        yield Problem(code="apart", nodes=[node])
 
 
 def _problems_of_shares(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:

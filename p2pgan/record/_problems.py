@@ -46,7 +46,7 @@ KINDS: Final = {
     "left_early": Kind(0, 3, "{} left in the first two thirds of the training", _STUDY, True),
     "apart": Kind(1, 1, "the last step has failed: {} may not hold the group's generator",
         "start such a node with `--resume`, together with a neighbor that has finished; if none "
-        "has, start all nodes so"),
+        "has, resume all nodes with a slightly longer training"),
     "lacks_site": Kind(3, 3, "nothing has arrived from {}",
         "check their links, and train for longer", True),
     "outdated_site": Kind(3, 3, "a site's slot of the generator holds other images than its own",

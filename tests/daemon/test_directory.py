@@ -209,6 +209,17 @@ def test_an_address_that_was_changed_in_the_overlay_file_counts(tmp_path):
     assert overlay_files.read(directory.overlay_json).address("1") == "ipc://moved"
 
 
+def test_a_resumed_node_refuses_another_overlay(tmp_path):
+    directory = share_directory(addressed(tmp_path), tmp_path / "run", "r", "0")
+    directory.node_events("0").parent.mkdir(parents=True)
+    directory.node_events("0").touch()
+    share_directory(
+        addressed(tmp_path, **{"1": "ipc://moved"}), directory.path, "r", "0", resume=True
+    )
+    with pytest.raises(ConfigError, match="cannot change the nodes"):
+        share_directory(experiment_of(tmp_path, nodes=3), directory.path, "r", "0", resume=True)
+
+
 pytest.importorskip("fcntl")
 
 

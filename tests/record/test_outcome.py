@@ -54,6 +54,7 @@ def mean(**shares):
 MET = [START, PeerJoined(peer="b"), PeerJoined(peer="c")]
 WHOLE = [*MET, *rounds(1, 30, "b", "c")]
 ALONE = [START, *rounds(1, 30), confirmed(), stop()]
+FETCH = [*MET, confirmed(*"abc", is_fetched=True), stop()]
 LOST = PeerLost(peer="c", reason="silent")
 
 STORIES = {
@@ -115,11 +116,18 @@ STORIES = {
         3,
     ),
     "fetches the result": (
-        [*WHOLE, confirmed(), stop(), *MET, confirmed(*"abc", is_fetched=True), stop()],
+        [*WHOLE, confirmed(), stop(), *FETCH],
         [],
         0,
         0,
     ),
+    "fetches the result after a partition": (
+        [*MET, *rounds(1, 5, "b", "c"), LOST, *rounds(6, 30), confirmed(), stop(), *FETCH],
+        [],
+        0,
+        0,
+    ),
+    "fetches a result without its images": ([*ALONE, *FETCH], ["absent"], 0, 3),
     "is extended after it was alone": ([*ALONE, *WHOLE, confirmed(*"abc"), stop()], None, 0, 0),
 }
 

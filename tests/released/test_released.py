@@ -25,6 +25,7 @@ from p2pgan.config.toml import config_from, flat, read_settings, tables_of, told
 from p2pgan.daemon.directory import run_name
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.gan.models import model
+from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.library.briefing import Forecast
 from p2pgan.record.reader import merged
 from p2pgan.record.rundir import RunDirectory
@@ -337,6 +338,16 @@ def test_a_stored_daemon_goes_on(stored: Path) -> None:
     stops = [record.body for record in log if isinstance(record.body, NodeStopped)]
     assert len(stops) == 4  # of both starts
     assert max(stop.iterations for stop in stops) == Run.open(run).config.iterations
+
+
+def test_the_outcome_of_a_stored_run_is_assessed_from_what_it_has(stored):
+    runs = [RunDirectory(path.parent) for path in stored.rglob("run.toml")]
+    outcomes = {
+        str(run.path.relative_to(stored)): outcome_of(run) for run in runs if run.event_files()
+    }
+    states = {name: outcome.state for name, outcome in outcomes.items()}
+    assert "finished" in states.values()
+    assert {*states.values()} <= {"finished", "interrupted"}, outcomes
 
 
 def test_a_released_newcomer_knows_every_key_that_it_takes_over():

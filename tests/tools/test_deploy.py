@@ -128,13 +128,13 @@ def test_a_start_is_a_command_line(
         ("diverged", 1, 1),
         ("apart", 1, 1),
         ("failed", 1, 3),
-        ("", 1, 1),
+        ("", 1, 3),
         ("", 2, 1),
         ("", 137, 3),
     ],
 )
 def test_a_node_is_restarted_only_if_that_may_mend_its_end(tmp_path, shims, code, status, starts):
-    """An earlier start has failed in a way that may pass, which must not count for this one."""
+    """An earlier start has logged a lasting problem, which must not count for this one."""
     directory = RunDirectory(tmp_path / "run")
     log = directory.node_events("0")
     log.parent.mkdir(parents=True)
@@ -143,7 +143,7 @@ def test_a_node_is_restarted_only_if_that_may_mend_its_end(tmp_path, shims, code
         lists = {"confirmed": [], "sites": [], "missing": [], "problems": [Problem(code=code)]}
         return encode(RunOutcome(state="failed", status=1, iterations=0, **lists)).decode()
 
-    log.write_text(line("failed") + "\n")
+    log.write_text(line("diverged") + "\n")
     logs = f"echo '{line(code)}' $$ >>{log}; echo stopped >>{log}" if code else ":"
     restarts = {"NODE_RESTARTS": "2", "NODE_RESTART_WAIT_S": "0"}
     done = subprocess.run(

@@ -24,6 +24,7 @@ from p2pgan.protocol.messages import (
     Assign,
     Branch,
     Chunk,
+    Confirm,
     Done,
     Expect,
     Fetch,
@@ -150,6 +151,7 @@ _TALK: Final[Mapping[str, Sequence[tuple[int, Message]]]] = {
     "last-mean": [
         (1, Offer(clock=9, state="away", round=1)),
         (1, Offer(clock=9, state="away", round=1)),
+        (0, Confirm(clock=9, state="voted", fingerprint="0f", holders=b"\x03", asks=True)),
         (0, Standing(clock=9, progress=(1000,), used_s=1.0, asks=True)),
         (0, Branch(clock=10, state="summing", root="B", attempt=1, asks=True)),
         (1, chunk("C", 1, PACKED_BYTES, "average", weight=1.0)),

@@ -101,7 +101,8 @@ def play(
         while not run.world.is_over and run.world.step():
             assert run.world.timeline.now < END_S, "the run does not end"
         assert run.world.is_over, "nodes wait without a timer"
-        run.checkers.finish()
+        if run.checkers is not None:
+            run.checkers.finish()
         saved = {node: load(directory.checkpoint(node), plan.model) for node in run.survivors}
     return Played(
         seconds=run.world.timeline.now,

@@ -2,8 +2,9 @@
 
 A node *votes* for its generator if a majority of the run's members took its last step, and does so
 only after saving it. The nodes gossip who has voted alike. A generator is the group's result once
-more than half of the members have voted for it. A node votes only once, even across restarts, so
-no two generators can become the result, whatever crashes and partitions there are.
+more than half of the members have voted for it. Until then, no node changes its vote, even across
+restarts, so no two generators can become the result, whatever crashes and partitions there are.
+Newcomers are members while they live, so this holds only if all nodes know of the same newcomers.
 
 After the exact mean, all nodes vote at once. Other last steps may leave them with different
 generators, so there they tell who is *ready*, and only the first of those votes for its own.
@@ -14,6 +15,7 @@ node that is started again also gives up its vote for a generator that is the re
 
 import math
 import zlib
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, Literal
@@ -59,6 +61,7 @@ class Confirmation:
         self.arrival: Arrival | None = None
         """The generator that the node has fetched, until it is adopted."""
         self._members: list[str] = []
+        self._newcomers: set[str] = set()
         self._holders = 0
         """A bit for each of `_members` that has voted as this node has, or is ready as it is."""
         self._own = self._told = Confirm(clock=0, state="busy")
@@ -90,19 +93,24 @@ class Confirmation:
 
     @property
     def holders(self) -> list[str]:
-        return [node for place, node in enumerate(self._members) if self._holders >> place & 1]
+        bits = reversed(f"{self._holders:b}")
+        return [node for node, bit in zip(self._members, bits, strict=False) if bit == "1"]
 
     def recall(self, holders: Collection[str], *, is_fetched: bool) -> None:
         """Restores the vote of an earlier start, with the nodes that were known to share it."""
         self.has_vote, self.is_fetched = True, is_fetched
         self._update_members(holders)
 
+    def _living_newcomers(self) -> set[str]:
+        living = (row.node for row in self.rows() if row.state in ("alive", "suspect"))
+        return {node for node in living if node not in self._settings.around}
+
     def _update_members(self, holders: Iterable[str] = ()) -> None:
-        """Adds the nodes that have joined the run, and counts `holders` among those that agree."""
-        known = {*self.holders, *holders}
-        newcomers = (row.node for row in self.rows())
-        self._members = sorted({*self._members, *self._settings.around, *newcomers, *known})
-        self._holders = sum(1 << place for place, one in enumerate(self._members) if one in known)
+        """Follows the nodes that join and leave, and counts `holders` among those that agree."""
+        known, self._newcomers = {*self.holders, *holders}, self._living_newcomers()
+        founders = self._settings.voters or self._settings.around
+        self._members = sorted({*founders, *self._newcomers, *known})
+        self._holders = sum(1 << bisect_left(self._members, node) for node in known)
         roster = zlib.crc32("\n".join(self._members).encode())
         self._own = replace(self._own, roster=roster)
 
@@ -266,7 +274,7 @@ class Confirmation:
             self._told, self._told_s = own, now
         if is_due:
             self._asked_s = now
-            if len(self.rows()) > len(self._members):
+            if self._living_newcomers() != self._newcomers:
                 self._update_members()
 
     def _tell(self, peer: str, *, asks: bool = False) -> None:

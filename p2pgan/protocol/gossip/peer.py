@@ -45,6 +45,7 @@ from p2pgan.protocol.messages import (
     News,
     Offer,
     Readiness,
+    Stage,
     Standing,
 )
 from p2pgan.protocol.phases import TRANSITIONS, Cause, Phase
@@ -141,13 +142,15 @@ class PeerMachine(Machine):
 
     def _tell_stage(self) -> None:
         """Lets handshakes keep a new run apart from a finished one of the same name."""
-        neighborhood, exchanges = self._neighborhood, self._exchanges
-        if self._skips_to_end:
-            neighborhood.stage = lambda peer: "done"
-        elif self._settings.state and self._is_finished():
-            neighborhood.stage = lambda peer: "trained"
-        elif self._is_fresh:
-            neighborhood.stage = lambda peer: None if peer in exchanges.met else "new"
+        is_done, is_trained = self._skips_to_end, self._settings.state and self._is_finished()
+
+        def stage(peer: str) -> Stage | None:
+            is_new = self._is_fresh and peer not in self._exchanges.met
+            if is_new and not (is_done or self._settings.inherits):
+                return "new"
+            return "done" if is_done else "trained" if is_trained else None
+
+        self._neighborhood.stage = stage
 
     def _new_strategy(self) -> Strategy:
         settings, links = self._settings, (self._neighborhood, self._exchanges)

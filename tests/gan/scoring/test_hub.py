@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import huggingface_hub
 import pytest
 
-from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.errors import CheckpointError, ConfigError, P2PGanError
 from p2pgan.gan.scoring import _hub
 from p2pgan.gan.scoring.resnet import HubFile, fetched
 
@@ -159,6 +159,18 @@ def test_a_busy_hub_is_asked_again_even_after_a_pause_beyond_the_timeout(hub, mo
     huggingface_hub.get_session()
     set_timeouts(monkeypatch, 0.4)
     assert fetched(FILE, "net").read_bytes() == DATA
+
+
+def test_a_hub_that_asks_for_a_day_s_pause_is_given_up(hub, monkeypatch):
+    def in_maintenance(request):
+        request.send_response(503)
+        request.send_header("Retry-After", "86400")
+        request.send_header("Content-Length", "0")
+        request.end_headers()
+
+    hub.answer = in_maintenance
+    with pytest.raises(P2PGanError, match="says that it is busy"):
+        fetched(FILE, "net")
 
 
 def test_nodes_that_start_together_fetch_once(hub, monkeypatch):

@@ -11,6 +11,7 @@ from p2pgan.protocol.links.handshake import (
     Outward,
     check_hello,
     check_welcome,
+    other_run,
 )
 from p2pgan.protocol.messages import MAX_TEXT_CHARS, PROTOCOL_VERSION, Hello, Welcome
 
@@ -143,3 +144,36 @@ def test_the_weights_are_not_blamed_if_both_sites_have_fallen_back() -> None:
     refusal = check_hello(theirs, replace(US, fallback="pixel-32"), Link(peer="B"))
     assert refusal is not None
     assert "pretrained" not in refusal.text
+
+
+SETTINGS = (("revision", "8"), ("seed", "3"))
+
+
+@pytest.mark.parametrize(
+    ("theirs", "may_differ", "since", "named"),
+    [
+        ({}, (), 0, None),
+        ({"train.learning_rate_g": "0.3"}, (), 0, "`train.learning_rate_g`"),
+        ({"train.learning_rate_g": "0.3"}, ("train.learning_rate_g",), 0, None),
+        ({"train.learning_rate_g": "0.3"}, ("train",), 0, None),
+        ({"train.learning_rate_g": "0.3"}, ("train.learning_rate",), 0, "`train.learning_rate_g`"),
+        ({"train.learning_rate_g": "0.3"}, None, 0, None),
+        ({"revision": "7"}, (), 0, "`revision`"),
+        ({"overlay": "other"}, (), 0, "`overlay`"),
+        ({"overlay": "other"}, (), 1, None),
+    ],
+)
+def test_a_name_does_not_make_two_runs_one(theirs, may_differ, since, named):
+    us = replace(US, settings=SETTINGS, may_differ=may_differ)
+    message = hello(settings=(*(dict(SETTINGS) | theirs).items(),), since=since)
+    refusal = other_run(message, us, "", is_newcomer=False)
+    assert named in refusal.text if named else refusal is None
+
+
+@pytest.mark.parametrize("ours", ["", "new", "trained", "done"])
+@pytest.mark.parametrize("theirs", ["", "new", "trained", "done"])
+def test_a_new_run_and_a_finished_one_refuse_each_other(ours, theirs):
+    us = replace(US, settings=SETTINGS, may_differ=())
+    message = hello(settings=SETTINGS, **({"stage": theirs} if theirs else {}))
+    is_refused = {ours, theirs} in ({"new", "trained"}, {"new", "done"})
+    assert (other_run(message, us, ours, is_newcomer=False) is not None) == is_refused
