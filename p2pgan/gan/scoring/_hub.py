@@ -92,8 +92,6 @@ class _Download:
         self._is_given_up = False
         self._is_busy = False
         """Whether the hub has last answered with an error, after which the client pauses."""
-        self._pause_s = 0
-        """The pause that the hub has then asked for."""
 
     def complete(self, repository: str) -> None:
         """Returns once the file is in the cache, or raises `UnavailableError` or `OSError`."""
@@ -119,8 +117,7 @@ class _Download:
             if self._is_busy:
                 self._part.touch()
                 busy_s += now_s - before_s
-            if max(busy_s, self._pause_s) > _BUSY_TIMEOUTS * self._timeout_s:
-                raise UnavailableError(f"{self._host} says that it is busy", "try again later")
+                self._check_pause(busy_s)
             with suppress(FileNotFoundError):
                 stat = self._part.stat()
                 if seen != (stat.st_size, stat.st_mtime_ns):
@@ -175,6 +172,8 @@ class _Download:
                     if done > _BYTES_MAX or self._is_given_up:
                         break
                 return
+            except UnavailableError:
+                raise
             except Exception as error:  # noqa: BLE001 - the client passes on its library's errors
                 failures += 1
                 is_refusal = hasattr(error, "response")
@@ -211,8 +210,13 @@ class _Download:
 
     def _note(self, response: Any) -> None:
         self._is_busy = response.is_error
-        pause = response.headers.get("Retry-After", "") if response.is_error else ""
-        self._pause_s = int(pause[:9]) if pause.isdecimal() else 0
+        pause = response.headers.get("Retry-After", "")
+        if self._is_busy and pause.isdecimal():  # the client would sleep, and keep the lock
+            self._check_pause(float(pause))
+
+    def _check_pause(self, pause_s: float) -> None:
+        if pause_s > _BUSY_TIMEOUTS * self._timeout_s:
+            raise UnavailableError(f"{self._host} says that it is busy", "try again later")
 
 
 def _first_sentence(error: Exception) -> str:
