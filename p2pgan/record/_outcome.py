@@ -38,6 +38,7 @@ _ERRORS: Final = {"refused": "refused", "diverged": "diverged"} | dict.fromkeys(
 _EXPLAINED_BY: Final = {
     "apart": ("diverged",),
     "died": ("absent",),
+    "left_out": ("diverged",),
     "small_share": ("absent", "alone", "apart", "died", "left_early", "left_out", "fell_behind"),
 }
 

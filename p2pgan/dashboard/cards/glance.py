@@ -87,7 +87,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
     With `at_s=None` it returns the current status; `clock` gives the current Unix time.
     """
     look = _Look(run, at_s, clock())
-    verdict, is_over = look.verdict, look.standing in ("finished", "stopped")
+    verdict, is_over = look.verdict, look.standing != "running"
     outcome = run.outcome if is_over and not run.is_live else None
     stored = look.summary.get("warnings") if look.standing != "running" else None
     warnings = [str(line) for line in stored] if isinstance(stored, list) else []

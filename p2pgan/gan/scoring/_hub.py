@@ -25,8 +25,8 @@ _TIMEOUTS: Final = 2.2
 _REMEMBERED_S: Final = 300.0
 """How long a silent hub is not asked again, so that a command waits for it only once."""
 
-_BUSY_TIMEOUTS: Final = 30
-"""For how many timeouts in all the client may pause because the hub says that it is busy."""
+_BUSY_S: Final = 330.0
+"""For how long the client may pause for a busy hub. The hub's rate limits last five minutes."""
 
 _PROGRESS_S, _POLL_S = 20.0, 0.05
 _ATTEMPTS: Final = 5
@@ -215,7 +215,7 @@ class _Download:
             self._check_pause(float(pause))
 
     def _check_pause(self, pause_s: float) -> None:
-        if pause_s > _BUSY_TIMEOUTS * self._timeout_s:
+        if pause_s > _BUSY_S:
             raise UnavailableError(f"{self._host} says that it is busy", "try again later")
 
 
