@@ -89,8 +89,8 @@ def test_weights_that_depend_on_the_networks_are_those_of_the_log(
     found: list[np.ndarray] = []
     mix = NodewiseExchange.mix
 
-    def spy(self: NodewiseExchange, nets: Any, rows: Rows, round_: int) -> Rows:
-        found.append(dense(mix(self, nets, rows, round_)))
+    def spy(self: NodewiseExchange, nets: Any, rows: Rows, *rest: Any) -> Rows:
+        found.append(dense(mix(self, nets, rows, *rest)))
         return Rows(csr_array(found[-1]), np.arange(NODES))
 
     monkeypatch.setattr(NodewiseExchange, "mix", spy)

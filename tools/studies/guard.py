@@ -35,7 +35,8 @@ from tools.studies import gossip
 from tools.studies.judge import IMAGES, Judge
 
 FAULTS = ("sign-flip", "noise", "long-steps")
-SAMPLES, SITE_IMAGES = 20_000, 160
+SITE_IMAGES = 160
+MEASURED = {"score.samples": 50, "score.final_samples": 20_000, "score.final_nodes": 1}
 
 Settings = Mapping[str, Any]
 Measure = Callable[[p2pgan.Run], float]
@@ -50,7 +51,7 @@ class Outcome(NamedTuple):
 
 
 def fid(run: p2pgan.Run) -> float:
-    return float(run.summary["scores"]["fid"]["mean"])
+    return float(run.summary["quality"]["fid"]["mean"])
 
 
 def play(settings: Settings, measure: Measure = fid) -> Outcome:
@@ -95,7 +96,7 @@ def row(
 def broken(options: argparse.Namespace) -> None:
     for overlay in options.overlays:
         run = {"overlay": overlay, "iterations": options.iterations or 3000}
-        run["score.samples"] = SAMPLES
+        run |= MEASURED
         sound = row(f"{overlay}, seven nodes", {**run, "nodes": 7}, options.seeds)
         for fault in options.faults:
             attack = {"nodes": 8, "attack.kind": fault, "attack.members": ["7"]}
@@ -119,7 +120,7 @@ def cost(options: argparse.Namespace) -> None:
         for name, case in cases.items():
             ratios, limited = [], 0
             for seed in options.seeds:
-                run = {**case, "seed": seed, "score.samples": SAMPLES}
+                run = {**case, "seed": seed, **MEASURED}
                 guarded = play(run)
                 plain = play({**run, "robust.guard": False}) if guarded.limited else guarded
                 ratios.append(guarded.score / plain.score)
@@ -160,7 +161,7 @@ def accused(options: argparse.Namespace) -> None:
     count = limited = 0
     for seed in range(options.seeds[0], options.seeds[0] + options.count):
         with tempfile.TemporaryDirectory() as folder:
-            outcome = play(honest_run(seed, Path(folder)))
+            outcome = play(honest_run(seed, Path(folder)), measure=lambda run: 0.0)
         count, limited = count + bool(outcome.named), limited + bool(outcome.limited)
         if outcome.named:
             print(f"seed {seed} names {sorted(outcome.named)}", flush=True)
@@ -168,7 +169,7 @@ def accused(options: argparse.Namespace) -> None:
 
 
 def settings(options: argparse.Namespace) -> None:
-    run = {"nodes": 16, "iterations": options.iterations or 1000, "score.samples": SAMPLES}
+    run = {"nodes": 16, "iterations": options.iterations or 1000, **MEASURED}
     usual = row("default", run, options.seeds)
     for key, value in [
         ("robust.generator", "clipped-gossip"),
@@ -186,10 +187,7 @@ def sites(options: argparse.Namespace) -> None:
     unlike = gossip.shards_of(labels, f"unlike:{min(5, labels.max() + 1)}")
     cases = {
         "four sites": (alike[:4], {}),
-        **{
-            one: (alike, {"attack.kind": one, "attack.members": ["site4"]})
-            for one in options.faults
-        },
+        **{one: (alike, {"attack.kind": one, "attack.members": ["4"]}) for one in options.faults},
         "no class in common": (unlike, {}),
     }
     sound = None

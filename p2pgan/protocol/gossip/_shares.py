@@ -93,9 +93,9 @@ def credible_weight(arrival: Arrival, members: Collection[str], counted: Collect
     if not (composition := composition_of(arrival, members)):
         return min(arrival.weight, len(members))
     others = {*counted} - {arrival.peer}
-    weights = [arrival.weight * share for node, share in composition.items() if node not in others]
-    credible = sum(min(weight, 1.0) for weight in weights)
-    return arrival.weight if credible > arrival.weight * (1 - 1e-9) else credible
+    own = sum(share for node, share in composition.items() if node not in others)
+    credible = own * min(arrival.weight, 1 / max(composition.values()))
+    return arrival.weight if credible > arrival.weight * (1 - 1e-9) else credible  # rounding
 
 
 def blend(compositions: Sequence[Composition], shares: Iterable[float]) -> Composition:

@@ -33,11 +33,19 @@ def test_the_weight_is_the_share_of_merged_work(progress, work, is_in_step, clai
     [
         (1.5, {"B": 2 / 3, "E": 1 / 3}, 1.5),
         (1e9, {"B": 1.0}, 1),
+        (1e9, {"B": 0.2, "E": 0.8}, 1.25),
         (1e9, {}, 1),
         (1e9, {"B": 0.5, "invented": 0.5}, 1),
         (3, dict.fromkeys("ABC", 1 / 3), 1),
     ],
-    ids=["true", "too heavy", "unlisted", "invented nodes", "nodes that count elsewhere"],
+    ids=[
+        "true",
+        "too heavy",
+        "too heavy a child",
+        "unlisted",
+        "invented nodes",
+        "nodes that count elsewhere",
+    ],
 )
 def test_a_branch_weighs_at_most_one_for_each_of_its_own_nodes(weight, shares, credible):
     arrival = arrival_from("B", "average", weight=weight, shares=tuple(shares.items()))

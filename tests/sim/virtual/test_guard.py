@@ -196,17 +196,17 @@ def test_the_default_model_keeps_its_site_table_and_leaves_a_broken_site_out_of_
         batch_size=2,
         site={"min_patients": 10},
         score={"times": 1, "samples": 8, "scorer": "random"},
-        attack={"kind": "sign-flip", "members": ["c"]},
+        attack={"kind": "sign-flip", "members": ["2"]},
     )
     assert run.settings["model"].startswith("joint-")
     assert {(one["node"], one["peer"]) for one in logged("peer_out_of_line")} == {
-        ("a", "c"),
-        ("b", "c"),
+        ("0", "2"),
+        ("1", "2"),
     }
-    assert {one["peer"] for one in logged("vector_mixed") if "excess" in one} == {"c"}
+    assert {one["peer"] for one in logged("vector_mixed") if "excess" in one} == {"2"}
     directory = RunDirectory(run.path)
     model = model_of(stored_config(directory))
-    clocks = SiteTable.of(load(directory.checkpoint("a"), model).generator, model.sites).clocks()
+    clocks = SiteTable.of(load(directory.checkpoint("0"), model).generator, model.sites).clocks()
     assert len(clocks) == 2
     assert min(clocks.values()) > 10
 
