@@ -15,7 +15,7 @@ from p2pgan.data.datasets import DATASETS
 from p2pgan.text.wording import figure_text
 
 FALSE_ALARM: Final = 0.05
-"""The chance that a contest of equal methods finds a difference. Its tests share it evenly."""
+"""The chance that a contest of equal methods finds a difference. All pairs share it evenly."""
 
 SEEDS_MAX: Final = 100
 """A difference that would take more seeds than this is too small to matter."""
@@ -78,7 +78,7 @@ class Contest(NamedTuple):
     def to_dict(self) -> dict[str, Any]:
         entries = [
             {"name": one.name, "flaw": one.flaw or None}
-            | {"gap": one.gap and {**one.gap._asdict(), "is_real": one.gap.is_real}}
+            | {"gap": one.gap and {**one.gap._asdict(), "is_decided": one.gap.is_real}}
             for one in self.entries
         ]
         winner = self.winner and self.winner.name
@@ -211,6 +211,7 @@ def _contest(among: Mapping[str, Any], groups: Mapping[str, Group], figure: str)
         return bool(flaw_of(groups[name])), mean(fids[name].values()) if fids[name] else math.inf
 
     leader, *others = sorted(groups, key=place)
-    gaps = {name: paired(fids[leader], fids[name], len(others)) for name in others}
+    pairs = math.comb(len(groups), 2)  # chance has picked the leader, so any pair could have met
+    gaps = {name: paired(fids[leader], fids[name], pairs) for name in others}
     names = (leader, *others)
     return Contest(among, [Entry(groups[n], n, flaw_of(groups[n]), gaps.get(n)) for n in names])

@@ -132,7 +132,7 @@ def test_models_share_a_scorer_and_impossible_runs_are_named():
 
 def test_a_model_of_another_image_size_gets_its_own_row_of_real_images():
     for shade in ("dark", "light"):
-        write_shaded(Path(shade), shade, side=12)
+        write_shaded(Path(shade), shade, 120, side=12)
     words = "--algorithms gossip --vary model=pixel-8-gray,pixel-12-gray --set score.scorer=random"
     shown = done(f"compare --data dark --data light {words} -i 2 {QUICK}")
     assert shown.count("| real images") == 2
