@@ -97,7 +97,7 @@ class Draws:
     ) -> tuple[Tensor, Tensor] | None:
         def measure() -> tuple[Tensor, Tensor] | None:
             images_KCHW = self._images(generators, self._drawn("scores", count, draw))
-            return activations(self._scorer, images_KCHW) if images_KCHW.isfinite().all() else None
+            return activations(self._scorer, images_KCHW) if images_KCHW.sum().isfinite() else None
 
         return _kept(self._activations, (key, count, draw), measure, DRAWS_MAX)
 
@@ -109,7 +109,7 @@ class Draws:
         return _kept(self._latents, (purpose, count, draw), make, DRAWS_MAX + 2)
 
     def _images(self, generators: Generators, z_KZ: Tensor) -> Tensor:
-        if len(self._key(generators)) == 1:
+        if len(generators) == 1 or len(self._key(generators)) == 1:
             node = next(iter(generators))
             return self._generated(generators[node], node, z_KZ)
         owners_K = owners(len(z_KZ), len(generators), self._classes)

@@ -18,7 +18,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.config._uncertainty import PATIENTS_MIN, TESTS_MIN, Uncertainty
-from p2pgan.gan.scoring.scores import Reference, Scores, scores_of
+from p2pgan.gan.scoring.scores import Reference, Scores, mode_score
 
 _BLOCKS: Final = 10
 """The parts into which samples are cut. Even latents are not independent, but such parts nearly
@@ -84,9 +84,14 @@ class KnownReference(Reference):
     def factors(self) -> _Factors:
         return _Factors.of(self.features_MF)
 
+    @cached_property
+    def _groups(self) -> list[np.ndarray]:
+        """The images' classes and their patients, each numbered from 0 without gaps."""
+        return [np.unique(one, return_inverse=True)[1] for one in self.origins[:2]]
+
     def margin(self, influences_M: Tensor) -> float | None:
         """Returns the margin of a mean over these test images; `None` if the run has too few."""
-        labels_M, patients_M = (np.unique(one, return_inverse=True)[1] for one in self.origins[:2])
+        labels_M, patients_M = self._groups
         patients = int(patients_M.max()) + 1
         is_few = round(self.samples / self.origins.share) < TESTS_MIN
         if is_few or patients < min(PATIENTS_MIN, self.samples):
@@ -109,13 +114,12 @@ def mean_scores(
         shared: the pooled statistics of all nodes' test images, for a second FID.
         classes: the number of classes that the samples were asked for in turn, or 0.
     """
-    each = [scores_of(real, classes_KC[None], one_KF[None])[0] for classes_KC, one_KF in draws]
     features = [features_KF for _, features_KF in draws]
-    of_samples, of_tests = margins(real, features, classes)
+    fid, of_samples, of_tests = _estimate(real, features, classes)
     return Scores(
-        fid=fmean(one.fid for one in each),
-        ms=fmean(one.ms for one in each),
-        samples=each[0].samples,
+        fid=fid,
+        ms=fmean(mode_score(classes_KC) for classes_KC, _ in draws),
+        samples=len(features[0]),
         fid_all=None if shared is None else fmean(map(shared.distance, features)),
         uncertainty=Uncertainty(
             draws=len(draws),
@@ -138,11 +142,20 @@ def margins(real: Reference, draws: Sequence[Tensor], classes: int) -> tuple[flo
     Pooled statistics show no single images, so their features are taken to be Gaussian. The noise
     of differential privacy is not counted.
     """
+    return _estimate(real, draws, classes)[1:]
+
+
+def _estimate(
+    real: Reference, draws: Sequence[Tensor], classes: int
+) -> tuple[float, float, float | None]:
+    """Returns the mean FID and its two `margins`, which all follow from one SVD for each draw."""
     root_RF = real.factors.r_RF if isinstance(real, KnownReference) else _root(real.covariance_FF)
-    blocks, of_tests = [], []
+    fids, blocks, of_tests = [], [], []
     for features_KF in draws:
         own = _Factors.of(features_KF)
         left, values_R, right = torch.linalg.svd(own.r_RF @ root_RF.mT, full_matrices=False)
+        squares = (own.mean_F - real.mean_F).square().sum() + own.r_RF.square().sum()
+        fids.append(max(0.0, float(squares + real.covariance_FF.trace() - 2 * values_R.sum())))
         blocks.append(_block_means(own.influences(real.mean_F, left, values_R), classes))
         if isinstance(real, KnownReference):
             of_tests.append(real.factors.influences(own.mean_F, right.mT, values_R))
@@ -154,8 +167,9 @@ def margins(real: Reference, draws: Sequence[Tensor], classes: int) -> tuple[flo
     variance = float(torch.stack(blocks).var(1).mean()) / (count * len(draws))
     of_samples = _quantile((count - 1) * len(draws)) * math.sqrt(variance)
     if isinstance(real, KnownReference):
-        return of_samples, real.margin(mean)
-    return of_samples, _Z * math.sqrt(mean / real.samples) if real.samples >= TESTS_MIN else None
+        return fmean(fids), of_samples, real.margin(mean)
+    gaussian = _Z * math.sqrt(mean / real.samples) if real.samples >= TESTS_MIN else None
+    return fmean(fids), of_samples, gaussian
 
 
 def _block_means(values_K: Tensor, classes: int) -> Tensor:
