@@ -25,7 +25,8 @@ def test_a_classifier_gains_at_home_and_loses_elsewhere(algorithm, clock):
 
 
 def test_personal_generators_are_sampled_by_node():
-    run = p2pgan.simulate(**UNEVEN)
+    with pytest.warns(UserWarning, match="will probably fail"):
+        run = p2pgan.simulate(**UNEVEN)
     with pytest.raises(CheckpointError, match="personalise"):
         run.at_checkpoint("personal")
     row = run.personalize(5)["nodes"]["1"]["everybody"]
