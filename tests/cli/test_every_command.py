@@ -55,8 +55,8 @@ def test_commands_that_prepare_a_run(terminal):
 
 @pytest.mark.usefixtures("rough_audits", "rough_site_models")
 def test_commands_that_train_and_use_a_generator(terminal):
-    write_shaded(Path("north"), "dark")
-    write_shaded(Path("south"), "light")
+    write_shaded(Path("north"), "dark", 110)
+    write_shaded(Path("south"), "light", 110)
     assert "dark" in terminal.run("p2pgan data check north south")
     terminal.run(
         "p2pgan train north south -i 4 --set batch_size=2 --set score.scorer=random --out run"

@@ -92,7 +92,7 @@ def personalise(
 
 def _scored(judge: Experiment, networks: Checkpoint, node: str) -> Scores:
     judge.local_states[node] = lambda: networks.local
-    return judge.score(networks.generator, node)
+    return judge.scoring._result_scores(networks.generator, node)
 
 
 def own_tests(experiment: Experiment, node: str) -> Indices:

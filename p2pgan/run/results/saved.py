@@ -415,9 +415,16 @@ class Run:
         by_node = {}
         for node in self.saved_nodes:
             scoring, generator_P = prepared(node).scoring, self.checkpoint(node).generator
-            measure = scoring._result_scores if self.kept == "last" else scoring.score
+            measure = scoring.score if self._is_earlier(node) else scoring._result_scores
             by_node[node] = measure(generator_P, node)
         return by_node
+
+    def _is_earlier(self, node: str) -> bool:
+        """Returns whether these are a node's best networks, and it ended with another generator."""
+        last = replace(self, kept="last")
+        if self.kept != "best" or not last.file(node).is_file():
+            return self.kept == "best"
+        return not self.checkpoint(node).generator.equal(last.checkpoint(node).generator)
 
     def quality(
         self, data_dir: Path, samples: int | None = None, data: str | None = None
