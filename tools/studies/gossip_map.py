@@ -184,6 +184,8 @@ def table(results: Results) -> str:
 
 def draw(results: Results, path: Path) -> None:
     """Draws FID, copies and traffic side by side, with a row for each cell."""
+    from matplotlib.ticker import LogFormatter
+
     from p2pgan import paper
 
     ways = ("gossip", "fl-gan", "md-gan", STOPPED, ALONE)
@@ -204,6 +206,8 @@ def draw(results: Results, path: Path) -> None:
                 axes.axhspan(row - 0.5, row + 0.5, color="0.95", zorder=0)
         first = all_axes[0]
         first.set_xscale("log")
+        first.xaxis.set_major_formatter("{x:g}")
+        first.xaxis.set_minor_formatter(LogFormatter(minor_thresholds=(2, 1)))
         names = [f"{one.dataset}, {one.shards}, {one.nodes} × {one.each}" for one in results]
         first.set_yticks(range(len(results)), names)
         first.set_ylim(len(results) - 0.5, -0.5)
