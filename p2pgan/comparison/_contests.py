@@ -77,8 +77,11 @@ class Contest(NamedTuple):
 
     def to_dict(self) -> dict[str, Any]:
         entries = [
-            {"name": one.name, "flaw": one.flaw or None}
-            | {"gap": one.gap and {**one.gap._asdict(), "is_decided": one.gap.is_real}}
+            {
+                "name": one.name,
+                "flaw": one.flaw or None,
+                "gap": one.gap and {**one.gap._asdict(), "is_decided": one.gap.is_real},
+            }
             for one in self.entries
         ]
         winner = self.winner and self.winner.name

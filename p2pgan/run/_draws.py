@@ -122,7 +122,7 @@ class Draws:
 
     def _generated(self, vector_P: Tensor, node: str, z_KZ: Tensor) -> Tensor:
         model = with_local(self._plan.model, self._plan.local_state(node))
-        parts = z_KZ.clone().split(IMAGES_AT_ONCE)  # a user's generator may change its input
+        parts = torch.split(z_KZ.clone(), IMAGES_AT_ONCE)  # a generator may change its input
         with products_in(self._plan.config.engine.precision):
             return torch.cat([one for part in parts for one in generated(model, vector_P, part)])
 
