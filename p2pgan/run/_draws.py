@@ -97,7 +97,7 @@ class Draws:
     ) -> tuple[Tensor, Tensor] | None:
         def measure() -> tuple[Tensor, Tensor] | None:
             images_KCHW = self._images(generators, self._drawn("scores", count, draw))
-            return activations(self._scorer, images_KCHW) if images_KCHW.isfinite().all() else None
+            return activations(self._scorer, images_KCHW) if images_KCHW.sum().isfinite() else None
 
         return _kept(self._activations, (key, count, draw), measure, DRAWS_MAX)
 
@@ -109,7 +109,7 @@ class Draws:
         return _kept(self._latents, (purpose, count, draw), make, DRAWS_MAX + 2)
 
     def _images(self, generators: Generators, z_KZ: Tensor) -> Tensor:
-        if len(self._key(generators)) == 1:
+        if len(generators) == 1 or len(self._key(generators)) == 1:
             node = next(iter(generators))
             return self._generated(generators[node], node, z_KZ)
         owners_K = owners(len(z_KZ), len(generators), self._classes)
@@ -122,7 +122,7 @@ class Draws:
 
     def _generated(self, vector_P: Tensor, node: str, z_KZ: Tensor) -> Tensor:
         model = with_local(self._plan.model, self._plan.local_state(node))
-        parts = z_KZ.clone().split(IMAGES_AT_ONCE)  # a user's generator may change its input
+        parts = torch.split(z_KZ.clone(), IMAGES_AT_ONCE)  # a generator may change its input
         with products_in(self._plan.config.engine.precision):
             return torch.cat([one for part in parts for one in generated(model, vector_P, part)])
 
