@@ -86,6 +86,7 @@ def only_the_prior_learns(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained", "only_the_prior_learns")
+@pytest.mark.filterwarnings("ignore:the class .* looks like")
 @pytest.mark.parametrize("given", [{"clock": "virtual"}, {"algorithm": "fl-gan"}], ids=str)
 def test_a_run_names_the_site_before_its_end(sites, given, caplog, tmp_path):
     note.cache_clear()
