@@ -34,6 +34,7 @@ TESTS = (
     "tests/gan/test_checkpoint.py",
     "tests/gan/test_exports.py",
     "tests/gan/test_privacy.py",
+    "tests/gan/scoring/test_hub.py",
     "tests/gan/scoring/test_resnet.py",
     "tests/golden",
     "tests/inspect/exports",
