@@ -48,12 +48,12 @@ class Summary(NamedTuple):
 
     mean_D: Tensor
     covariance_DD: Tensor
-    count: float
+    size: float
 
     @classmethod
-    def of(cls, descriptions_MD: Tensor, count: float) -> "Summary":
-        """Summarizes some descriptions of a class that has `count` images."""
-        return cls(descriptions_MD.mean(0), descriptions_MD.T.cov(correction=0), count)
+    def of(cls, descriptions_MD: Tensor, size: float) -> "Summary":
+        """Summarizes some descriptions of a class that has `size` images."""
+        return cls(descriptions_MD.mean(0), descriptions_MD.T.cov(correction=0), size)
 
 
 Classes = Mapping[int, Summary]
@@ -73,7 +73,7 @@ def taught_classes(
     noise_MD = torch.cat([noise_MD, -noise_MD]).repeat(len(labels), 1) / generator.TEMPERATURE
     asked = labels.repeat_interleave(_DRAWS)
     drawn = generator.draw(weights, noise_MD, asked, torch.full_like(asked, slot))
-    sound = [one[are_sound(one)] for one in drawn.split(_DRAWS)]
+    sound = [one[are_sound(one)] for one in torch.split(drawn, _DRAWS)]
     return {
         label: Summary.of(one, float(sizes_K[label]))
         for label, one in zip(labels.tolist(), sound, strict=False)
@@ -145,7 +145,7 @@ class _Scale:
         along = (difference_KD @ self._correlations_DD * difference_KD).sum()
         variance = float(along / (difference_KD.square().sum() + 1e-12))
         return _EVIDENCE * math.sqrt(
-            variance * sum(1 / min(one.count, _COUNT_MAX) for one in compared)
+            variance * sum(1 / min(one.size, _COUNT_MAX) for one in compared)
         )
 
 
@@ -179,7 +179,7 @@ def _are_negatives(own: Classes, other: Classes, channels: int) -> bool:
     whole_2KD[..., channels] = whole_2KD[..., channels + 1 + JointGenerator.WAVES :] = 0
     pattern_2KD = whole_2KD.clone()
     pattern_2KD[..., :channels] -= pattern_2KD[..., :channels].mean(1, keepdim=True)
-    least = [min((one[k] for k in shared), key=lambda each: each.count) for one in (own, other)]
+    least = [min((one[k] for k in shared), key=lambda each: each.size) for one in (own, other)]
     return all(
         _is_nearer(own_KD + other_KD, own_KD - other_KD, _NEARER, scale.margin(other_KD, *least))
         for own_KD, other_KD in (whole_2KD, pattern_2KD)
