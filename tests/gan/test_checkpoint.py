@@ -3,6 +3,7 @@
 import dataclasses
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -296,3 +297,42 @@ def test_moments_are_stored_in_order_as_little_endian_float32() -> None:
     stored = to_bytes([torch.tensor([1.0]).double(), torch.tensor([-2.0]).double()])
     assert stored == bytes.fromhex("0000803f 000000c0")
     assert to_tensor(stored).tolist() == [1, -2]
+
+
+def test_moments_come_back_as_float32() -> None:
+    assert to_tensor(to_bytes([torch.ones(3)])).dtype == torch.float32
+
+
+def test_a_folder_is_no_checkpoint(tmp_path: Path) -> None:
+    with pytest.raises(CheckpointError, match="a folder") as caught:
+        load(tmp_path, DIGITS)
+    assert caught.value.at == str(tmp_path)
+
+
+def own_model(name: str, *outline: str):
+    """Stands in for a user's model with these layers."""
+    about = {"name": name, "outline": outline, "place": "nets.py", "step": ""}
+    return SimpleNamespace(**about, networks=DIGITS.networks, digest=lambda: name)
+
+
+def test_a_users_model_is_known_by_its_layers_and_not_by_its_name(path: Path) -> None:
+    save(path, some_checkpoint(), own_model("first", "Linear", "ReLU"))
+    assert load(path, own_model("renamed", "Linear", "ReLU")).iterations == 300
+    with pytest.raises(CheckpointError, match="saved for the model `first`") as caught:
+        load(path, DIGITS)
+    assert caught.value.at == str(path)
+
+
+@pytest.mark.parametrize(
+    ("layers", "saved", "named"),
+    [
+        (("Linear", "Tanh"), "ReLU", "Tanh"),
+        (("Linear",), "ReLU", "nothing more"),
+        (("Linear", "ReLU", "Tanh"), "nothing more", "Tanh"),
+    ],
+)
+def test_the_first_layer_in_which_a_users_model_differs_is_named(path, layers, saved, named):
+    save(path, some_checkpoint(), own_model("own", "Linear", "ReLU"))
+    with pytest.raises(CheckpointError, match=f"`{saved}` where the code has `{named}`") as caught:
+        load(path, own_model("own", *layers))
+    assert caught.value.at == "nets.py"
