@@ -17,7 +17,12 @@ from p2pgan.library._new_settings import settings_of_new_run
 from p2pgan.library._resolving import resolved
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config
-from p2pgan.run._min_patients import NoLargeClassError, protected
+from p2pgan.run._min_patients import (
+    NoLargeClassError,
+    _of_first_classes,
+    protected,
+    trained_classes,
+)
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from tests.docs import terminal
@@ -378,3 +383,20 @@ def test_an_audit_does_not_clear_a_site_that_could_spare_no_test_image(tmp_path)
     terminal.done(f"train {images} --out {run} --model pixel-8-gray -i 2 {scores}")
     audit = f"audit {run} --out {tmp_path / 'audit.html'} --fail-on inconclusive"
     assert terminal.p2pgan(audit).exit_code == 3
+
+
+def test_images_keep_their_labels_and_patients_when_unlisted_classes_are_dropped():
+    numbers = np.arange(6, dtype=np.uint8).reshape(6, 1, 1, 1)
+    data = Dataset("own", numbers[:3], np.array([2, 0, 1]), numbers[3:], np.array([1, 2, 0]), 3)
+    data = replace(data, patients=np.array([7, 8, 8]), test_patients=np.array([4, 5, 6]))
+    kept = _of_first_classes(data, 2)
+    training = kept.images.ravel(), kept.labels, kept.patients
+    tests = kept.test_images.ravel(), kept.test_labels, kept.test_patients
+    assert np.array(training).tolist() == [[1, 2], [0, 1], [8, 8]]
+    assert np.array(tests).tolist() == [[3, 5], [1, 0], [4, 6]]
+
+
+@pytest.mark.parametrize(("small", "names"), [("omit", ("v",)), ("pool", ("v", "w"))])
+def test_a_site_trains_on_a_small_class_only_if_it_pools(small, names):
+    config = with_settings(configured("joint-24", 3), {"site.small_groups": small, "data": "scans"})
+    assert trained_classes(config, labeled([0, 0, 0, 1, 1]), "vwxyz") == names
