@@ -42,7 +42,7 @@ def second_interrupt_exits(command: str) -> Iterator[None]:
 def print_ending(
     summary: Mapping[str, Any], run: Path, *, as_json: bool, more: Sequence[str] = ()
 ) -> None:
-    """Prints the outcome and the next command, or else `more` commands; on stderr beside JSON."""
+    """Prints the outcome and the next command, or else the lines `more`; on stderr beside JSON."""
     from p2pgan.config.scorers import OF_SINGLE
     from p2pgan.inspect._named import site_names
     from p2pgan.inspect._stored_outcome import outcome_in
@@ -52,7 +52,7 @@ def print_ending(
     outcome = outcome_in(summary)
     lines = ["", *outcome_lines(with_names(outcome, site_names(RunDirectory(run))))]
     if more:
-        lines += ["next:", *(f"  {command}" for command in more)]
+        lines += ["next:", *more]
     elif outcome.state != "interrupted":  # `exit_unless_well` then says how to continue
         generates = summary.get("scorer") not in OF_SINGLE and summary.get("real", {}).get(
             "samples"

@@ -368,8 +368,8 @@ def _run(
         _say(f"warning: {line}")
     word += _code_options(sources, ["model"])
     uses = [
-        f"p2pgan sample {word} --count 1000 --out samples",
-        f"p2pgan export {word} --out generator.pt2",
+        f"  p2pgan sample {word} --count 1000 --out samples",
+        f"  p2pgan export {word} --out generator.pt2",
     ]
     is_gan = plan.model.objective is None
     print_ending(summary, path, as_json=False, more=uses if is_gan else ())

@@ -76,14 +76,14 @@ def train(
     if is_own(summary["model"]):
         run += f" --model {shell_word(sources.options.get('model') or 'FILE.py:NAME')}"
     commands = [
-        f"p2pgan sample {run} --count 1000 --out samples",
-        f"p2pgan audit {run}",
-        f"p2pgan export {run} --out generator.pt2",
+        f"  p2pgan sample {run} --count 1000 --out samples",
+        f"  p2pgan audit {run}",
+        f"  p2pgan export {run} --out generator.pt2",
     ]
     if summary["interrupted"]:
-        commands.append(f"p2pgan train --resume {run}")
+        commands.append(f"  p2pgan train --resume {run}")
     elif not stored_config(directory).privacy.is_on:  # a private run has spent its budget
-        commands.append(f"p2pgan train --resume {run} --minutes 20")
+        commands.append(f"  p2pgan train --resume {run} --minutes 20")
     if not json:
         typer.echo(printable(f"{directory.path / COMPARISON}  (shows real images)"))
     print_ending(summary, directory.path, as_json=json, more=commands)

@@ -19,7 +19,9 @@ def with_names(outcome: RunOutcome, names: Mapping[str, str]) -> RunOutcome:
         return [names.get(node, node) for node in nodes]
 
     def renamed(problem: Problem) -> Problem:
-        text = re.sub(r"`([^`]*)`", lambda word: f"`{names.get(word[1], word[1])}`", problem.text)
+        # Only the problem's own nodes, since a class may be called like a node.
+        own = {f"`{node}`": f"`{names.get(node, node)}`" for node in problem.nodes}
+        text = re.sub(r"`[^`]*`", lambda word: own.get(word[0], word[0]), problem.text)
         return replace(problem, nodes=named(problem.nodes), text=text)
 
     return replace(
