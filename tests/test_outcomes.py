@@ -59,7 +59,7 @@ EVERYWHERE = "virtual daemons up lockstep python train"
 
 SITUATIONS = {
     "healthy": Situation(set(), (0, 0), EVERYWHERE),
-    "alone": Situation({"alone", "absent", "apart"}, (3, 3), nodes=2, absent=("1",)),
+    "alone": Situation({"alone", "absent"}, (3, 3), nodes=2, absent=("1",)),
     "alone without a last step": Situation(
         {"alone", "absent"}, (3, 3), nodes=2, settings={"final": "none"}, absent=("1",)
     ),

@@ -113,6 +113,11 @@ def run_name(experiment: Experiment) -> str:
     edges = sorted(map(sorted, overlay.graph.edges))
     settings = common_settings(config)
     settings.pop("classes", None)  # a class mismatch gets its own error, not a new run name
+    for key in config.daemon.may_differ:
+        table, _, name = key.partition(".")
+        within = settings.get(table) if name else settings
+        if isinstance(within, dict):
+            within.pop(name or table, None)
     common = repr((settings, overlay.nodes, edges))
     digest = hashlib.blake2b(common.encode(), digest_size=4).hexdigest()
     dataset = experiment.data_name

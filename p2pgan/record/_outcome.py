@@ -8,6 +8,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from p2pgan.record import schema
 from p2pgan.record._problems import (
     FAILED,
@@ -36,7 +38,7 @@ _ERRORS: Final = {"refused": "refused", "diverged": "diverged"} | dict.fromkeys(
 """The problem behind each reason for a stop. Any other but `finished` is a signal or a request."""
 
 _EXPLAINED_BY: Final = {
-    "apart": ("diverged",),
+    "apart": ("alone", "diverged"),
     "died": ("absent",),
     "left_out": ("diverged",),
     "small_share": ("absent", "alone", "apart", "died", "left_early", "left_out", "fell_behind"),
@@ -57,6 +59,8 @@ class NodeFacts:
         """The nodes' shares in its last mean, where those are known."""
         self.judged: dict[str, schema.PeerOutOfLine] = {}
         """Its latest judgment of each peer that was out of line."""
+        self.refusals: dict[str, str] = {}
+        """Why it could not train with each of these peers."""
         self.stored: RunOutcome | None = None
         """The outcome that a daemon has logged at its last stop."""
         self.iterations, self.used_s = 0, 0.0
@@ -83,6 +87,8 @@ class NodeFacts:
                 self.iterations, self.used_s = body.iterations, body.used_s or 0.0
             case schema.PeerOutOfLine():
                 self.judged[body.peer] = body
+            case schema.PeerRefused(detail=str(detail)):
+                self.refusals[body.peer] = detail
             case schema.Averaged():
                 self.shares = body.shares or {}
             case schema.Confirmed():
@@ -286,9 +292,14 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
 
 def _problems_with_neighbors(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:
     yield from facts.earlier
-    absences = facts.absences.problems()
-    # Where all hold the same kind of data, it does no harm that a fast neighbor has left.
-    yield from (one for one in absences if run.has_own_images or one.code != "counts_little")
+    for problem in facts.absences.problems():
+        (peer,) = problem.nodes
+        if problem.code == "absent" and peer in facts.refusals:
+            text = f"`{peer}` never took part, because {facts.refusals[peer]}"
+            yield replace(problem, text=text, remedy="start the wrong node anew")
+        # Where all hold the same kind of data, it does no harm that a fast neighbor has left.
+        elif run.has_own_images or problem.code != "counts_little":
+            yield problem
     if facts.is_alone:
         yield Problem(code="alone", nodes=[node])
 

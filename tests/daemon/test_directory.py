@@ -3,6 +3,7 @@
 import fcntl
 import os
 import signal
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -30,6 +31,7 @@ from p2pgan.record._withdrawn import note_withdrawal
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted
 from p2pgan.record.writer import RecordWriter
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from tests.daemon.plans import addressed, experiment_of
 
@@ -207,6 +209,16 @@ def test_an_address_that_was_changed_in_the_overlay_file_counts(tmp_path):
     moved = addressed(tmp_path, **{"1": "ipc://moved"})
     directory = share_directory(moved, tmp_path / "run", "r", "0")
     assert overlay_files.read(directory.overlay_json).address("1") == "ipc://moved"
+
+
+def test_a_setting_that_may_differ_has_no_part_in_the_run_s_name(tmp_path):
+    def name(rate, may_differ):
+        values = {"train.learning_rate_g": rate, "daemon.may_differ": may_differ}
+        experiment = experiment_of(tmp_path)
+        return run_name(replace(experiment, config=with_settings(experiment.config, values)))
+
+    assert name(0.1, ["train.learning_rate_g"]) == name(0.2, ["train.learning_rate_g"])
+    assert name(0.1, ["train.beta1"]) != name(0.2, ["train.beta1"])
 
 
 def test_a_resumed_node_refuses_another_overlay(tmp_path):

@@ -17,6 +17,7 @@ from p2pgan.record.schema import (
     PeerJoined,
     PeerLost,
     PeerOutOfLine,
+    PeerRefused,
     Problem,
     RoundFinished,
     VectorReceived,
@@ -59,7 +60,7 @@ LOST = PeerLost(peer="c", reason="silent")
 
 STORIES = {
     "healthy": ([*WHOLE, confirmed(*"abc"), stop()], [], 0, 0),
-    "never meets anybody": (ALONE, ["alone", "absent", "apart"], 3, 3),
+    "never meets anybody": (ALONE, ["alone", "absent"], 3, 3),
     "one never comes": (
         [START, PeerJoined(peer="b"), *rounds(1, 30, "b"), confirmed(*"ab"), stop()],
         ["absent"],
@@ -157,6 +158,12 @@ def test_a_restart_that_meets_nobody_changes_nothing(name, dataset):
     story = STORIES[name][0]
     before, after = outcome_of(story, dataset), outcome_of([*story, START, stop()], dataset)
     assert after == before
+
+
+def test_a_neighbor_that_was_refused_is_named_with_the_reason():
+    refusal = PeerRefused(peer="b", reason="run", by="us", detail="the settings differ: `seed`")
+    texts = [problem.text for problem in outcome_of([START, refusal, *ALONE[1:]]).problems]
+    assert "`b` never took part, because the settings differ: `seed`" in texts
 
 
 def test_a_node_that_is_out_of_line_names_itself_and_not_the_others():

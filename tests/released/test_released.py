@@ -257,7 +257,7 @@ def test_a_new_node_pairs_with_an_old_one_of_the_same_options(version: str) -> N
 @pytest.mark.slow
 @pytest.mark.usefixtures("node_files")
 def test_a_new_node_that_trains_as_an_old_one_pairs_with_it_at_any_revision() -> None:
-    unconditional = {"set": ["train.conditional=false", "exchange.draw=auto"]}
+    unconditional = {"set": ["train.conditional=false", "exchange.draw=auto", "final=none"]}
     assert make_released.node_handshake(unconditional) == RELEASED["0.3.0"]["nodes"]["gossip"]
 
 

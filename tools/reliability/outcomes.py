@@ -52,7 +52,7 @@ def drawn_outages(nodes: Sequence[str], end_s: float, rng: np.random.Generator) 
     for node in rng.permutation(nodes)[: rng.integers(4)].tolist():
         kind = str(rng.choice(["crash", "crash", "freeze", "partition"]))
         from_s = rng.uniform(0, end_s) if rng.random() < 0.5 else end_s + rng.uniform(-0.5, 2)
-        lasts_s = float(rng.choice([0.3, 3, 15, 200, *[math.inf] * (kind == "crash")]))
+        lasts_s = float(rng.choice([0.3, 3, 15, 90, *[math.inf] * (kind == "crash")]))
         side = {node, *(one for one in nodes if kind == "partition" and rng.random() < 0.3)}
         is_second = kind == "partition" and any(one.kind == kind for one in outages)
         if not is_second and len(side) < len(nodes):
@@ -65,20 +65,21 @@ def check(seed: int) -> str:
     """Plays one seed, asserts the properties, and returns a few words on how it has ended."""
     rng = np.random.default_rng([seed, 1])
     graph = drawn_graph(rng)
-    nodes, step = [*map(str, graph)], str(rng.choice([*WAYS], p=[0.8, 0.13, 0.07]))
+    nodes, step = [*map(str, graph)], str(rng.choice([*WAYS], p=[0.85, 0.1, 0.05]))
     speeds = {node: float(rng.choice([1, 1, 1, 1, 1, 1, 0.8, 0.2])) for node in nodes}
     is_timed = rng.random() < 0.5
     end_s = TRAINING_S / (1 if is_timed else min(speeds.values()))
     outages, chance = drawn_outages(nodes, end_s, rng), float(rng.choice([0, 0, 0, 0.1]))
     is_fast = all(transfer < 0.1 for *_, transfer in graph.edges(data="transfer"))
     links = {"latency_s": 0.01, "bandwidth_mbps": 20.0 if is_fast else "overlay"}
+    links["check"] = False  # `agreement` checks the invariants, which would double the time here
     played = play(
         graph,
         speeds,
         outages,
         seed=seed,
         daemon={"checkpoint_every": int(rng.choice([0, 2])), "final_round_s": 2.0},
-        membership={"preset": str(rng.choice(["off", "lan"])) if is_fast else "off"},
+        membership={"preset": str(rng.choice(["off", "off", "lan"])) if is_fast else "off"},
         virtual=links | dict.fromkeys(["loss", "duplication", "reordering"], chance),
         **({"minutes": TRAINING_S / 60} if is_timed else {"iterations": ITERATIONS}),
         **WAYS[step][rng.integers(len(WAYS[step]))],

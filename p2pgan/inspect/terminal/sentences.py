@@ -356,6 +356,8 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
                 took = "ended without a mean, with the networks of a single node"
             others = ", ".join(map(node_name, fields.get("unconfirmed") or ()))
             return f"warning: {took}, which {others} did not confirm" if others else took
+        case "confirmed" if not fields["holders"]:
+            return "too few nodes have taken the last step to confirm a result"
         case "confirmed":
             how = "fetched the result; " if fields.get("is_fetched") else ""
             return f"{how}{fields['holders']} of {fields['members']} nodes hold the same generator"

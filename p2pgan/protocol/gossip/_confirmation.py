@@ -298,5 +298,8 @@ class Confirmation:
         self._core.log(body)
 
     def waits_for(self) -> list[str]:
-        source = self._own.source
-        return [source] if source else [*filter(self._needs_us, self._present())]
+        if source := self._own.source:
+            return [source]
+        if self.is_sure:
+            return [*filter(self._needs_us, self._present())]
+        return [*{*self._members} - {*self.holders, self._core.us.node}]
