@@ -157,7 +157,7 @@ def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
         sys.stdout.write(results.json)
     else:
         typer.echo("\n".join([results.overview, *map(str, results.paths)]))
-    typer.echo("\n".join(map(printable, _outcome_lines(directory))), err=json)
+        typer.echo("\n".join(map(printable, _outcome_lines(directory))))
 
 
 def _outcome_lines(directory: "ComparisonDirectory") -> list[str]:

@@ -42,7 +42,9 @@ def second_interrupt_exits(command: str) -> Iterator[None]:
 def print_ending(
     summary: Mapping[str, Any], run: Path, *, as_json: bool, more: Sequence[str] = ()
 ) -> None:
-    """Prints the outcome and the next command, or else the lines `more`; on stderr beside JSON."""
+    """Prints the outcome and the next command, or else the lines `more`. JSON has it already."""
+    if as_json:
+        return
     from p2pgan.config.scorers import OF_SINGLE
     from p2pgan.inspect._named import site_names
     from p2pgan.inspect._stored_outcome import outcome_in
@@ -58,7 +60,7 @@ def print_ending(
             "samples"
         )
         lines.append(f"next: {next_command(outcome, run, summary['model'] if generates else '')}")
-    typer.echo("\n".join(map(printable, lines)), err=as_json)
+    typer.echo("\n".join(map(printable, lines)))
 
 
 def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_told: bool) -> None:

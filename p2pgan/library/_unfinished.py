@@ -21,7 +21,14 @@ from p2pgan.text.escaping import printable
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 
-_OF_THE_WEIGHTS: Final = ("young", "lacks_site", "unknown_classes")
+_OF_THE_WEIGHTS: Final = (
+    "young",
+    "lacks_site",
+    "lagging",
+    "outdated_site",
+    "disagrees",
+    "unknown_classes",
+)
 """The problems that are read from the networks anew, since a checkpoint may be an earlier one."""
 
 

@@ -68,7 +68,7 @@ def train(
     with deferred_sigterm():
         place = new or (None if old else temporary("train"))
         directory = train_sites(sources, None, place, old, is_shown=progress)
-    return with_warnings(Run(saved.Run.open(directory.path)))
+    return with_warnings(Run(saved.Run.open(directory.path)), stderr_lines() if progress else warn)
 
 
 def train_sites(

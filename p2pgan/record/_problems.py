@@ -67,6 +67,7 @@ KINDS: Final = {
         "train for longer, lower `--exchange-every`, or check the links"),
     "ended_early": Kind(0, 0, "the training has ended early"),
     "young": Kind(0, 0, "the training was too short", "train for longer"),
+    "lagging": Kind(0, 0, "the images of a site have had too few iterations"),
     "unknown_classes": Kind(0, 0, "the generator has not learned some classes"),
     "note": Kind(0, 0, ""),
 }

@@ -767,7 +767,7 @@ class _Site:
         slots = {site: table.slot(site) for site in members.current if site not in self._withdrawn}
         classes = plan.class_names if plan.config.train.conditional else ()
         gaps = gaps_of(plan.config, plan.model, generator_P, slots, classes)
-        lesser = {"lacks_site": "died", "outdated_site": "counts_little"}
+        lesser = {"lacks_site": "died", "outdated_site": "lagging"}
         return [msgspec.structs.replace(one, code=lesser.get(one.code, one.code)) for one in gaps]
 
     def _outdated_parts(self, generator_P: Tensor) -> list[str]:

@@ -48,6 +48,8 @@ class Situation(NamedTuple):
 
 
 SITES = "--data sites/a --data sites/b"
+SCORED_SITES = "--data larger/a --data larger/b"
+"""Sites with enough test images for scores."""
 NODE = "node start --overlay two.json --id 0 --set daemon.wait_s=0 -i 2"
 OVERLAY = "overlay new complete -n 2 --address-base tcp://127.0.0.1:1 --out two.json"
 STUDY = "study new s --address 127.0.0.1:1 -i 2"
@@ -82,13 +84,13 @@ SITUATIONS = [
     Situation("simulate -n 2 -i 2 --set data=sites/a", "--dataset folder:PATH",
               "--dataset folder:sites/a --batch-size 4", "--set data=sites/a"),
     Situation(f"simulate {SITES} -n 3 -i 2", "leave out `--nodes`", " ", "-n 3"),
-    Situation(f"simulate {SITES} -i 2", "--set score.scorer=dinov2"),
+    Situation(f"simulate {SCORED_SITES} -i 2", "--set score.scorer=dinov2"),
     Situation("simulate --resume r", "-i TOTAL", "-i 4", before="simulate -n 2 -i 2 --out r"),
     Situation("compare --algorithms gossip -n 1 -i 2", "add `centralised` to `--algorithms`",
               "--algorithms gossip,centralised"),
     Situation("compare --algorithms gossip -n 2 -i 2 --vary seed=1,2", "--seeds", "--seeds 2",
               "--vary seed=1,2"),
-    Situation(f"compare {SITES} --algorithms gossip -i 2", "--seeds 3"),
+    Situation(f"compare {SCORED_SITES} --algorithms gossip -i 2", "--seeds 3"),
     Situation(f"compare {SITES} --algorithms gossip --batch-size 8 {PRIVATE} --minutes 1",
               "--iterations", "--iterations 2", "--minutes 1"),
     Situation("compare --algorithms gossip -n 2 -i 4", "--out", "--out other",
@@ -144,6 +146,7 @@ class AcceptedError(Exception):
 def inputs(tmp_path_factory):
     root = tmp_path_factory.mktemp("advice")
     write_sites(root / "sites")
+    write_sites(root / "larger", {"a": (0, 1), "b": (2, 3)}, count=150)
     write_shaded(root / "five", "dark", count=5, side=8)
     (root / "wide").mkdir()
     for number, pixels in enumerate(np.random.default_rng(0).integers(256, size=(40, 8, 20))):

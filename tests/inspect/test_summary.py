@@ -301,6 +301,9 @@ def measured(value: float | None, round_: int = 2) -> Quality:
 def test_quality_statistics_are_over_nodes() -> None:
     rows = {node: msgspec.structs.asdict(measured(value)) for node, value in (("a", 0), ("b", 1))}
     statistics = quality_statistics(rows)
+    assert all(
+        math.isnan(statistics.pop(name)["mean"]) for name in ("copies", "copies_limit", "margin")
+    )
     assert statistics.pop("histogram") == [0.5, 0.5]
     assert statistics.pop("nodes") == ["a", "b"]
     assert statistics.pop("least_share") == 0

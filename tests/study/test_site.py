@@ -335,6 +335,7 @@ def alone(tmp_path, monkeypatch):
     said, logged = [], []
     vars(site).update(
         clock=clock,
+        _watch=SimpleNamespace(look=lambda contributions: ()),
         stop=SimpleNamespace(wait=wait, is_set=lambda: False),
         said=said,
         logged=logged,

@@ -10,7 +10,6 @@ from typing import Final
 
 import numpy as np
 import numpy.typing as npt
-from networkx.utils import UnionFind
 
 from p2pgan.data.images._rules import RULES, ChoiceError
 from p2pgan.data.images._words import common_folders, side_of
@@ -139,16 +138,18 @@ def with_copies_joined(found: FittedImages, groups: Sequence[str], say: Say) -> 
 
 def _pictures(found: FittedImages) -> list[bytes]:
     """Returns a digest for each image that its copies share, even mirrored or turned ones."""
+    from scipy.cluster.hierarchy import DisjointSet  # slow to import
+
     classes = defaultdict[str, dict[bytes, int]](dict)
     for place, (file, digest) in enumerate(zip(found.files, found.digests, strict=True)):
         classes[file.label].setdefault(digest, place)
-    same = UnionFind(found.digests)
+    same = DisjointSet(found.digests)
     for distinct in classes.values():
         if len(distinct) <= _SEARCHED_MAX and min(found.pixels.shape[2:]) >= _SIDE_MIN:
             digests = [*distinct]
             for one, other in _near_copies(found.pixels[[*distinct.values()]]):
-                same.union(digests[one], digests[other])
-    least = {digest: first for some in same.to_sets() for first in [min(some)] for digest in some}
+                same.merge(digests[one], digests[other])
+    least = {digest: first for some in same.subsets() for first in [min(some)] for digest in some}
     return [least[digest] for digest in found.digests]
 
 

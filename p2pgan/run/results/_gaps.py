@@ -42,7 +42,7 @@ def gaps_of(
         problems.append(Problem(code="lacks_site", nodes=missing, text=text))
     if config.robust.is_trusting:  # a robust rule lets no clock through
         text, is_outdated = model.family.lagging(vector_V, slots, classes, bool(short))
-        code = "outdated_site" if is_outdated else "counts_little"
+        code = "outdated_site" if is_outdated else "lagging"
         problems += [Problem(code=code, text=text, remedy="train for longer")] if text else []
     for found in learned_disagreements(model, vector_V, slots, classes) or ():
         text = disagreement_text(found)

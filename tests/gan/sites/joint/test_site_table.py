@@ -34,6 +34,7 @@ MODEL = SimpleNamespace(sites=SHAPE, classes=len(CLASSES), kind=model_kind("join
 LEARNED = SHAPE[0] * SHAPE[1] * SETS
 MODEL.generator = SimpleNamespace(size=LEARNED + 1 + 3 * SHAPE[1] + SHAPE[0] * SHAPE[1])
 MODEL.family = JointFamily(MODEL)
+MODEL.family.odd_sites = lambda *_: None  # that needs a prior
 CONFIG = RunConfig()
 
 

@@ -111,6 +111,7 @@ def test_a_site_takes_outer_steps_only_in_the_two_rounds_after_a_merge(plan, mon
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:the generator makes the images of only")  # after one round
 @pytest.mark.parametrize("clock", ["lockstep", "virtual"])
 def test_a_long_ring_of_revision_6_elects_one_generator(tmp_path, clock):
     for site in range(10):
