@@ -90,7 +90,7 @@ SITUATIONS = [
               "--algorithms gossip,centralised"),
     Situation("compare --algorithms gossip -n 2 -i 2 --vary seed=1,2", "--seeds", "--seeds 2",
               "--vary seed=1,2"),
-    Situation(f"compare {SCORED_SITES} --algorithms gossip -i 2", "--seeds 3"),
+    Situation(f"compare {SCORED_SITES} --algorithms gossip,fl-gan -i 2", "--seeds 3"),
     Situation(f"compare {SITES} --algorithms gossip --batch-size 8 {PRIVATE} --minutes 1",
               "--iterations", "--iterations 2", "--minutes 1"),
     Situation("compare --algorithms gossip -n 2 -i 4", "--out", "--out other",

@@ -62,14 +62,15 @@ def test_it_prints_scores_costs_and_places(app: typer.Typer, tmp_path: Path) -> 
     assert lines[1] == "20 iterations in 1 round"
     assert lines[3].split() == ["mean", "std", "min", "max", "real", "data"]
     assert lines[4].startswith("FID (lower is better)")
-    assert lines[-1] == "here/summary.json"
+    assert lines[-5:-3] == ["here/summary.json", ""]
+    assert [line.partition(":")[0] for line in lines[-3:]] == ["outcome", "fingerprint", "next"]
     assert "\x1b" not in result.output
     assert not (tmp_path / "here/pictures").exists()
 
 
 @pytest.mark.slow
 def test_pictures_are_drawn_and_named(app: typer.Typer, tmp_path: Path) -> None:
-    lines = run(app, "--out", "here").stdout.splitlines()
+    lines = run(app, "--out", "here").stdout.partition("\n\noutcome: ")[0].splitlines()
     for line in lines[-4:]:
         assert (tmp_path / line).is_file()
     assert lines[-4] == "here/pictures/samples.png"

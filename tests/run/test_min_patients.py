@@ -264,7 +264,10 @@ def test_a_fallback_names_its_losses_and_no_diagnostic_causes_one(site, tmp_path
     paths = [site("a", {0: 30, 1: 30}), site("b", {0: 30, 1: 31})]
     for words, losses in (
         ("train.discriminator_steps=2", ["your classes"]),
-        ("train.discriminator_steps=2 exchange.draw=push", ["your classes", "last step"]),
+        (
+            "train.discriminator_steps=2 exchange.draw=push revision=7",
+            ["your classes", "last step"],
+        ),
         ("algorithm=gossip-swap", ["parts-"]),
     ):
         said = started(sources(*words.split()).with_sites(paths), tmp_path)[1]
