@@ -277,9 +277,8 @@ def test_the_log_counts_what_the_sockets_carry_and_a_renamed_study_goes_on(found
 
 def test_a_site_says_why_it_fails_if_the_result_has_collapsed(found, monkeypatch):
     found("a", "-i 10")
-    warnings = ["collapsed, making nearly one image only: `a`"]
     StudyFolder(Path("a")).directory.write_summary(
-        {"unusable": {"a": "collapsed"}, "warnings": warnings}
+        {"dataset": "own:images", "unusable": {"a": "collapsed"}}
     )
     report = {"state": "finished", "digest": "0" * 64}
     monkeypatch.setattr("p2pgan.study.site.run_site", lambda *_: report)

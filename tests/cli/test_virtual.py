@@ -45,7 +45,7 @@ def run(app: typer.Typer, *arguments: str) -> Result:
 def test_it_prints_scores_faults_and_places(app: typer.Typer, tmp_path: Path) -> None:
     result = run(app, *NETWORKS, "--out", "here")
     assert result.exit_code == 0
-    lines = result.stdout.splitlines()
+    lines = result.stdout.partition("\n\noutcome: finished")[0].splitlines()
     assert lines[0] == "gossip on digits (iid), 3 nodes, overlay complete-3, seed 0"
     assert any(line.startswith("virtual time 0.4 s, ") for line in lines)
     assert "outages: none; 0 messages lost; 3 nodes ended normally" in lines
@@ -135,13 +135,20 @@ def test_processes_do_not_share_a_run_in_virtual_time(
 # -- once more -------------------------------------------------------------------------------------
 
 
+def played_records(path: Path) -> int:
+    """Counts the records of a log, without the run's outcome, which is derived from the others."""
+    *played, last = (path / "events.jsonl").read_text().splitlines()
+    assert json.loads(last)["kind"] == "run_outcome"
+    return len(played)
+
+
 @pytest.mark.slow
 def test_a_replay_is_the_same(app: typer.Typer, tmp_path: Path) -> None:
     faults = ["--set", "virtual.preset=random", "--set", "virtual.loss=0.1", "--seed", "3"]
     run(app, *MADE_UP, *faults, "--out", "first")
     result = run(app, "--replay", "first", "--out", "second")
     assert result.exit_code == 0
-    count = len((tmp_path / "first/events.jsonl").read_text().splitlines())
+    count = played_records(tmp_path / "first")
     assert result.stderr.splitlines()[-1] == f"the same as first: {count} records"
 
 
@@ -150,7 +157,7 @@ def test_logs_replay_plays_the_whole_run_again_and_leaves_nothing(
     app: typer.Typer, tmp_path: Path
 ) -> None:
     run(app, *MADE_UP, "--out", "first")
-    count = len((tmp_path / "first/events.jsonl").read_text().splitlines())
+    count = played_records(tmp_path / "first")
     result = CliRunner().invoke(logs.app, ["replay", "first"])
     assert result.stdout == f"the replay produced the same {count} records\n"
     result = CliRunner().invoke(logs.app, ["replay", "first", "--json"])

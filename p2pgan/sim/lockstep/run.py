@@ -279,8 +279,8 @@ class _Run:
             if simulation.records is not None:  # the verdict is read from the log
                 simulation.records.flush()
             result = summary(simulation.directory, simulation.experiment, outcome)
+            simulation._record(msgspec.convert(result["outcome"], RunOutcome))
             if simulation.records is not None:
-                simulation.records.write(msgspec.convert(result["outcome"], RunOutcome))
                 simulation.records.flush()
             simulation.directory.write_summary(result)
             return to_json(result)

@@ -130,7 +130,7 @@ def test_diverged_networks_do_not_replace_the_only_finite_ones(tmp_path, monkeyp
             simulation.cohort.vectors["G"].fill_(torch.nan)
 
     monkeypatch.setattr(Simulation, "_flush", flushing)
-    with pytest.warns(UserWarning, match="diverged"):
+    with pytest.warns(UserWarning, match="is finite"), pytest.warns(UserWarning, match="diverged"):
         p2pgan.simulate(out=tmp_path / "run", engine={"checkpoint_every": 1}, **SMALL)
     words = ["sample", str(tmp_path / "run"), "--node", "0", "--out", str(tmp_path / "a.png")]
     assert CliRunner().invoke(app, words).exit_code == 1
