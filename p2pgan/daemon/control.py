@@ -279,8 +279,9 @@ def peers_answer(
 
 
 def scores_answer(statistics: PeerMachineStatistics, scorer: str = "") -> ScoresAnswer:
-    known = {} if statistics.scores is None else asdict(statistics.scores)
-    known.pop("metrics", None)  # a task's own metrics are in the log
+    scores = {} if statistics.scores is None else asdict(statistics.scores)
+    # The other fields, such as a task's own metrics, are in the log.
+    known = {name: scores[name] for name in ScoresAnswer.__struct_fields__ if name in scores}
     return ScoresAnswer(node=statistics.node, scorer=scorer, **known)
 
 

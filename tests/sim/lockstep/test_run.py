@@ -338,6 +338,8 @@ def assert_close(one: list[dict[str, Any]], other: list[dict[str, Any]]) -> None
     """The same records in the same order, rounding apart."""
     assert len(one) == len(other)
     for a, b in zip(one, other, strict=True):
+        # Rounding changes a fingerprint, and the test compares the networks themselves.
+        assert bool(a.pop("fingerprint", None)) == bool(b.pop("fingerprint", None))
         for table in ("distances", "uncertainty"):
             assert a.pop(table, {}) == pytest.approx(b.pop(table, {}), rel=1e-3, abs=1e-6)
         numbers = [key for key, value in a.items() if isinstance(value, float)]
