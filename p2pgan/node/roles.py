@@ -189,6 +189,9 @@ def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
     # Earlier revisions leave out the fallback and the settings, so that their recordings replay.
     is_fallback = plan.model.kind.traits.is_fallback and plan.config.revision > 5
     is_compared = plan.config.revision > 7 and not plan.system.hubs  # a coordinator has a digest
+    # With partial views, the overlay is only a start, and each newcomer has one of its own.
+    of_views = ("overlay", "nodes") if plan.config.membership.views == "partial" else ()
+    may_differ = (*_OF_A_SITE, *of_views, *plan.config.daemon.may_differ)
     return Identity(
         node=place.node,
         run=place.run,
@@ -201,7 +204,7 @@ def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
         settings=plan.listed_settings,
         lists_settings=plan.config.revision > 6 and isinstance(plan, Experiment),
         scorer=plan.scorer_name if plan.sums_bytes else "",
-        may_differ=(*_OF_A_SITE, *plan.config.daemon.may_differ) if is_compared else None,
+        may_differ=may_differ if is_compared else None,
     )
 
 
