@@ -323,7 +323,7 @@ def test_a_worker_without_its_coordinator_gives_up(tmp_path, closed_address) -> 
         process.run_node(plan, lambda line: None, experiment)
     assert caught.value.hint == "restart `coordinator`, then restart this node"
     kinds = [record["kind"] for record in logged(tmp_path)]
-    assert kinds[-2:] == ["checkpoint_saved", "node_stopped"]
+    assert kinds[-3:] == ["checkpoint_saved", "run_outcome", "node_stopped"]
 
 
 def test_every_start_has_a_secret_of_its_own() -> None:
