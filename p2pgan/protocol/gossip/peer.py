@@ -777,7 +777,8 @@ class PeerMachine(Machine):
 
     def _result_adopted(self) -> None:
         assert self._confirmation is not None
-        self._confirmation.adopted(self._next_round())
+        # Readers of the log take the merges of one round as one mean, so this has its own round.
+        self._confirmation.adopted(self._next_round() + 1)
         if self._reason:
             self._save(Cause.HALTED)
         else:
