@@ -126,7 +126,8 @@ def test_a_comparison_fills_while_it_runs(site, show, folder):
     folder.add("grid/runs/s1", 60.0)
     expect(shown).to_contain_text("2 of 2 runs done")
     expect(shown.locator(".chart").first).to_contain_text("50")
-    expect(shown.locator("strong")).to_have_text("50")
+    expect(shown.get_by_role("cell", name="50 (40 to 60)")).to_be_visible()
+    expect(shown.locator("strong")).to_have_count(0)  # a method without a rival wins nothing
 
 
 def test_a_run_that_is_made_anew_takes_the_place_of_the_old(site, show, folder):
