@@ -17,9 +17,6 @@ from p2pgan.types import SITE_SEPARATOR
 from tests.docs.terminal import p2pgan as command
 from tests.sites import write_shaded
 
-# The two sites have no class in common, and their plain model is only quick.
-pytestmark = pytest.mark.filterwarnings("ignore:this run will probably fail")
-
 
 @pytest.fixture(scope="module", params=["gossip", "fl-gan"])
 def run(tmp_path_factory, request):

@@ -160,7 +160,6 @@ def repeatable_noise(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:note. because of `model`, nodes push")
 @pytest.mark.usefixtures("repeatable_noise")
 @pytest.mark.parametrize(
     ("algorithm", "clock"),

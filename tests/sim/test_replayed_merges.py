@@ -209,6 +209,8 @@ def test_the_newer_part_wins(clock, steps, alike, algorithm, seed):
     slots = SizeTable.of(shape, nodes, is_trusting=True).slots
 
     def as_logged(replay, own, arrivals):
+        if arrivals[0][0].purpose == "result":  # the group's generator replaces the node's own
+            return weighted(replay, own, arrivals)
         merged = own.clone()
         parts = Parts.of(merged, shape)
         for body, vector in arrivals:

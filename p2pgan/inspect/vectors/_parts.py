@@ -140,6 +140,10 @@ class _Replay:
                 self._older.send(node, body, self.held[node])
             case schema.VectorMixed(purpose="swap"):
                 self._swapped[node] = now
+            case schema.VectorMixed(purpose="result") if body.peer in self.works:
+                self.held[node] = dict(self.held[body.peer])
+                for part, age in self.held[node].items():
+                    self._note(node, part, age, now)
             case schema.VectorMixed() if "G" in body.nets:
                 newer = self._older.take(node, body, self.held[node])
                 for part, age in (newer if body.parts is None else body.parts).items():

@@ -178,8 +178,7 @@ def test_nodes_at_their_own_pace_end_with_nearly_one_generator(sites):
 
 
 def test_a_class_that_no_site_has_is_not_sampled(sites):
-    with pytest.warns(UserWarning, match="makes no images of `absent`"):
-        run = simulate(sites, classes=["dark", "light", "absent"])
+    run = simulate(sites, classes=["dark", "light", "absent"])
     with pytest.raises(CheckpointError, match="absent"):
         run.sample(2, label="absent")
 
