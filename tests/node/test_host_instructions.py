@@ -246,7 +246,8 @@ def test_after_the_end_nothing_is_heard() -> None:
 def test_traffic_follows_a_round_and_precedes_the_last_word() -> None:
     """With what came since the last; a round without any has none."""
     send = do.Send(peer="b", message=Leave(clock=1))
-    finished, last = record("round_finished", round=3), record("node_stopped", rounds=4)
+    finished = record("round_finished", round=3)
+    last = record("node_stopped", reason="finished", iterations=8, rounds=4)
     around = Around([send, finished, finished, send, send, last])
     asked = [it for it in around.feed(EVENT) if isinstance(it, do.Record)]
     assert [it.kind for it in asked] == [
