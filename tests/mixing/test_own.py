@@ -52,10 +52,8 @@ def test_random_numbers_are_a_nodes_own_or_shared_and_new_in_each_round():
 @pytest.mark.parametrize("name", ["gossip", "gossip-ind"])
 def test_gossip_written_by_a_user_is_gossip(clock, name):
     mine = Algorithm(lambda at: at.neighbors, mean, apart=name == "gossip-ind")
-    runs = [
-        simulate(mine, clock=clock, overlay="ring"),
-        simulate(name, clock=clock, overlay="ring", exchange={"draw": "push", "fanout": 2}),
-    ]
+    both = {"clock": clock, "overlay": "ring", "final": "none"}
+    runs = [simulate(mine, **both), simulate(name, exchange={"draw": "push", "fanout": 2}, **both)]
     torch.testing.assert_close(*map(generators, runs), atol=1e-4, rtol=0)
     found, wanted = ([r.body.weight for r in records(run, "vector_mixed")] for run in runs)
     assert sorted(found) == pytest.approx(sorted(wanted), abs=1e-4)
