@@ -59,6 +59,8 @@ class NodeFacts:
         """The nodes' shares in its last mean, where those are known."""
         self.judged: dict[str, schema.PeerOutOfLine] = {}
         """Its latest judgment of each peer that was out of line."""
+        self.heard: set[str] = set()
+        """The peers from which it has received networks."""
         self.refusals: dict[str, str] = {}
         """Why it could not train with each of these peers."""
         self.stored: RunOutcome | None = None
@@ -85,6 +87,8 @@ class NodeFacts:
                     self._note(meeting)
                 self.earlier, self._late, self.confirmed = [], None, None
                 self.iterations, self.used_s = body.iterations, body.used_s or 0.0
+            case schema.VectorReceived():
+                self.heard.add(body.peer)
             case schema.PeerOutOfLine():
                 self.judged[body.peer] = body
             case schema.PeerRefused(detail=str(detail)):
@@ -233,7 +237,11 @@ def _problems(
     finished = {*facts.finished}
     reported = [*facts.problems]
     for node, one in nodes.items():
-        own = _problems_of_node(node, one, facts)
+        own = (
+            problem
+            for problem in _problems_of_node(node, one, facts)
+            if not (problem.code == "absent" and {*problem.nodes} <= _sources(node, nodes))
+        )
         found = one.stored.problems if one.stored else own
         if node in finished or not has_result:
             # Another node may seem dead only because its link has failed.
@@ -251,6 +259,16 @@ def _problems(
     is_timed = figure_in(facts.settings, "minutes")
     if is_timed and not (_was_stopped(facts) or any(map(_holds_training, nodes.values()))):
         yield Problem(code="untrained")
+
+
+def _sources(node: str, nodes: Mapping[str, NodeFacts]) -> set[str]:
+    """Returns the nodes whose networks have reached `node` by way of other nodes of this log."""
+    found, waiting = set[str](), [peer for peer in nodes[node].heard if peer in nodes]
+    while waiting:
+        new = nodes[waiting.pop()].heard - found - {node}
+        found |= new
+        waiting += new & nodes.keys()
+    return found
 
 
 def _without_consequences(problems: list[Problem]) -> Iterator[Problem]:

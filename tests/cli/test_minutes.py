@@ -140,7 +140,7 @@ def test_the_result_names_a_pusher_that_sent_nothing():
 def test_the_result_names_a_node_that_has_failed_for_good():
     Path("sessions.csv").write_text("node,on_s,off_s\n0,0,999\n1,0,999\n2,0,2")
     options = "-n 3 --set virtual.sessions=file:sessions.csv"
-    assert "`2` never took part" in said(f"{VIRTUAL} {options} --minutes 0.2")
+    assert "`2` did not finish the run" in said(f"{VIRTUAL} {options} --minutes 0.2")
 
 
 def test_no_other_limit_cuts_a_timed_run_before_its_last_step():

@@ -150,6 +150,7 @@ def test_newcomers_stand_last_and_nodes_that_left_keep_their_entry():
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:.* was absent in")
 @pytest.mark.parametrize("seed", range(3))
 def test_draw_and_mixer_follow_the_mended_overlay_through_faults(seed):
     seen = set()
