@@ -113,7 +113,7 @@ def test_the_terminal_the_summary_and_the_report_agree(tmp_path, clock):
     read = json.loads(printed(f"logs summary {run} --json"))
     assert read["scores"]["fid"]["mean"] == pytest.approx(stored["scores"]["fid"]["mean"])
     assert stored["verdict"]["standing"] == "finished"
-    assert f"FID {stored['scores']['fid']['mean']:.1f} " in at_end
+    assert f" {stored['scores']['fid']['mean']:.2f} " in at_end
     printed(f"logs report {run} --out {tmp_path}/report.html")
     for shown in (at_end, printed(f"logs summary {run}"), (tmp_path / "report.html").read_text()):
         assert stored["verdict"]["title"] in shown

@@ -250,3 +250,17 @@ def test_the_manual_lists_the_problems_in_their_order_and_with_their_statuses():
     rows = re.findall(r"^\| `(\w+)` \| (\d)(?:; (\d))? \|", PAGE.read_text(), re.MULTILINE)
     listed = [(code, int(first), int(own or first)) for code, first, own in rows[3:]]
     assert listed == [(code, kind.status, kind.own_status) for code, kind in KINDS.items()]
+
+
+@pytest.mark.parametrize(("middle", "missing"), [("ac", []), ("a", ["c"])])
+def test_a_node_is_not_absent_if_its_networks_have_come_by_another_way(middle, missing):
+    facts = Facts({}, "abc", {"a": "bc", "b": middle})
+    for node, peers in {"a": "b", "b": middle}.items():
+        for body in (
+            START,
+            *(PeerJoined(peer=one) for one in peers),
+            *rounds(1, 30, *peers),
+            stop(),
+        ):
+            facts.tell(node, body)
+    assert assess(facts).missing == missing

@@ -156,6 +156,7 @@ def trained(tmp_path, **given):
         ("long-steps", "ring", "gossip"),
     ],
 )
+@pytest.mark.filterwarnings("ignore:the networks of `3` were out of line")
 def test_a_broken_node_is_named_and_left_out(tmp_path, clock, kind, overlay, algorithm):
     attack = {"kind": kind, "members": ["3"]}
     _, logged = trained(tmp_path, clock=clock, overlay=overlay, algorithm=algorithm, attack=attack)
