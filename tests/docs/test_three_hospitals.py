@@ -59,7 +59,8 @@ def test_the_guide_works_as_written(tmp_path, monkeypatch):
         exported = json.loads(Path("generator.json").read_text())["study"]
         assert [one["iterations"] for one in exported["members"]] == [8] * 3
         assert all(exported["digest"] in text for text in printed[:2])
-        assert "warning" not in printed[1]
+        warnings = [line for line in printed[1].splitlines() if "warning" in line]
+        assert all("only 8 iterations" in line for line in warnings)
         sheets = set()
         for name in "abc":
             assert exported["digest"] in sites[name].output

@@ -26,7 +26,7 @@ def test_the_methods_learn_and_sparse_updates_are_small(tmp_path: Path) -> None:
 
 
 def test_the_others_make_up_for_dead_and_slow_workers(tmp_path: Path) -> None:
-    with pytest.warns(UserWarning, match="was not used"):
+    with pytest.warns(match="did not finish the run"), pytest.warns(match="was not used"):
         curves = EXAMPLE["main"](**SMALL, updates=16, only="faults", out=tmp_path / "figure.png")
     assert {curve.updates[-1] for curve in curves.values()} == {16}
     assert [title for title, curve in curves.items() if curve.failed] == ["crashes", "1/5, crashes"]

@@ -107,10 +107,10 @@ def deaf_after_sleep(patch: pytest.MonkeyPatch) -> None:
     """What happened while a node was suspended is forgotten."""
     resume = World._resume
 
-    def amnesiac(self: World, node: str) -> None:
+    def amnesiac(self: World, node: str, lost_s: float) -> None:
         if self.members[node].suspended == 1:
             self.members[node].deferred.clear()
-        resume(self, node)
+        resume(self, node, lost_s)
 
     patch.setattr(World, "_resume", amnesiac)
 

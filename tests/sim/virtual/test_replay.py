@@ -40,7 +40,8 @@ def test_a_run_is_the_same_twice(virtual: Virtual, tmp_path: Path) -> None:
     first = virtual("a name of its own", nodes=8, made_up=EVENTFUL)
     second = again(first, tmp_path / "second")
     count = check_same(first.directory, second.directory)
-    assert count == len(first.directory.events.read_text().splitlines()) > 100
+    *played, _outcome = first.directory.events.read_text().splitlines()
+    assert count == len(played) > 100
     third = again(second, tmp_path / "third")
     assert check_same(second.directory, third.directory) == count
 
@@ -84,7 +85,7 @@ def test_a_record_that_differs_is_named(pair: tuple[RunDirectory, RunDirectory])
 def test_a_log_that_ends_early_is_another(
     pair: tuple[RunDirectory, RunDirectory], shorter: int
 ) -> None:
-    lines = pair[shorter].events.read_text().splitlines(keepends=True)
+    *lines, _outcome = pair[shorter].events.read_text().splitlines(keepends=True)
     pair[shorter].events.write_text("".join(lines[:-1]))
     with pytest.raises(RecordError, match="no further record") as caught:
         check_same(*pair)
