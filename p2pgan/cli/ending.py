@@ -56,10 +56,9 @@ def print_ending(
     if more:
         lines += ["next:", *more]
     elif outcome.state != "interrupted":  # `exit_unless_well` then says how to continue
-        generates = summary.get("scorer") not in OF_SINGLE and summary.get("real", {}).get(
-            "samples"
-        )
-        lines.append(f"next: {next_command(outcome, run, summary['model'] if generates else '')}")
+        has_images = summary.get("real", {}).get("samples")
+        model = summary["model"] if has_images and summary.get("scorer") not in OF_SINGLE else ""
+        lines.append(f"next: {next_command(outcome, run, model)}")
     typer.echo("\n".join(map(printable, lines)))
 
 

@@ -1,9 +1,7 @@
-"""Prints results for people: the summary at the end of a run, and the tables of `p2pgan score`."""
+"""Prints the summary at the end of a run."""
 
-import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from statistics import fmean
 from typing import Any, Final
 
 import typer
@@ -12,7 +10,13 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from p2pgan.cli.terminal import print_json, print_whole
+from p2pgan.cli._figures import NEED_CLASSES as NEED_CLASSES
+from p2pgan.cli._figures import fid_form, interval_text, print_table, trust_lines
+from p2pgan.cli._figures import fixed_text as fixed_text
+from p2pgan.cli._figures import says as says
+from p2pgan.cli._score_tables import print_document as print_document
+from p2pgan.cli._score_tables import print_personal as print_personal
+from p2pgan.cli.terminal import print_json
 from p2pgan.config._metrics import main_metric, shown_metrics
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._sites import dataset_text, names_by_node
@@ -27,13 +31,10 @@ from p2pgan.config.scorers import (
     metrics_of,
     networks_of,
     samples_of,
-    titles_of,
 )
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.algorithms import traits_of
-from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import least_share_text, quality_head
-from p2pgan.library.generators import COPIES_WARNING
 from p2pgan.library.progress import KEPT as KEPT
 from p2pgan.library.progress import STOPPING as STOPPING
 from p2pgan.library.progress import RoundBar as RoundBar
@@ -58,10 +59,6 @@ QUALITY_TITLES = {
     "nearest": "nearest training image",
 }
 """The display name of each quality metric."""
-
-NEED_CLASSES: Final = ("ms", "classes", "class_kl", "sure")
-"""Metrics that are meaningless if the scorer does not classify images."""
-
 
 _MORE_TESTS: Final = "a larger `site.test_share` holds out more"
 
@@ -175,15 +172,11 @@ def _margin_lines(summary: Mapping[str, Any]) -> list[str]:
     if unsure["margin"] is not None:
         sources = f"± {unsure['of_tests']:.2f} from the test images"
         sources += f", ± {unsure['of_samples']:.2f} from the samples"
-        lines = [f"{_interval_text(scores['fid']['mean'], unsure['margin'])}: {sources}"]
+        lines = [f"{interval_text(scores['fid']['mean'], unsure['margin'])}: {sources}"]
     if unsure["margin_all"] is not None and "fid_all" in scores:
-        interval = _interval_text(scores["fid_all"]["mean"], unsure["margin_all"])
+        interval = interval_text(scores["fid_all"]["mean"], unsure["margin_all"])
         lines.append(f"{interval}, on the test images of all nodes")
     return lines
-
-
-def _interval_text(fid: float | None, margin: float) -> str:
-    return f"FID {fixed_text(fid, '{:.2f}')} ± {margin:.2f} with 95 % confidence"
 
 
 def _print_sites(sites: Sequence[Mapping[str, Any]]) -> None:
@@ -201,7 +194,7 @@ def _print_sites(sites: Sequence[Mapping[str, Any]]) -> None:
         if row not in small
     ]
     if rows:
-        _print(["site", *heads.values()], rows)
+        print_table(["site", *heads.values()], rows)
     if small:
         names = names_text([row["name"] for row in small]) if rows else "any site"
         typer.echo(
@@ -217,35 +210,11 @@ def _print_quality(console: Console, quality: Mapping[str, Any], scorer: str) ->
     console.print(_spread_table(titles, quality, quality["real"], "{:.3f}"))
     shares = [least_share_text(quality)] if says("classes", scorer) else []
     for line in (
-        *_trust_lines(quality),
+        *trust_lines(quality),
         *shares,
         *_together_lines(quality.get("together"), scorer),
     ):
         print_line(console, line)
-
-
-def _trust_lines(quality: Mapping[str, Any]) -> list[str]:
-    """Returns lines on what limits the trust in a final FID: its interval, and copies."""
-    margin, copies, limit = (
-        quality.get(name, {}).get("mean") for name in ("margin", "copies", "copies_limit")
-    )
-    lines = []
-    if margin is not None and math.isfinite(margin):
-        lines.append(_interval_text(quality["fid"]["mean"], margin))
-    if copies is not None and math.isfinite(copies):
-        how = "more than" if copies > limit else "within what"
-        lines.append(
-            f"copies of training images: {copies:.1%} of the samples, {how} chance explains"
-        )
-    return lines
-
-
-def says(figure: str, scorer: str) -> bool:
-    """Returns whether the metric `figure` is meaningful with the scoring network `scorer`.
-
-    Metrics about classes, such as the Inception score, need a scorer that is a classifier.
-    """
-    return figure not in NEED_CLASSES or "ms" in metrics_of(scorer)
 
 
 def _scores_table(summary: Mapping[str, Any]) -> Table:
@@ -257,7 +226,7 @@ def _scores_table(summary: Mapping[str, Any]) -> Table:
     if scorer == DISTANCE:
         titles = {"fid": "distance from the mean of all optima"}
     real = summary["real"] if samples_of(scorer) == "samples" else None
-    table = _spread_table(titles, summary["scores"], real, _form(scorer))
+    table = _spread_table(titles, summary["scores"], real, fid_form(scorer))
     for name, row in own_metrics.items():
         if scorer not in OF_SINGLE or name != main_metric(own_metrics):
             figures = (fixed_text(row[key], "{:#.3g}") for key in ("mean", "std", "min", "max"))
@@ -265,16 +234,12 @@ def _scores_table(summary: Mapping[str, Any]) -> Table:
     return table
 
 
-def _form(scorer: str) -> str:
-    return f"{{:{metrics_of(scorer)['fid'].format}}}"
-
-
 def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str]:
     """Returns a line with scores of an equal mix of all nodes' generated images, if measured."""
     if together is None:
         return []
     figures = [
-        f"{one.title} {fixed_text(together[key], _form(scorer))}"
+        f"{one.title} {fixed_text(together[key], fid_form(scorer))}"
         for key, one in metrics_of(scorer).items()
     ]
     return [f"images of all nodes together: {', '.join(figures)}"]
@@ -292,7 +257,7 @@ def _best_lines(summary: Mapping[str, Any]) -> list[str]:
         return []
     iterations = count_text(best["iterations"], "iteration")
     main = shown_metrics(summary["scorer"], summary.get("metrics"))["fid"]
-    score = f"{main.title} {_form(summary['scorer']).format(best['fid'])}"
+    score = f"{main.title} {fid_form(summary['scorer']).format(best['fid'])}"
     return [f"best networks: {score} after {iterations}, in {best['path']}"]
 
 
@@ -376,11 +341,6 @@ def _spread_table(
     return table
 
 
-def fixed_text(figure: float | None, form: str) -> str:
-    """Formats a metric, or returns a dash if it is missing or NaN, as after divergence."""
-    return "-" if figure is None or math.isnan(figure) else form.format(figure)
-
-
 def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
     """Returns a line with the differential-privacy budget (ε, δ) spent, if the run used one."""
     privacy = summary["privacy"]
@@ -406,7 +366,7 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
         return []
     rounds = f"`{final['step']}` took {count_text(final['rounds'], 'round')}"
     shown = shown_metrics(summary["scorer"], summary.get("metrics"))
-    titles, form = {key: one.title for key, one in shown.items()}, _form(summary["scorer"])
+    titles, form = {key: one.title for key, one in shown.items()}, fid_form(summary["scorer"])
     means = ", ".join(
         f"{titles.get(key, key.upper())} {fixed_text(row['mean'], form)}, "
         f"std {fixed_text(row['std'], form)}"
@@ -474,135 +434,3 @@ def _virtual_lines(summary: Mapping[str, Any]) -> list[str]:
 
 def _shown(path: Path) -> Path:
     return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
-
-
-def print_document(document: Mapping[str, Any], whose: str, *, as_json: bool) -> None:
-    """Prints the results of `p2pgan score` as JSON, or as one table per kind of measurement.
-
-    `whose` describes which generators produced the images for `--utility` and `--copies`.
-    """
-    if as_json:
-        print_json(document)
-        return
-    tables = {"scores": _scores, "quality": _quality, "utility": _utility, "copies": _copies}
-    for place, name in enumerate(name for name in tables if name in document):
-        if place:
-            typer.echo()
-        tables[name](document)
-    if whose:
-        typer.echo(f"generated by {whose}")
-
-
-def _scores(document: Mapping[str, Any]) -> None:
-    scorer, nodes = document["scorer"], document["nodes"]
-    metrics = list(metrics_of(scorer))
-    rows = [*nodes.items(), *_statistics(document["scores"], metrics)]
-    unsure = [row["uncertainty"]["margin"] for row in nodes.values() if "uncertainty" in row]
-    if unsure and not any(unsure):
-        typer.echo(f"no scores: {FEW_TESTS}")
-        return
-    margins, mean = [*filter(None, unsure)], document["scores"]["fid"]["mean"]
-    intervals = [_interval_text(mean, fmean(margins))] if margins else []
-    _print(
-        ["node", *(titles_of(scorer)[name] for name in metrics)],
-        ([title, *(_form(scorer).format(row[name]) for name in metrics)] for title, row in rows),
-        *intervals,
-        f"{rows[0][1]['samples']} {samples_of(scorer)}"
-        + (f" per generator, scored by `{scorer}`" if scorer in SCORERS else ""),
-    )
-    own = {node: row["metrics"] for node, row in nodes.items() if row.get("metrics")}
-    if names := [*dict.fromkeys(name for values in own.values() for name in values)]:
-        cells = (
-            [node, *(f"{values[name]:.4g}" if name in values else "" for name in names)]
-            for node, values in own.items()
-        )
-        _print(["node", *map(printable, names)], cells, "the task's own metrics")
-
-
-def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:
-    """Prints each node's scores before and after it was fine-tuned on its own data."""
-    if as_json:
-        print_json(document)
-        return
-    scorer, nodes = document["scorer"], document["nodes"]
-    names = ["fid"] if scorer in SCORERS else list(metrics_of(scorer))
-    columns = [(whose, name) for name in names for whose in next(iter(nodes.values()))]
-
-    def cell(rows: Sequence[Any], whose: str, name: str) -> str:
-        means = (fmean(row[whose][when][name] for row in rows) for when in ("before", "after"))
-        return " to ".join(fixed_text(mean, _form(scorer)) for mean in means)
-
-    rows = [*((printable(node), [row]) for node, row in nodes.items()), ("mean", [*nodes.values()])]
-    _print(
-        ["node", *(f"{titles_of(scorer)[name]}, {whose}" for whose, name in columns)],
-        ([title, *(cell(of, *column) for column in columns)] for title, of in rows),
-        f"on held-out data, before and after {count_text(document['iterations'], 'iteration')}; "
-        "`p2pgan sample --checkpoint personal` takes these networks",
-    )
-
-
-def _quality(document: Mapping[str, Any]) -> None:
-    scorer, summary = document["scorer"], document["quality"]
-    if document.get("lacks_tests"):
-        typer.echo(f"no scores: {FEW_TESTS}")
-        return
-    metrics = [name for name in QUALITY_FIGURES if says(name, scorer)]
-    rows = [
-        *document["nodes"].items(),
-        *_statistics(summary, metrics),
-        ("real data", summary["real"]),
-    ]
-    _print(
-        ["node", *metrics],
-        ([title, *(fixed_text(row[name], "{:.3f}") for name in metrics)] for title, row in rows),
-        *_trust_lines(summary),
-        f"{quality_head(summary)}, scored by `{scorer}`",
-    )
-
-
-def _utility(document: Mapping[str, Any]) -> None:
-    utility = document["utility"]
-
-    def row(kind: str, count: int) -> list[str]:
-        of = utility[kind]
-        by_class = zip(of["by_class"], utility["classes"], strict=True)
-        least, name = min(pair for pair in by_class if not math.isnan(pair[0]))
-        shares = (_percent(of["accuracy"]), _percent(of["balanced"]))
-        return [f"{count:,} {kind} images", *shares, f"{_percent(least)} (`{printable(name)}`)"]
-
-    _print(
-        ["classifier trained on", "accuracy", "mean over classes", "worst class"],
-        [row("generated", utility["images"]), row("real", utility["training"])],
-        f"tested on {utility['tests']:,} real images, where guessing the commonest class gets "
-        f"{_percent(utility['commonest'])}",
-    )
-
-
-def _copies(document: Mapping[str, Any]) -> None:
-    copies = document["copies"]
-    _print(
-        ["images", f"median distance to the nearest of {copies['training']:,} training images"],
-        [["generated", f"{copies['median']:.3f}"], ["held out", f"{copies['tests_median']:.3f}"]],
-        f"{copies['near']:,} of {copies['images']:,} generated images lie nearer than "
-        f"{copies['threshold']:.3f}, as 1 % of {copies['tests']:,} held-out ones do",
-        f"training images with such a neighbor: {copies['copied']:,}",
-        COPIES_WARNING if copies["many"] else "too few to show that images were memorized",
-    )
-
-
-def _statistics(spreads: Mapping[str, Any], names: Sequence[str]) -> list[tuple[str, Any]]:
-    return [(row, {name: spreads[name][row] for name in names}) for row in ("mean", "std")]
-
-
-def _percent(share: float) -> str:
-    return f"{100 * share:.1f} %"
-
-
-def _print(heads: Sequence[str], rows: Iterable[Sequence[str]], *lines: str) -> None:
-    table = Table(*heads, box=None, pad_edge=False)
-    for row in rows:
-        table.add_row(*row)
-    console = Console(markup=False, emoji=False)
-    print_whole(console, table)
-    for line in lines:
-        console.print(line, highlight=False, soft_wrap=True)

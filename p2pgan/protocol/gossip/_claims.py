@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from p2pgan.protocol.core import Core
-from p2pgan.protocol.gossip._pace import Pace
+from p2pgan.protocol.gossip._pace import TIME_NEWS_S, Pace
 from p2pgan.protocol.gossip._progress import ROUND
 from p2pgan.protocol.instructions import Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
@@ -21,8 +21,6 @@ _ASKED_MAX: Final = 4
 
 _NEWCOMER_MERGES: Final = 4
 """After so many merges, a node that began late or has resumed counts as being in step."""
-
-_TIME_NEWS_S: Final = 1.0
 
 
 class Claims:
@@ -80,7 +78,7 @@ class Claims:
         began_s = _smallest(self._began_s.values(), 0 if self._is_newcomer else 1)
         if began_s < math.inf:
             limit.hear(now - began_s, now)
-        return used_s > limit.used_s(now) + _TIME_NEWS_S
+        return used_s > limit.used_s(now) + TIME_NEWS_S
 
     def ask_others(self, peer: str, progress: list[int]) -> None:
         """Asks for a second opinion on what `peer` has claimed, at most once in a round."""

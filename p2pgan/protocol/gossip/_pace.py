@@ -19,6 +19,9 @@ from p2pgan.protocol.settings import PeerSettings
 SLACK: Final = 1.1
 """The factor by which a node's round may outlast that of the fastest machine."""
 
+TIME_NEWS_S: Final = 1.0
+"""A neighbor's time is news if it is so far ahead of a node's own."""
+
 _VALID_ROUNDS: Final = 16
 """The rounds after which a machine's speed is forgotten, since that machine may have left."""
 

@@ -27,7 +27,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._confirmation import Confirmation
 from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import OF_THE_MEAN, LastMean
-from p2pgan.protocol.gossip._pace import Pace
+from p2pgan.protocol.gossip._pace import TIME_NEWS_S, Pace
 from p2pgan.protocol.gossip._shares import EQUAL
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pairs import Pairs
@@ -59,9 +59,6 @@ _OVERTIME_TIMER: Final = "overtime"
 
 _TIME_BEHIND_S: Final = 5.0
 """A node answers a neighbor whose time is so far behind its own, which no delay explains."""
-
-_TIME_NEWS_S: Final = 1.0
-"""A node passes on a neighbor's time if that is so far ahead of its own."""
 
 STRATEGIES: Final[Mapping[str, Callable[..., Strategy]]] = {
     "push": Push,
@@ -296,7 +293,7 @@ class PeerMachine(Machine):
             return
         if self._settings.stops_clock and used_s < self.used_s(self._core.now) - _TIME_BEHIND_S:
             self._tell_time([link])
-        is_news = used_s > self.used_s(self._core.now) + _TIME_NEWS_S
+        is_news = used_s > self.used_s(self._core.now) + TIME_NEWS_S
         self._pace.limit.hear(used_s, self._core.now)
         if is_news:
             self._watch_limit()
