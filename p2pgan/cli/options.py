@@ -60,6 +60,7 @@ RUN_OPTIONS: dict[str, Any] = {
         "dataset", "{}, folder:PATH (any images), or sites:PATH (a subfolder per node).", "digits"
     ),
     "labels": _option(str, "A table of your images' classes and patients, such as a CSV file."),
+    "masks": _option(bool, "Also read and generate your images' segmentation masks.", "--masks"),
     "partition": _named("partition", PARTITION_HELP, "iid"),
     "model": _named(
         "model",

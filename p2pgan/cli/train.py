@@ -19,7 +19,7 @@ from p2pgan.cli.options import (
 from p2pgan.cli.runs import run_option
 from p2pgan.text.escaping import printable, shell_word
 
-_OFFERED = {"algorithm", "seed", "device", "start_from", "model", "labels"}
+_OFFERED = {"algorithm", "seed", "device", "start_from", "model", "labels", "masks"}
 """The shared options that `train` offers. `--set` reaches all other settings."""
 
 

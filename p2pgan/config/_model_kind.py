@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, Literal, NamedTuple, cast
 
+from p2pgan.config._mask_labels import LABELS_MAX
 from p2pgan.user_code import is_own
 
 Family = Literal["joint", "parts", "projected", "pixel", "mixture", "convolutional", "dense", "own"]
@@ -96,7 +97,7 @@ SIDE_MAX: Final = 256
 
 _NAME: Final = re.compile(
     r"(?P<family>[a-z]+)-(?P<side>[1-9][0-9]{0,2})(?P<gray>-gray)?(?P<deep>-deep)?"
-    r"(?:-x(?P<slots>[1-9][0-9]?))?"
+    r"(?:-x(?P<slots>[1-9][0-9]?))?(?:-masks(?P<labels>[1-9][0-9]?))?"
 )
 
 
@@ -111,13 +112,16 @@ class ModelKind:
     """Whether a `parts-` model is one for textured images, which uses three pretrained stages."""
     slots: int = 0
     """How many sites the generator has room for; 0 if it holds any number."""
+    mask_labels: int = 0
+    """How many labels the masks of a `joint-` model have; 0 if it makes only images."""
 
     @property
     def name(self) -> str:
         """The name of a model whose family has a pattern of names."""
         marks = ["-gray"] * self.is_gray + ["-deep"] * self.is_deep
         slots = f"-x{self.slots}" if self.slots else ""
-        return f"{self.family}-{self.side}{''.join(marks)}{slots}"
+        masks = f"-masks{self.mask_labels}" if self.mask_labels else ""
+        return f"{self.family}-{self.side}{''.join(marks)}{slots}{masks}"
 
     @property
     def traits(self) -> _Traits:
@@ -194,8 +198,9 @@ def model_kind(name: str | None) -> ModelKind:
         side, slots, traits = int(match["side"]), int(match["slots"] or 0), TRAITS[family]
         has_its_slots = 0 < slots <= traits.slots_max if traits.slots_max else not slots
         is_named_well = has_its_slots and (family == "parts" or not match["deep"])
-        if is_named_well and traits.side_min <= side <= SIDE_MAX:
-            return ModelKind(family, side, bool(match["gray"]), bool(match["deep"]), slots)
+        labels, labels_max = int(match["labels"] or 0), LABELS_MAX if family == "joint" else 0
+        if is_named_well and labels <= labels_max and traits.side_min <= side <= SIDE_MAX:
+            return ModelKind(family, side, bool(match["gray"]), bool(match["deep"]), slots, labels)
     return ModelKind("convolutional" if name.startswith(("cnn-", "res-")) else "dense")
 
 
@@ -209,6 +214,8 @@ def pattern_of(family: Family) -> tuple[str, str]:
     """Returns the pattern of a family's names, and a sentence on the numbers that it takes."""
     traits, deep = TRAITS[family], "[-deep]" if family == "parts" else ""
     limits = f"SIDE is from {traits.side_min} to {SIDE_MAX} pixels"
+    if family == "joint":
+        return "joint-SIDE[-gray][-masksLABELS]", f"{limits}, and LABELS is at most {LABELS_MAX}"
     if not traits.slots_max:
         return f"{family}-SIDE[-gray]", limits
     limits += f", and SITES is at most {traits.slots_max}"

@@ -10,6 +10,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec.structs import force_setattr
 
+from p2pgan.config._mask_labels import check_mask_labels
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig, LogConfig, MembershipConfig
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig, GateConfig, SwapConfig
@@ -64,6 +65,12 @@ class RunConfig(Table, frozen=True, kw_only=True):
     classes: Annotated[tuple[str, ...], LATER] = ()
     """The class names of your own images, in order; a node may lack some classes. Empty: those of
     the overlay file or the first node."""
+    masks: Annotated[bool, LATER] = False
+    """Read a segmentation mask with each of your own images, and generate both (`--masks`)."""
+    mask_labels: Annotated[tuple[str, ...], LATER] = ()
+    """The values in the masks that are not background, one entry for each of up to 16 labels: a
+    number such as `2`, a color such as `#ff0000`, several that mean the same (`255|1`), or `any`.
+    Empty: a new run takes those of all sites."""
     images: Annotated[int | None, SOME] = None
     """Total number of training images, chosen at random; `None`: all. With fewer images, the
     effects of long training appear sooner."""
@@ -144,6 +151,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
         names = "distinct, non-empty class names"
         is_list = "" not in self.classes and len({*self.classes}) == len(self.classes)
         check(is_list, "classes", names, ", ".join(self.classes))
+        check_mask_labels(self.mask_labels)
         if self.exchange_every is not None and self.exchange_epochs is not None:
             raise ConfigError(
                 message="`exchange_every` and `exchange_epochs` cannot both be set",

@@ -73,6 +73,9 @@ class Dataset:
     unit: str = "image"
     """The largest unit that is certain to lie in one group: `image`, `file`, or `patient` if every
     image has a certain id."""
+    masks: ImagesU8 | None = None
+    """The label number of each pixel of the training images, `[M, H, W]`; 0 is the background."""
+    test_masks: ImagesU8 | None = None
 
     def patients_of(self, shard: Labels) -> Labels:
         """Returns the patient number of each training image whose index is in `shard`.
@@ -112,7 +115,10 @@ class Dataset:
         targets = None if self.targets is None else self.targets[chosen]
         images, labels = self.images[chosen], self.labels[chosen]
         patients = None if self.patients is None else self.patients[chosen]
-        return replace(self, images=images, labels=labels, targets=targets, patients=patients)
+        masks = None if self.masks is None else self.masks[chosen]
+        return replace(
+            self, images=images, labels=labels, targets=targets, patients=patients, masks=masks
+        )
 
 
 def load(

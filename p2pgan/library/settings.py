@@ -718,6 +718,12 @@ class Settings(TypedDict, total=False):
     classes: list[str] | tuple[str, ...]
     """The class names of your own images, in order; a node may lack some classes. Empty: those of
     the overlay file or the first node."""
+    masks: bool
+    """Read a segmentation mask with each of your own images, and generate both (`--masks`)."""
+    mask_labels: list[str] | tuple[str, ...]
+    """The values in the masks that are not background, one entry for each of up to 16 labels: a
+    number such as `2`, a color such as `#ff0000`, several that mean the same (`255|1`), or `any`.
+    Empty: a new run takes those of all sites."""
     images: int | None
     """Total number of training images, chosen at random; `None`: all. With fewer images, the
     effects of long training appear sooner."""

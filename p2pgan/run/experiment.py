@@ -298,7 +298,9 @@ class Experiment(RunPlan):
         given_V = self.given_vectors.get("G")
         return optional.family.Setup(
             config=self.config,
-            data=optional.family.SiteImages(own.images, own.labels, shards, own.patients),
+            data=optional.family.SiteImages(
+                own.images, own.labels, shards, own.patients, own.masks
+            ),
             table=self.size_table,
             device=self.device,
             sent=(*self.algorithm.mixed, *self.algorithm.swapped),

@@ -41,6 +41,8 @@ class SiteImages(NamedTuple):
     shards: Mapping[str, np.ndarray]
     patients: np.ndarray | None = None
     """The patient of each image, if the data says so."""
+    masks: np.ndarray | None = None
+    """The label number of each pixel, `(images, H, W)`, in a run with masks."""
 
 
 class Setup(NamedTuple):
