@@ -107,8 +107,33 @@ def _quality(document: Mapping[str, Any]) -> None:
 
 
 def _utility(document: Mapping[str, Any]) -> None:
-    utility = document["utility"]
+    if "generated" in document["utility"]:
+        _accuracies(document["utility"])
+    if "dice" in document["utility"]:
+        _dice(document["utility"]["dice"])
 
+
+def _dice(dice: Mapping[str, Any]) -> None:
+    titles = {
+        "generated": f"{dice['images']:,} generated images",
+        "real": f"{dice['training']:,} real images",
+        "both": "both",
+    }
+    labels = [f"`{label}`" for label in dice["labels"]] if len(dice["labels"]) > 1 else []
+
+    def row(kind: str) -> list[str]:
+        scores = [dice[kind]["mean"], *dice[kind]["by_label"][: len(labels)]]
+        return [titles[kind], *("untested" if one is None else f"{one:.3f}" for one in scores)]
+
+    print_table(
+        ["segmenter trained on", "Dice", *labels],
+        map(row, titles),
+        f"tested on {count_text(dice['tests'], 'real image')}; each segmenter is trained once, so "
+        "small differences are chance",
+    )
+
+
+def _accuracies(utility: Mapping[str, Any]) -> None:
     def row(kind: str, count: int) -> list[str]:
         of = utility[kind]
         by_class = zip(of["by_class"], utility["classes"], strict=True)

@@ -19,7 +19,7 @@ from p2pgan.text.escaping import printable
 from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
-    from p2pgan.gan.sampler import Sampler
+    from p2pgan.gan.sampler import Sampler, Shares
     from p2pgan.run.results.saved import Run
 
 _FAILING = {"leak": ("leak",), "inconclusive": ("leak", "inconclusive")}
@@ -55,8 +55,8 @@ EverybodyOption = Annotated[
 OutOption = Annotated[
     Path,
     typer.Option(
-        help="A folder of PNG files, FILE.npy (float32 [K, C, H, W]), FILE.png (a grid) or "
-        "FILE.gif (an animated grid)."
+        help="A folder of PNG files, FILE.npz (uint8 images with any masks and classes), FILE.npy "
+        "(float32 [K, C, H, W]), FILE.png (a grid) or FILE.gif (an animated grid)."
     ),
 ]
 ClassOption = Annotated[
@@ -98,7 +98,7 @@ UtilityOption = Annotated[
     typer.Option(
         "--utility",
         help="Train one classifier on real and one on as many generated images; test both on "
-        "real ones.",
+        "real ones. With masks, train segmenters and give their Dice.",
     ),
 ]
 CopiesOption = Annotated[
@@ -167,6 +167,7 @@ def sample(
     import numpy as np
 
     from p2pgan.data.images._units import in_units
+    from p2pgan.gan._masked import side_by_side, with_masks
     from p2pgan.inspect.pictures import image_grid
     from p2pgan.library import generators
     from p2pgan.library.generators import label_of
@@ -193,19 +194,28 @@ def sample(
     label = None if only is None else label_of(opened, only)
     choice = generators.choose(opened, node, everybody=everybody)
     sampler, description = opened._user_sampler(choice.nodes, seed, truncation), f"{count} images"
+    channels = sampler.model.image_shape[0]
+    if kind in (".gif", ".png"):
+        sampler = with_masks(sampler)
     if is_animated:
         latents, frames = interpolate or generators.LATENTS, frames or generators.FRAMES
         animation = generators.interpolation(sampler, count, latents, frames, label)
         description = f"{latents * frames} frames of {description}"
     if kind == ".gif":
-        generators.write_gif(animation, out)
+        generators.write_gif((side_by_side(frame, channels) for frame in animation), out)
     elif kind == ".npy":
         images = np.stack([*animation]) if is_animated else sampler.finite_images(count, label)
         generators.write_array(in_units(images, units) if units else images, out)
+    elif kind == ".npz":
+        generators.write_arrays(opened, sampler, _wanted(sampler, count, label), out)
     elif kind:
-        image_grid(sampler.finite_images(count, label), out)
+        image_grid(side_by_side(sampler.finite_images(count, label), channels), out)
     else:
-        _write_folder(sampler, count, label, out, units)
+        _write_folder(sampler, count, label, out, units, opened.config.mask_labels)
+    if opened.config.mask_labels and kind == ".npy":
+        say("this file has no masks; a folder or FILE.npz as `--out` has them")
+    elif opened.config.mask_labels:
+        description += " with masks"
     typer.echo(f"{description} of {choice.text}: {out}")
 
 
@@ -213,9 +223,9 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
     from p2pgan.library.generators import check_file
 
     if not is_folder:
-        if out.suffix not in (".npy", ".png", ".gif"):
+        if out.suffix not in (".npz", ".npy", ".png", ".gif"):
             raise ConfigError(
-                expected="a folder, or a file name ending in `.npy`, `.png` or `.gif`",
+                expected="a folder, or a file name ending in `.npz`, `.npy`, `.png` or `.gif`",
                 got=f"`{out}`",
                 at="--out",
                 hint="other image formats are not supported; if you mean a folder, create it first",
@@ -231,33 +241,39 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
         )
 
 
+def _wanted(sampler: "Sampler", count: int, label: int | None) -> "Shares":
+    """Divides the images of a labeled set evenly among the classes that have been learned."""
+    from p2pgan.gan.sampler import even_shares
+    from p2pgan.run.results._worth import known_classes
+    from p2pgan.run.results.export import shares
+
+    if label is None and (known := known_classes(sampler)):
+        return dict(zip(known, even_shares(count, len(known)), strict=True))
+    return shares(sampler.class_names, count, label)
+
+
 def _write_folder(
-    sampler: "Sampler", count: int, label: int | None, out: Path, units: Units | None
+    sampler: "Sampler",
+    count: int,
+    label: int | None,
+    out: Path,
+    units: Units | None,
+    mask_labels: tuple[str, ...],
 ) -> None:
     """Writes the images as files, with a progress bar on stderr."""
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
-    from p2pgan.gan.sampler import even_shares, unknown_classes
-    from p2pgan.run.results.export import folder_names, shares, write_folder
+    from p2pgan.run.results.export import folder_names, write_folder
 
     console = Console(stderr=True)
     columns = (BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("images", total=count)
-        wanted = shares(sampler.class_names, count, label)
-        lacking = {
-            k for one in sampler.generators.values() for k in unknown_classes(sampler.model, one)
-        }
-        if (
-            label is None
-            and (known := sorted(set(range(len(sampler.class_names))) - lacking))
-            and lacking
-        ):
-            wanted = dict(zip(known, even_shares(count, len(known)), strict=True))
-        write_folder(sampler, wanted, out, lambda more: bar.advance(task, more), units)
+        wanted = _wanted(sampler, count, label)
+        write_folder(sampler, wanted, out, lambda more: bar.advance(task, more), units, mask_labels)
     for name, folder in zip(sampler.class_names, folder_names(sampler.class_names), strict=True):
-        if name != folder and (out / folder).is_dir():
+        if name != folder and (out / ("images" if mask_labels else "") / folder).is_dir():
             say(printable(f"the class `{name}` is in the folder `{folder}`"))
 
 

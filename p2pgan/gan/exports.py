@@ -6,7 +6,7 @@ import logging
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stderr, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -17,6 +17,7 @@ from torch import Tensor, nn
 
 from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.errors import ConfigError
+from p2pgan.gan._masked import Masked
 from p2pgan.gan._stretching import stretching, stretching_code
 from p2pgan.gan._unit_range import UnitRange
 from p2pgan.gan.checkpoint import diverged
@@ -126,6 +127,8 @@ class PlainGenerator:
     """The labels of the classes that the generator has not learned."""
     size: tuple[int, int] | None = None
     """The height and width to which the images of `layers` are stretched, if they are."""
+    _masks: tuple[int, tuple[int, ...]] | None = None
+    """For a model with masks, the channels of its images and the value of each label number."""
 
     @property
     def first_label(self) -> int:
@@ -136,9 +139,14 @@ class PlainGenerator:
     def module(self) -> nn.Module:
         """The module that maps latents (and class labels, if conditional) to images."""
         layers = stretching(self.layers, self.size) if self.size else self.layers
-        if not self.classes:
-            return layers
-        return Conditional(layers, self.classes, self.missing).eval()
+        if self.classes:
+            layers = Conditional(layers, self.classes, self.missing).eval()
+        return Masked(layers, *self._masks).eval() if self._masks else layers
+
+    @property
+    def _outputs(self) -> list[str]:
+        """The names of what `module` returns."""
+        return ["outputs"] if self.input_shape else ["images", *["masks"] * bool(self._masks)]
 
     @property
     def own(self) -> Adapter | None:
@@ -182,6 +190,9 @@ class PlainGenerator:
             parts["definition"] = f"\n\n{inspect.getsource(Conditional)}\n"
             missing = f", missing={self.missing}" if self.missing else ""
             parts["made"] = f"Conditional({made}, {self.classes}{missing})"
+        if self._masks:
+            parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(Masked)}\n"
+            parts["made"] = f"Masked({parts['made']}, {self._masks[0]}, {self._masks[1]})"
         for kind in (Skip, _ToUnitRange):
             if f"{kind.__name__}(" in self.code:
                 parts["names"] = "Tensor, nn"
@@ -212,7 +223,12 @@ generator = {made}.eval().requires_grad_(False)
 
 
 def plain_generator(
-    model: Model, vector_P: Tensor, *, conditional: bool, aspect: str | None = None
+    model: Model,
+    vector_P: Tensor,
+    *,
+    conditional: bool,
+    aspect: str | None = None,
+    mask_values: tuple[int, ...] = (),
 ) -> PlainGenerator:
     """Converts one node's generator to plain PyTorch.
 
@@ -221,6 +237,7 @@ def plain_generator(
         vector_P: the generator's weights.
         conditional: whether it was trained with classes.
         aspect: the proportions of its images, as in `site.aspect`.
+        mask_values: what its masks hold for the background and each label; by default 0, 1, 2, ….
     Raises:
         CheckpointError: if the generator has diverged.
     """
@@ -229,8 +246,8 @@ def plain_generator(
         if isinstance(model.generator, ModuleNetwork | TaskNetwork):
             layers, code = model.generator.with_weights(vector_P), ""
             if model.sites:
-                slots = [model.kind.slots] if model.kind.slots else []
-                code = f"{type(layers).__name__}{(*model.image_shape[:2], classes, *slots)}"
+                more = filter(None, (model.kind.slots, model.kind.mask_labels))
+                code = f"{type(layers).__name__}{(*model.image_shape[:2], classes, *more)}"
                 check = _WidthCheck(model.latent - classes, classes)
                 layers.register_forward_pre_hook(check, with_kwargs=True)
         else:
@@ -243,6 +260,9 @@ def plain_generator(
         latent = model.latent - classes
         generator = PlainGenerator(layers, code, latent, classes, shape, missing, size)
         images = generator.module(*generator.inputs.values())
+    if labels := model.kind.mask_labels:
+        masks = model.image_shape[0], mask_values or tuple(range(1 + labels))
+        generator = replace(generator, _masks=masks)
     if not (vector_P.isfinite().all() and images.isfinite().all()):
         raise diverged("saved networks")
     return generator
@@ -434,12 +454,13 @@ def usage(generator: PlainGenerator, path: Path, label: int = 0, note: str = "")
     if path.suffix == ONNX:
         drawn = f'"latents": numpy.random.randn(16, {generator.latent}).astype("float32")'
         asked = f', "labels": numpy.full(16, {label})' if generator.classes else ""
-        call = f"generator.run(None, {{{drawn}{asked}}})[0]"
+        call = f"generator.run(None, {{{drawn}{asked}}})" + ("" if generator._masks else "[0]")
     else:
         asked = f", torch.full((16,), {label})" if generator.classes else ""
         call = f"generator(torch.randn(16, {generator.latent}){asked})"
     remark = f"  # {note}" if note else ""
-    return f"import {kind.imports}\ngenerator = {loads}\nimages = {call}{remark}\n"
+    outputs = ", ".join(generator._outputs)
+    return f"import {kind.imports}\ngenerator = {loads}\n{outputs} = {call}{remark}\n"
 
 
 def _quoted(path: Path) -> str:
@@ -504,7 +525,7 @@ def _onnx(generator: PlainGenerator, about: str) -> bytes:
             _traced(generator) if generator.own else generator.module,
             tuple(generator.inputs.values()),
             input_names=list(generator.inputs),
-            output_names=["outputs" if generator.input_shape else "images"],
+            output_names=generator._outputs,
             dynamic_shapes=tuple({0: batch} for _ in generator.inputs),
             dynamo=True,
             verbose=False,

@@ -200,11 +200,14 @@ def latent_parts(
 
 
 @torch.no_grad()
-def generated(model: Model, vector_P: Tensor, z_KZ: Tensor) -> Iterator[Tensor]:
+def generated(
+    model: Model, vector_P: Tensor, z_KZ: Tensor, *, _with_masks: bool = False
+) -> Iterator[Tensor]:
     """Yields a generator's images for these latents in chunks, on the CPU."""
     pixels = _CPU_PIXELS_AT_ONCE if vector_P.is_cpu and model.sites else PIXELS_AT_ONCE
     at_once = max(1, pixels // math.prod(model.image_shape))
-    for images_BCHW in model.family.images(vector_P, z_KZ.to(vector_P.device), at_once):
+    made = model.family.with_masks if _with_masks else model.family.images
+    for images_BCHW in made(vector_P, z_KZ.to(vector_P.device), at_once):
         yield images_BCHW.cpu()
 
 

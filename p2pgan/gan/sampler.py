@@ -55,6 +55,8 @@ class Sampler:
     aspect: str | None = None
     """The proportions of the images. `None` leaves them as the networks see the real ones, which
     every comparison with those needs."""
+    _with_masks: bool = False
+    """Whether the images have further channels for any masks; see `_masked.py`."""
 
     def images(self, count: int, label: int | None = None) -> Floats:
         """Returns `count` images `(count, C, H, W)`, ordered by the node whose generator made them.
@@ -140,7 +142,9 @@ class Sampler:
         factors_Z = torch.ones(self.model.latent, dtype=z_KZ.dtype)
         factors_Z[: self.model.latent - len(self.class_names)] = self.truncation
         model = with_local(self.model, self.local_states.get(node, b""))
-        for part in generated(model, self.generators[node], z_KZ * factors_Z):
+        for part in generated(
+            model, self.generators[node], z_KZ * factors_Z, _with_masks=self._with_masks
+        ):
             yield stretched(part.numpy(), self.aspect)
 
 

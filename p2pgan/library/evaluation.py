@@ -24,6 +24,7 @@ from p2pgan.library.generators import Choice, check_conditional
 from p2pgan.library.paths import data_dir
 from p2pgan.record.scores import score_statistics
 from p2pgan.run.prepare import device_of
+from p2pgan.run.results._segmenting import dice_document
 from p2pgan.run.results.evaluation import Memorisation, memorisation, utility
 from p2pgan.run.results.export import training_images
 from p2pgan.run.results.saved import Run
@@ -32,7 +33,7 @@ from p2pgan.types import COORDINATOR
 
 Document = dict[str, Any]
 
-_ARRAYS: Final = ("images", "labels", "test_images", "test_labels")
+_ARRAYS: Final = ("images", "labels", "test_images", "test_labels", "masks", "test_masks")
 
 
 def scores_document(run: Run, samples: int | None, data: str | None) -> Document:
@@ -84,13 +85,22 @@ class Evaluation:
     def utility(self) -> Document:
         """Returns the accuracy of classifiers trained on generated images and on real ones.
 
+        For a run with masks, `dice` has the scores of segmenters, and classes are optional.
+
         Raises:
-            ConfigError: if the generators are unconditional.
+            ConfigError: if the generators have neither classes nor masks.
             DataError: if there are no real images of several classes here.
         """
-        check_conditional(self.run, "--utility")
-        accuracies = utility(self._sampler, self._real, self.samples, self._device)
-        return {"nodes": self.choice.nodes, **asdict(accuracies)}
+        document: Document = {"nodes": self.choice.nodes}
+        labels, samples, device = self.run.config.mask_labels, self.samples, self._device
+        if not labels:
+            check_conditional(self.run, "--utility")
+        # A site's own images may have only one of the run's classes.
+        if not labels or (self.run.class_names and len(np.unique(self._real.labels)) > 1):
+            document |= asdict(utility(self._sampler, self._real, samples, device))
+        if labels:
+            document["dice"] = dice_document(self._sampler, self._real, labels, samples, device)
+        return document
 
     def copies(self, picture: Path | None = None) -> Document:
         """Counts the generated images that nearly copy a training image.
@@ -141,7 +151,9 @@ class Evaluation:
         if len(parts) == 1:
             return parts[0]
         joined: dict[str, Any] = {
-            name: np.concatenate([getattr(part, name) for part in parts]) for name in _ARRAYS
+            name: np.concatenate([getattr(part, name) for part in parts])
+            for name in _ARRAYS
+            if getattr(parts[0], name) is not None
         }
         return replace(parts[0], **joined)
 

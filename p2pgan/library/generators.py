@@ -2,6 +2,7 @@
 
 import io
 import math
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -17,16 +18,17 @@ from p2pgan.config.values import check
 from p2pgan.data.sheets import gif
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic
+from p2pgan.gan._masked import array_values, pairs
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.exports import KINDS, TENSORS, endings
 from p2pgan.gan.modules._dependence import for_export
-from p2pgan.gan.sampler import Sampler
+from p2pgan.gan.sampler import Sampler, Shares
 from p2pgan.gan.scoring.quality import TOO_MANY, Copies
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.pictures import tiles
 from p2pgan.library._unfinished import warn_if_unfinished
 from p2pgan.library.paths import check_free, data_dir
-from p2pgan.pixels import Floats
+from p2pgan.pixels import Floats, to_uint8
 from p2pgan.run.images import Say
 from p2pgan.run.results.best_node import ensemble, taken
 from p2pgan.run.results.evaluation import memorisation
@@ -136,6 +138,22 @@ def write_array(images: Floats, out: Path) -> None:
     """Writes a `.npy` file."""
     data = io.BytesIO()
     np.save(data, images)
+    write_atomic(out, data.getvalue(), RecordError)
+
+
+def write_arrays(run: Run, sampler: Sampler, wanted: Shares, out: Path) -> None:
+    """Writes a `.npz` file that `--data` can read: uint8 `images`, and any `masks` and `labels`."""
+    values, parts = np.array(array_values(run.config.mask_labels)), defaultdict(list)
+    for label, images_KCHW, masks_KHW in pairs(sampler, wanted):
+        pixels_KHWC = to_uint8(images_KCHW).transpose(0, 2, 3, 1)
+        parts["images"].append(pixels_KHWC[..., 0] if pixels_KHWC.shape[3] == 1 else pixels_KHWC)
+        if masks_KHW is not None:
+            parts["masks"].append(values.astype(np.min_scalar_type(values.max()))[masks_KHW])
+        if label is not None:
+            parts["labels"].append(np.full(len(images_KCHW), sampler.class_names[label]))
+    data = io.BytesIO()
+    arrays = {name: np.concatenate(some) for name, some in parts.items()}
+    np.savez_compressed(data, allow_pickle=False, **arrays)
     write_atomic(out, data.getvalue(), RecordError)
 
 

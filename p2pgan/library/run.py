@@ -21,6 +21,7 @@ from p2pgan.config.values import check
 from p2pgan.data.images._units import in_units
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, RecordError
+from p2pgan.gan._masked import array_values, separated, with_masks
 from p2pgan.gan._stretching import squeezing
 from p2pgan.gan.checkpoint import Checkpoint, diverged, with_local
 from p2pgan.gan.exports import plain_discriminator
@@ -191,7 +192,7 @@ class Run:
 
         For your own networks, it is a copy of your module. A built-in generator takes latents `(B,
         run.latent)`, and labels `(B,)` if the run has `classes`. It raises a `ValueError` for a
-        class that it has not learned.
+        class that it has not learned. For a run with masks, it returns the images and their masks.
 
         Raises:
             RecordError: if the run has no such node.
@@ -310,6 +311,26 @@ class Run:
         )
         return torch.from_numpy(sampler.finite_images(count, place))
 
+    def sample_with_masks(
+        self, count: int = 64, **options: Unpack[Sampling]
+    ) -> tuple[Tensor, Tensor]:
+        """Returns the images of `sample`, and their masks as integers, `(count, H, W)`.
+
+        The masks have the values of the real ones. Colors are numbered as in `mask_labels`, from 1.
+
+        Raises:
+            ConfigError: if the run was trained without masks.
+        """
+        generators.check_count("count", count := plain("count", count))
+        if not (labels := self._saved.config.mask_labels):
+            message = "the generator was trained without masks"
+            raise ConfigError(message=message, at=str(self.path), hint="train with `masks=True`")
+        sampler, place = self._sampler(**options)
+        samples = with_masks(sampler).finite_images(count, place)
+        images, numbers = separated(samples, sampler.model.image_shape[0])
+        masks = np.array(array_values(labels))[numbers]
+        return torch.from_numpy(images.copy()), torch.from_numpy(masks)
+
     def in_source_units(self, images: Tensor) -> Tensor:
         """Converts generated images to floats in the real ones' units, such as Hounsfield units.
 
@@ -390,14 +411,14 @@ class Run:
         """Compares classifiers trained on generated and on real images, as `score --utility` does.
 
         Both are tested on real images. The result has `["generated"]["accuracy"]`,
-        `["real"]["accuracy"]` and more.
+        `["real"]["accuracy"]` and more. For a run with masks, `["dice"]` compares segmenters.
 
         Args:
             samples: generated images; by default as many as there are real training images.
             node, everybody: as for `sample`.
             data: as for `score`.
         Raises:
-            ConfigError: if the run has no `classes`.
+            ConfigError: if the run has neither `classes` nor masks.
         """
         with self._real(data) as place:
             return self._evaluation(samples, place, node, everybody=everybody).utility()

@@ -9,11 +9,13 @@ A payload begins with float32 numbers:
 | the flow | F labels, F D points, F times, F D velocities |
 
 The images or their gradient follow as for other models, except that `md.images=bytes` also gives a
-dense gradient the format of `codec.format=int8`.
+dense gradient the format of `codec.format=int8`. For a model with masks, feedback ends in a byte for
+each pixel of the batch, padded to whole words: the label that fits the generated image there.
 
 Shape letters: B batch, D description, F points of the flow, K classes.
 """
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -33,6 +35,7 @@ from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.players import Player
 from p2pgan.gan.sites._joint.examples import Described
 from p2pgan.gan.sites._joint.family import JointFamily
+from p2pgan.gan.sites._joint.masks import UNSEEN
 from p2pgan.gan.sites._joint.md_gan_step import (
     FLOW_POINTS,
     Answer,
@@ -63,13 +66,14 @@ class JointPayloads:
     classes: int
     """K, which is 1 for a model without classes."""
     described: int
+    mask_labels: int = 0
 
     @classmethod
     def of(cls, parties: Parties) -> "JointPayloads":
         md, model = parties.config.md, parties.experiment.model
         generator = cast(JointGenerator, cast(ModuleLayer, model.generator.layers[0]).module)
         images = Payloads(parties.batch_shape, 0, md.share, has_bytes=md.images == "bytes")
-        return cls(images, max(1, model.classes), generator.described)
+        return cls(images, max(1, model.classes), generator.described, generator.mask_labels)
 
     @property
     def batches_bytes(self) -> int:
@@ -81,7 +85,16 @@ class JointPayloads:
         gradient = self.images.feedback_bytes
         if self._is_rounded:
             gradient = Linear().bytes_of(self.images.values)
-        return WORD_BYTES * sum(self._answer_sizes) + gradient
+        return WORD_BYTES * sum(self._answer_sizes) + gradient + self._masks_bytes
+
+    @property
+    def _masks_shape(self) -> tuple[int, ...]:
+        return self.images.shape[0], *self.images.shape[2:]
+
+    @property
+    def _masks_bytes(self) -> int:
+        pixels = math.prod(self._masks_shape) if self.mask_labels else 0
+        return WORD_BYTES * math.ceil(pixels / WORD_BYTES)
 
     @property
     def _is_rounded(self) -> bool:
@@ -124,11 +137,15 @@ class JointPayloads:
             gradient = Linear().encode(answer.gradient.reshape(1, -1).cpu()).numpy().tobytes()
         else:
             gradient = self.images.feedback(Opinion(answer.gradient))
-        return b"".join(map(words, parts)) + gradient
+        masks = b"" if answer.masks_BHW is None else answer.masks_BHW.byte().cpu().numpy().tobytes()
+        padded = masks.ljust(self._masks_bytes, bytes([UNSEEN]))
+        return b"".join(map(words, parts)) + gradient + padded
 
     def read_feedback(self, data: bytes, device: torch.device) -> Answer:
         """Decodes feedback, and raises `RemoteProtocolError` if a number is out of its range."""
-        parts, rest = _split(data, self._answer_sizes, device)
+        end = len(data) - self._masks_bytes
+        parts, rest = _split(data[:end], self._answer_sizes, device)
+        masks_BHW = self._read_masks(data[end:]).to(device) if self.mask_labels else None
         sizes, labels, descriptions, flow_labels, points, times, velocities, class_means = parts
         if self._is_rounded:
             coded = torch.frombuffer(bytearray(rest), dtype=torch.uint8)[None]
@@ -145,7 +162,13 @@ class JointPayloads:
         )
         requests = self._rows(descriptions), _indices(labels, self.classes)
         sizes_K1 = _within(sizes, 0, _COUNT_MAX)[:, None]
-        return Answer(gradient, sizes_K1, requests, flow, self._rows(class_means))
+        return Answer(gradient, sizes_K1, requests, flow, self._rows(class_means), masks_BHW)
+
+    def _read_masks(self, data: bytes) -> Tensor:
+        labels = torch.frombuffer(bytearray(data), dtype=torch.uint8).long()
+        if ((labels > self.mask_labels) & (labels != UNSEEN)).any():
+            raise _malformed("a mask with an unknown label")
+        return labels[: math.prod(self._masks_shape)].view(self._masks_shape)
 
     def _rows(self, values: Tensor) -> Tensor:
         return _within(values, -VALUE_MAX, VALUE_MAX).view(-1, self.described)

@@ -372,6 +372,8 @@ def _feedback_bytes(config: RunConfig) -> int:
         values += batch
     if pair.kind.is_joint:
         values += (max(1, pair.classes) + batch + 2 * _FLOW_POINTS) * (1 + _described(config))
+    if pair.kind.mask_labels:  # a byte for each pixel of the masks that fit the batch
+        values += math.ceil(batch * pair.kind.side**2 / BYTES_PER_VALUE)
     return BYTES_PER_VALUE * values
 
 

@@ -114,6 +114,10 @@ class Family:
         for piece in torch.split(latents, at_once):
             yield self.model.generator.apply(views, piece[None], training=False)[0]
 
+    def with_masks(self, generator_V: Tensor, latents: Tensor, at_once: int) -> Iterator[Tensor]:
+        """Yields the same images, with the probabilities of any mask labels as further channels."""
+        return self.images(generator_V, latents, at_once)
+
     # Training
 
     def task(self, setup: Setup) -> Task | None:

@@ -114,7 +114,7 @@ def _of_node(run: Run, plan: Experiment, whole: Sampler, node: str) -> Sampler:
         labels = plan.dataset.labels[plan.shards[node]] * bool(run.model.classes)
         counts_K = torch.from_numpy(np.bincount(labels, minlength=table.shape[0])).float()
         whole = replace(whole, generators={name: vector_P.clone()})
-        table.write(table.view(whole.generators[name]), node, counts_K[:, None])
+        table.write(table.view(whole.generators[name])[..., :1], node, counts_K[:, None])
     return _parts(whole, table, node)
 
 

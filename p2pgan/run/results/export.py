@@ -12,8 +12,10 @@ from urllib.parse import quote
 
 import msgspec
 import numpy as np
+from PIL import Image
 
 from p2pgan import __version__
+from p2pgan.config._mask_labels import written_values
 from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config.scorers import worded
 from p2pgan.data.datasets import OWN
@@ -21,6 +23,7 @@ from p2pgan.data.images._units import encoded, in_units
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
+from p2pgan.gan._masked import array_values, pairs
 from p2pgan.gan.exports import encode, plain_generator, usage
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
@@ -76,12 +79,14 @@ def write_folder(
     out: Path,
     made: Callable[[int], None],
     units: Units | None = None,
+    mask_labels: tuple[str, ...] = (),
 ) -> None:
     """Writes generated images as PNG files into the folder `out`, with a subfolder per class.
 
     `wanted` gives the number of images per class, and `made` is called with the size of each
     finished batch. A new folder appears only once it is complete. In a non-empty folder, files of
     the same names are replaced and others are kept. With `units`, the files have 16 bits or more.
+    With the `mask_labels` of a run, they lie in `images`, and their masks likewise in `masks`.
 
     Raises:
         CheckpointError: if a generator has diverged.
@@ -91,12 +96,20 @@ def write_folder(
     names = folder_names(sampler.class_names)
     written = Counter[int | None]()
     with _place(out) as folder, ThreadPoolExecutor() as pool:
-        for label, part in sampler.labelled(wanted):
-            below = folder if label is None else folder / names[label]
+
+        def paths(kind: str, label: int | None, count: int) -> list[Path]:
+            below = folder / kind / ("" if label is None else names[label])
             below.mkdir(parents=True, exist_ok=True)
-            numbers = range(written[label], written[label] + len(part))
-            paths = (below / f"{number:0{digits}}.png" for number in numbers)
-            list(pool.map(partial(_write, units), paths, part))
+            numbers = range(written[label], written[label] + count)
+            return [below / f"{number:0{digits}}.png" for number in numbers]
+
+        for label, part, masks in pairs(sampler, wanted):
+            kind = "images" if mask_labels else ""
+            list(pool.map(partial(_write, units), paths(kind, label, len(part)), part))
+            if mask_labels:
+                values = np.array(written_values(mask_labels))
+                values = values.astype(np.min_scalar_type(values.max()))
+                list(pool.map(_write_mask, paths("masks", label, len(part)), values[masks]))
             written[label] += len(part)
             made(len(part))
 
@@ -107,6 +120,11 @@ def _write(units: Units | None, path: Path, image_CHW: np.ndarray) -> None:
     else:
         suffix, content = encoded(in_units(image_CHW, units))
         path.with_suffix(suffix).write_bytes(content)
+
+
+def _write_mask(path: Path, mask: np.ndarray) -> None:
+    """Writes a PNG file, or a TIFF file for values of more than 16 bits."""
+    Image.fromarray(mask).save(path if mask.itemsize <= 2 else path.with_suffix(".tif"))
 
 
 @contextmanager
@@ -157,7 +175,11 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     vector_P = checkpoint.generator.clone()
     run.model.family.anonymize(vector_P, digest_of)
     generator = plain_generator(
-        run.model, vector_P, conditional=config.train.conditional, aspect=config.site.aspect
+        run.model,
+        vector_P,
+        conditional=config.train.conditional,
+        aspect=config.site.aspect,
+        mask_values=array_values(config.mask_labels),
     )
     names, label = run.class_names, generator.first_label
     note = f"all of class {names[label]!r}" if names else ""
@@ -182,6 +204,8 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     }
     if generator.size:
         about["image_shape"] = (run.model.image_shape[0], *generator.size)
+    if labels := config.mask_labels:
+        about["mask_labels"] = dict(zip(labels, array_values(labels)[1:], strict=True))
     if units := units_of(config.site.units):
         about["source_range"] = [units.black, units.white]
     about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run)}

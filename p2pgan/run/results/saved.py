@@ -27,6 +27,7 @@ from p2pgan.data.datasets import OWN
 from p2pgan.data.images.cache import remembered
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, unknown_name
+from p2pgan.gan._masked import array_values
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import Checkpoint, about_of, diverged, load, with_local
 from p2pgan.gan.exports import plain_generator
@@ -318,9 +319,9 @@ class Run:
             if not saved.generator.isfinite().all():
                 raise diverged(f"node `{node}`")
             return model.generator.with_weights(saved.generator).get_submodule("module")
-        aspect = self.config.site.aspect
+        aspect, values = self.config.site.aspect, array_values(self.config.mask_labels)
         return plain_generator(
-            model, saved.generator, conditional=conditional, aspect=aspect
+            model, saved.generator, conditional=conditional, aspect=aspect, mask_values=values
         ).native
 
     def images(self, node: str, count: int, seed: int, label: int | None = None) -> np.ndarray:

@@ -1,16 +1,20 @@
 """The pictures of `p2pgan train`: samples during the run, and real beside generated images."""
 
+from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
-import torch
+import numpy as np
 from torch import Tensor
 
+from p2pgan.data._mask_pictures import overlaid
+from p2pgan.gan._masked import separated, with_masks
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.sampler import unknown_classes
+from p2pgan.gan.sampler import Sampler, unknown_classes
 from p2pgan.inspect.pictures import image_rows
-from p2pgan.pixels import to_float
+from p2pgan.pixels import Floats, to_float
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
@@ -41,16 +45,41 @@ def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor)
     Each row is labeled with its site and its class, as far as the generator tells them apart.
     """
     kinds = _kinds(plan, generator_P)
-    rows = {
-        name: plan.scoring.part_of_all(kind.weights_P, kind.site, _columns(plan), _label=kind.label)
-        for name, kind in kinds.items()
-    }
+    rows = {name: _generated(plan, kind, _columns(plan)) for name, kind in kinds.items()}
     if not rows:
-        images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _columns(plan))
-        rows = {str(n): row for n, row in enumerate(torch.split(images_KCHW, _columns(plan)), 1)}
-    shown = {name: stretched(row.numpy(), plan.config.site.aspect) for name, row in rows.items()}
-    image_rows(shown, directory.path / _PREVIEW)
+        samples_KCHW = _generated(plan, _Kind(generator_P, EVERYONE), 4 * _columns(plan))
+        rows = {str(n): row for n, row in enumerate(np.split(samples_KCHW, 4), 1)}
+    _draw(plan, rows, directory.path / _PREVIEW)
     return directory.path / _PREVIEW
+
+
+def _generated(plan: Experiment, kind: _Kind, count: int) -> Floats:
+    """Returns the samples of a row, with the channels of any masks."""
+    if not plan.model.kind.mask_labels:
+        return plan.scoring.part_of_all(kind.weights_P, kind.site, count, _label=kind.label).numpy()
+    sampler = Sampler(plan.model, {kind.site: kind.weights_P}, seed=plan.config.seed)
+    names = plan.class_names if plan.config.train.conditional else ()
+    return with_masks(replace(sampler, class_names=tuple(names))).images(count, kind.label)
+
+
+def _real(plan: Experiment, places: np.ndarray) -> Floats:
+    """Returns some training images in the same form."""
+    images_KCHW, masks = to_float(plan.dataset.images[places]), plan.dataset.masks
+    if masks is None:
+        return images_KCHW
+    one_hot = np.eye(1 + plan.model.kind.mask_labels, dtype=np.float32)[masks[places]]
+    return np.concatenate([images_KCHW, one_hot.transpose(0, 3, 1, 2)], 1)
+
+
+def _draw(plan: Experiment, rows: Mapping[str, Floats], path: Path) -> None:
+    """Writes labeled rows of samples. Below a row with masks, these are drawn over its images."""
+    shown = {}
+    for name, row in rows.items():
+        samples_KCHW = stretched(row, plan.config.site.aspect)
+        shown[name], masks_KHW = separated(samples_KCHW, plan.model.image_shape[0])
+        if masks_KHW is not None:
+            shown[f"{name}, masks"] = overlaid(shown[name], masks_KHW)
+    image_rows(shown, path)
 
 
 def _columns(plan: Experiment) -> int:
@@ -104,10 +133,7 @@ def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
         chosen = stream(plan.config.seed, site, "sheet").permutation(plan.shards[site])[
             : _columns(plan)
         ]
-        rows[f"{names[site]}: real"] = to_float(plan.dataset.images[chosen])
-        generated_KCHW = plan.scoring.part_of_all(
-            plan.for_site(generator_P, site), site, _columns(plan)
-        )
-        rows[f"{names[site]}: generated"] = generated_KCHW.numpy()
-    shown = {name: stretched(row, plan.config.site.aspect) for name, row in rows.items()}
-    image_rows(shown, directory.path / COMPARISON)
+        rows[f"{names[site]}: real"] = _real(plan, chosen)
+        kind = _Kind(plan.for_site(generator_P, site), site)
+        rows[f"{names[site]}: generated"] = _generated(plan, kind, _columns(plan))
+    _draw(plan, rows, directory.path / COMPARISON)

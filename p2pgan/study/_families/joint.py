@@ -4,7 +4,8 @@ The weights and the age are sums over all contributions. The rest of the generat
 put together from the member list, with one row from each member. So a removed site has no row, and
 a contribution keeps its size while the sites settle the study's classes.
 
-Shape letters: P trained values of the generator, D values of the discriminator, K classes.
+Shape letters: P trained values of the generator, D values of the discriminator, K classes,
+L mask labels.
 """
 
 from collections.abc import Mapping
@@ -29,11 +30,12 @@ from p2pgan.types import Net
 def _sizes(plan: Experiment) -> list[int]:
     model = plan.model
     judge = model.discriminator.size if "D" in plan.algorithm.mixed else 0
-    return [model.generator.parameters, judge, 1, 1, max(CLASSES_MAX, model.classes)]
+    classes = max(CLASSES_MAX, model.classes)
+    return [model.generator.parameters, judge, 1, 1, classes, model.kind.mask_labels]
 
 
 class Portion(NamedTuple):
-    """Views of a contribution, or of a change to it. `JointGenerator` describes the last three."""
+    """Views of a contribution, or of a change to it. `JointGenerator` describes the last four."""
 
     generator_P: Tensor
     judge_D: Tensor
@@ -41,6 +43,7 @@ class Portion(NamedTuple):
     clock: Tensor
     """Negative if the row is not its first edition. A study needs no order among editions."""
     sizes_K: Tensor
+    label_shares_L: Tensor
 
     @classmethod
     def of(cls, contribution: Tensor, plan: Experiment) -> "Portion":
@@ -64,6 +67,7 @@ def as_contribution(vectors: Mapping[Net, Tensor], plan: Experiment, node: str) 
     own.age.copy_(table.age)
     own.clock.copy_(-table.clocks_S[slot] if table.editions_S[slot] else table.clocks_S[slot])
     own.sizes_K[: len(table.sizes_KS1)] = table.sizes_KS1[:, slot, 0]
+    own.label_shares_L.copy_(table.label_shares_SL[slot])
     return contribution
 
 
@@ -99,6 +103,7 @@ class JointStudy(SummedStudy):
             table.age.add_(own.age)
             if site in replica.members.current and own.sizes_K.any():
                 table.sizes_KS1[:, slot, 0] = own.sizes_K[: len(table.sizes_KS1)]
+                table.label_shares_SL[slot] = own.label_shares_L
                 table.clocks_S[slot], table.presence_S[slot] = own.clock[0].abs(), 1
                 if own.clock < 0:
                     table.editions_S[slot] = 1 / AGE_UNIT

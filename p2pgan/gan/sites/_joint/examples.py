@@ -23,6 +23,7 @@ from p2pgan.gan.sites._joint.rates import softness_of
 from p2pgan.gan.sites._joint.site_table import ClassMeans, class_means_of
 from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
 from p2pgan.gan.sites._shared.layers import pointwise
+from p2pgan.gan.sites.networks import views_of
 from p2pgan.pixels import to_float
 
 _CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64
@@ -43,6 +44,32 @@ def oriented(images: Tensor, orientation: int) -> Tensor:
     """Returns images in one of the eight symmetries of a square, of which 0 changes nothing."""
     is_mirrored, quarter_turns = divmod(orientation, 4)
     return (images.flip(3) if is_mirrored else images).rot90(quarter_turns, (2, 3))
+
+
+class Sight(NamedTuple):
+    """How the frozen network has seen a batch."""
+
+    views: Sequence[Tensor]
+    """The standardized images, zoomed and shifted by the `uniforms`, and upright."""
+    tone: tuple[Tensor, Tensor]
+    uniforms: Sequence[Tensor]
+    orientation: int
+    maps: Sequence[Tensor]
+    """The maps of each stage for each view, in that orientation."""
+
+    def pixels(self) -> list[Tensor]:
+        """Returns each view with its color and contrast, followed by its standardized channels."""
+        color, contrast = self.tone
+        gain = contrast / JointGenerator.CONTRAST
+        return [torch.cat([color + gain * view, 2 * view], 1).detach() for view in self.views]
+
+    def upright_stages(self) -> list[list[Tensor]]:
+        """Returns the maps of each view, turned back so that they lie on its pixels."""
+        is_mirrored, quarter_turns = divmod(self.orientation, 4)
+        maps = [one.detach().rot90(-quarter_turns, (2, 3)) for one in self.maps]
+        maps = [one.flip(3) if is_mirrored else one for one in maps]
+        stages = len(maps) // len(self.views)
+        return [maps[first : first + stages] for first in range(0, len(maps), stages)]
 
 
 class Described(NamedTuple):
@@ -71,6 +98,8 @@ class Examples:
     device: torch.device
     pools: bool = False
     """Whether the classes with fewer than `least` patients are pooled with other sites'."""
+    masks: np.ndarray | None = None
+    """The label number of each pixel of the `images`, for a model with masks."""
 
     @cached_property
     def shares(self) -> dict[int, float]:
@@ -155,9 +184,17 @@ class Examples:
 
     def batch(self, rng: np.random.Generator, count: int) -> Described:
         """Draws images at random."""
+        return self.batch_with_masks(rng, count)[0]
+
+    def batch_with_masks(
+        self, rng: np.random.Generator, count: int
+    ) -> tuple[Described, Tensor | None]:
+        """Draws images at random, and returns their masks too, if they have any."""
         members, chances = self._classes
         classes = rng.choice(len(members), count, p=chances)
-        return self._described(self.shard[[rng.choice(members[one]) for one in classes]])
+        indices = self.shard[[rng.choice(members[one]) for one in classes]]
+        masks = None if self.masks is None else to_device(self.masks[indices], self.device).long()
+        return self._described(indices), masks
 
     def varied(
         self, rng: np.random.Generator, real: Described, paired: int
@@ -194,10 +231,18 @@ class Examples:
         self, batch: Described, uniforms: Iterator[Tensor], orientation: int = 0
     ) -> list[Tensor]:
         """Returns the whitened features of a batch, zoomed and shifted by the next `uniforms`."""
-        plain = standardized(batch.images, self.generator.tone(batch.descriptions_BD))
-        views = augmented(plain[None], uniforms)
-        maps = self.stages([oriented(view[0], orientation) for view in views])
-        pairs = zip(maps, self._whitening, strict=True)
+        return self.whitened(self.sight(batch, uniforms, orientation))
+
+    def sight(self, batch: Described, uniforms: Iterator[Tensor], orientation: int = 0) -> Sight:
+        """Shows a batch to the frozen network, zoomed and shifted by the next `uniforms`."""
+        tone = self.generator.tone(batch.descriptions_BD)
+        taken = [*itertools.islice(uniforms, 3 * views_of(self.generator.side))]
+        views = [one[0] for one in augmented(standardized(batch.images, tone)[None], iter(taken))]
+        maps = self.stages([oriented(view, orientation) for view in views])
+        return Sight(views, tone, taken, orientation, maps)
+
+    def whitened(self, sight: Sight) -> list[Tensor]:
+        pairs = zip(sight.maps, self._whitening, strict=True)
         return [pointwise(one, weight, bias) for one, (weight, bias) in pairs]
 
     def look(self, batch: Described, whitened: Sequence[Tensor]) -> Look:

@@ -49,10 +49,12 @@ class JointFamily(NamedFamily):
     @staticmethod
     def build(kind: ModelKind, classes: int) -> Model:
         described = JointGenerator(kind.channels, kind.side, classes).described
-        heads = partial(JointDiscriminator, views_of(kind.side), described + JointGenerator.CODE)
+        views, code = views_of(kind.side), described + JointGenerator.CODE
+        heads = partial(JointDiscriminator, views, code, kind.channels, kind.mask_labels)
         latent = JointGenerator.CHOOSERS + JointGenerator.NOISE + described + classes
+        generator = partial(new_joint, mask_labels=kind.mask_labels)
         return model_from(
-            kind, classes, new_joint, heads, latent=latent, batch_size=6, learning_rate=2e-3
+            kind, classes, generator, heads, latent=latent, batch_size=6, learning_rate=2e-3
         )
 
     def site_table(self, generator_V: Tensor) -> SiteTable:
@@ -61,10 +63,16 @@ class JointFamily(NamedFamily):
     def _tuned(self) -> TunedGenerator:
         return TunedGenerator(cast(JointGenerator, self.layer.module))
 
-    def images(self, generator_V: Tensor, latents: Tensor, at_once: int) -> Iterator[Tensor]:
+    def _loaded(self, generator_V: Tensor, device: torch.device) -> TunedGenerator:
         module = cast(ModuleNetwork, self.model.generator).with_weights(generator_V)
-        generator = TunedGenerator(cast(JointGenerator, module.to(latents.device)))
-        return generator.in_pieces(latents, at_once)
+        return TunedGenerator(cast(JointGenerator, module.to(device)))
+
+    def images(self, generator_V: Tensor, latents: Tensor, at_once: int) -> Iterator[Tensor]:
+        return self._loaded(generator_V, latents.device).in_pieces(latents, at_once)
+
+    def with_masks(self, generator_V: Tensor, latents: Tensor, at_once: int) -> Iterator[Tensor]:
+        generator = self._loaded(generator_V, latents.device)
+        return generator.in_pieces(latents, at_once, with_masks=bool(generator.mask_labels))
 
     def task(self, setup: Setup) -> JointTask:
         config = setup.config
@@ -111,6 +119,7 @@ class JointFamily(NamedFamily):
                 describe=describe,
                 stages=stages,
                 device=device,
+                masks=data.masks,
             )
             for shard in data.shards.values()
         ]
@@ -204,6 +213,7 @@ class JointFamily(NamedFamily):
     def anonymize(self, generator_V: Tensor, digest: Callable[[Tensor], str]) -> None:
         for tensor in self.site_table(generator_V)[:-1]:
             tensor.zero_()
+        self.site_table(generator_V).label_shares_SL.zero_()
         merge_shares(self.sizes(generator_V)[..., 0])
 
     def disclosures(self, config: RunConfig, nets: str, *, rotates: bool) -> Iterator[str]:
@@ -213,6 +223,11 @@ class JointFamily(NamedFamily):
             f"on Gaussians of clusters of at least {config.site.min_patients} patients (or "
             "images, without patient ids; `site.min_patients`)"
         )
+        if self.model.kind.mask_labels:
+            yield (
+                "the values in this site's masks, which of them it has enough patients of, and "
+                "within the discriminator, a segmenter that has learned from the masks"
+            )
         if config.site._pools:
             yield (
                 "the name and the number of patients of each smaller class, and changes from which "

@@ -4,9 +4,10 @@ A worker *requests* descriptions, which it draws from its clusters. The coordina
 so every worker gets a batch of its own. The worker trains its heads on that batch, and answers with
 the gradient of the decoder's losses, points of the prior's flow, its image counts, the mean
 descriptions of its classes and its next requests. Its losses compare with blends (`blends.py`), and
-never with a single image.
+never with a single image. For a model with masks, it also answers with the masks that its
+segmenters find in the generated images.
 
-Shape letters: B batch, D description, K classes, P trained values.
+Shape letters: B batch, D description, H W image, K classes, P trained values.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -26,7 +27,7 @@ from p2pgan.gan.losses import Loss
 from p2pgan.gan.modules.game import Bound
 from p2pgan.gan.modules.layer import ModuleLayer, recordable
 from p2pgan.gan.players import Player
-from p2pgan.gan.sites._joint import rates, replay
+from p2pgan.gan.sites._joint import masks, rates, replay
 from p2pgan.gan.sites._joint.blends import Blends
 from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.gan.sites._joint.examples import Described, Examples
@@ -73,6 +74,8 @@ class Answer(NamedTuple):
     """A result of `Clusters.flow`."""
     class_means_KD: Tensor
     """The worker's `ClassMeans`, with zeros for the classes that it lacks."""
+    masks_BHW: Tensor | None = None
+    """The masks that fit the images, for a model with masks."""
 
 
 @contextmanager
@@ -100,19 +103,20 @@ class JointCritic:
         """Trains the heads on a batch. Returns the answer, the heads' loss and the decoder's."""
         images = fake.images.requires_grad_()
         loss_d = loss_g = images.new_zeros(())
-        gradient = torch.zeros_like(images)
+        gradient, fitting_BHW = torch.zeros_like(images), None
         if stage is Stage.WARM_UP:
             errors = relative_errors(self._blends.images(fake), images)
             loss_g, (gradient,) = descended({"pixels": errors.abs().mean()}, [images])
         elif stage is Stage.FULL:
-            loss_d, losses = self._losses(judge, fake)
-            of_judge = torch.autograd.grad(loss_d, judge.trained, retain_graph=True)
+            (loss_d, *of_segmenters), losses, fitting_BHW = self._losses(judge, fake)
+            of_heads = [loss_d, *of_segmenters]
+            of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)
             loss_g, (gradient,) = descended(losses, [images])
             judge._step(of_judge)
         requests = self._blends.requests(self.rng, len(images))
         flow = self.examples.clusters.flow(self.rng, FLOW_POINTS)
         sizes_K1 = to_device(self.examples.sizes_K1, gradient.device)
-        answer = Answer(gradient, sizes_K1, requests, flow, self._class_means_KD)
+        answer = Answer(gradient, sizes_K1, requests, flow, self._class_means_KD, fitting_BHW)
         return answer, loss_d.item(), loss_g.item()
 
     @cached_property
@@ -123,17 +127,25 @@ class JointCritic:
             class_means_KD[label] = torch.tensor(mean)
         return class_means_KD
 
-    def _losses(self, judge: Bound, fake: Described) -> tuple[Tensor, dict[str, Tensor]]:
+    def _losses(
+        self, judge: Bound, fake: Described
+    ) -> tuple[list[Tensor], dict[str, Tensor], Tensor | None]:
+        """Returns the discriminator's losses, the decoder's, and any masks that fit the batch."""
         examples, (view, uniforms) = self.examples, self._blends.view(self.rng)
-        real = examples.batch(self.rng, len(fake.images))
-        of_real, of_fake = (examples.seen(one, iter(uniforms)) for one in (real, fake))
+        real, masks_BHW = examples.batch_with_masks(self.rng, len(fake.images))
+        sights = [examples.sight(one, iter(uniforms)) for one in (real, fake)]
+        of_real, of_fake = map(examples.whitened, sights)
         looks = self._blends.look(fake, view), examples.look(fake, of_fake)
         losses = distances(*looks, examples.scales)
         losses["pixels"] = pixel_distance(self._blends.images(fake), fake.images)
         seen = (real, of_real), (fake, of_fake)
         with arithmetic(self.precision, examples.device):
             loss_d, losses["fooling"] = judged(examples.generator, judge, self.loss, *seen)
-        return loss_d, losses
+            if masks_BHW is None:
+                return [loss_d], losses, None
+            of_segmenters = masks.segmenting_loss(judge.module, sights[0], masks_BHW)
+            fitting_BHW = masks.fitting_masks(judge.module, sights[1], examples.generator.side)
+        return [loss_d, of_segmenters], losses, fitting_BHW
 
 
 @dataclass(kw_only=True)
@@ -187,7 +199,8 @@ class JointSource:
             return Stage.BLANK, Described(images, descriptions_BD, like.new_zeros(self.batch))
         noise = normal(self.rng, self.batch, generator.NOISE, like=like)
         self._sent[worker] = noise, *self._wishes[worker]
-        self._recorded[worker] = images = self._decoded(*self._sent[worker])
+        self._recorded[worker] = self._decoded(*self._sent[worker])
+        images = self._recorded[worker][:, : generator.channels]
         stage = Stage.WARM_UP if self._site_table.iterations() < WARM_UP else Stage.FULL
         return stage, Described(images.detach(), *self._wishes[worker])
 
@@ -205,7 +218,7 @@ class JointSource:
         self._recorded.clear()
         for worker, answer in answers.items():
             self._wishes[worker] = answer.requests
-            self.table.write(site_table.sizes_KS1, worker, answer.sizes_K1)
+            self.table.write(site_table.counts_KS1, worker, answer.sizes_K1)
             slot = self.table.slot(worker)
             self._note_images(worker, answer)
             answered = round(float(site_table.clocks_S[slot]) * AGE_UNIT)
@@ -236,7 +249,9 @@ class JointSource:
     def _decoded(self, noise: Tensor, descriptions_BD: Tensor, labels_B: Tensor) -> Tensor:
         weights = self._descent.named(self._tensors)
         with arithmetic(self.precision, noise.device):
-            return self._generator.decode(weights, noise, descriptions_BD, labels_B)
+            return self._generator.decode(
+                weights, noise, descriptions_BD, labels_B, with_masks=True
+            )
 
     def _gradient(self, worker: str, answer: Answer) -> Tensor:
         """Returns the flat gradient of the generator that follows from one answer."""
@@ -245,9 +260,12 @@ class JointSource:
         loss = WEIGHTS["prior"] * self._prior_loss(Flow(points, times, codes, velocities))
         if worker in self._sent:
             # A late answer is backpropagated through the current weights.
-            if (images := self._recorded.pop(worker, None)) is None:
-                images = self._decoded(*self._sent[worker])
+            if (painted := self._recorded.pop(worker, None)) is None:
+                painted = self._decoded(*self._sent[worker])
+            images, logits = painted.tensor_split([self._generator.channels], 1)
             loss = loss + (images * answer.gradient).sum()
+            if answer.masks_BHW is not None:
+                loss = loss + WEIGHTS["masks"] * masks.misfit(logits, answer.masks_BHW)
         return _flat(torch.autograd.grad(loss, self._tensors, materialize_grads=True))
 
     def _replayed(self) -> Tensor:

@@ -3,9 +3,9 @@
 The generator has two halves. The *prior* turns noise into the description of an image
 (`conditioning.py`), and the *decoder* turns a description into an image. A description means the
 same at every site, so all sites teach the decoder the same task, and the mean of their weights is
-better than each.
+better than each. A model with masks also paints a mask from the maps that it paints the image from.
 
-Shape letters: B batch, Z latent, D description, C H W image, K classes, S slots.
+Shape letters: B batch, Z latent, D description, C H W image, K classes, S slots, L mask labels.
 """
 
 import math
@@ -16,6 +16,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
+from p2pgan.gan.sites._joint.segmenter import Segmenter
 from p2pgan.gan.sites._shared.layers import Head, start_smoothly
 
 Weights = dict[str, Tensor]
@@ -57,17 +58,19 @@ class JointGenerator(nn.Module):
     SHARE, POOL_SIZE = -0.1, 0.0016
     """The entry in the table of image counts for a pooled group that has just enough patients, and
     the count that it stands for. The prior knows all pooled groups by the slot after the last."""
+    MASK_WIDTH = 24
 
-    def __init__(self, channels: int, side: int, classes: int) -> None:
+    def __init__(self, channels: int, side: int, classes: int, mask_labels: int = 0) -> None:
         super().__init__()
         self.channels, self.side, self.classes = channels, side, classes
+        self.mask_labels = mask_labels
         doublings = max(2, round(math.log2(side / 4)))
         self.start = math.ceil(side / 2**doublings)
         self.widths = [96, 96, 48, 24, 16, 8][:doublings]
         self.described = channels + 1 + self.WAVES + self.TEXTURES + 1
         """The size of a description: mean color, contrast, shape, texture and background margin."""
         self.waves = self.lowest_waves()
-        shapes = self.decoder_shapes() | self.prior_shapes()
+        shapes = self.decoder_shapes() | self.prior_shapes() | self.mask_shapes()
         self.weights = nn.ParameterDict({name: torch.zeros(one) for name, one in shapes.items()})
         self.age = nn.Buffer(torch.zeros(1))
         """How long the generator has trained, in units of 65,536 iterations."""
@@ -77,8 +80,9 @@ class JointGenerator(nn.Module):
         """How often each site has begun anew, which restarts its clock, in the same units."""
         self.presence = nn.Buffer(torch.zeros(self.SLOTS))
         """The factor by which averaging has shrunk each site's clock and image counts."""
-        self.sizes = nn.Buffer(torch.zeros(max(1, classes), self.SLOTS, 1))
-        """How many images each class has at each site, `(K, S, 1)`."""
+        self.sizes = nn.Buffer(torch.zeros(max(1, classes), self.SLOTS, 1 + mask_labels))
+        """How many images each class has at each site, `(K, S, 1 + L)`. The further values of the
+        first class are each site's shares of the patients that a mask label needs."""
 
     def lowest_waves(self) -> list[tuple[int, int, int]]:
         """Returns the channel and the two frequencies of each cosine wave in a description.
@@ -134,12 +138,36 @@ class JointGenerator(nn.Module):
         biases = {f"{name}_bias": (math.prod(one[:-1]),) for name, one in layers.items()}
         return layers | biases | {"prior_center": (size, 2 * self.CODE)}
 
+    def mask_shapes(self) -> dict[str, tuple[int, ...]]:
+        """Returns the shapes of the two convolutions that paint the masks, if there are any."""
+        inputs, outputs = self.widths[-1] + 4 * self.channels, 4 * (1 + self.mask_labels)
+        shapes: dict[str, tuple[int, ...]] = {
+            "mask_in": (self.MASK_WIDTH, 3, 3, inputs),
+            "mask_in_bias": (self.MASK_WIDTH,),
+            "mask_out": (outputs, 3, 3, self.MASK_WIDTH),
+            "mask_out_bias": (outputs,),
+        }
+        return shapes if self.mask_labels else {}
+
     def forward(self, latents: Tensor) -> Tensor:
         """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
-        latent are a one-hot class, or zeros for any class."""
+        latent are a one-hot class, or zeros for any class. With masks, `1 + L` further channels
+        hold the probabilities of the background and of each label."""
         weights = dict(self.weights.items())
-        noise, descriptions, labels = self.planned(weights, latents)
-        return self.flattened(self.decode(weights, noise, descriptions, labels), descriptions)
+        return self.finished(weights, *self.planned(weights, latents), bool(self.mask_labels))
+
+    def finished(
+        self,
+        weights: dict[str, Tensor],
+        noise: Tensor,
+        descriptions: Tensor,
+        labels: Tensor,
+        with_masks: bool,
+    ) -> Tensor:
+        """Generates samples as `forward` returns them, or only their images."""
+        made = self.decode(weights, noise, descriptions, labels, with_masks=with_masks)
+        images = self.flattened(made[:, : self.channels], descriptions)
+        return torch.cat([images, made[:, self.channels :].softmax(1)], 1) if with_masks else images
 
     def planned(self, weights: dict[str, Tensor], latents: Tensor) -> tuple[Tensor, Tensor, Tensor]:
         """Returns the noise, the description and the class of each latent's image."""
@@ -151,7 +179,7 @@ class JointGenerator(nn.Module):
         """Picks a class and a site for each latent, whose first values serve as random numbers."""
         # An angle is uniform, and stays the same when latents are scaled.
         turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
-        sizes = self.offered(self.sizes.flatten(1))
+        sizes = self.offered(self.sizes[..., 0])
         labels = self.pick(sizes.sum(1)[None], turns[:, 0])
         if self.classes:
             asked = latents[:, -self.classes :]
@@ -251,12 +279,22 @@ class JointGenerator(nn.Module):
         return torch.addcmul(mean, skip, points) + self.dense(weights, "prior_out", hidden)
 
     def decode(
-        self, weights: dict[str, Tensor], noise: Tensor, descriptions: Tensor, labels: Tensor
+        self,
+        weights: dict[str, Tensor],
+        noise: Tensor,
+        descriptions: Tensor,
+        labels: Tensor,
+        *,
+        with_masks: bool = False,
     ) -> Tensor:
-        """Generates images `(B, C, H, W)` in [-1, 1] that fit the descriptions."""
+        """Generates images `(B, C, H, W)` in [-1, 1] that fit the descriptions.
+
+        `with_masks` appends the logits of the masks as channels, if the model has masks.
+        """
         given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
         style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
-        pattern = self.pattern(weights, noise, style)[..., : self.side, : self.side]
+        pattern, maps = self.pattern(weights, noise, style)
+        pattern = pattern[..., : self.side, : self.side]
         shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
         pattern = self.rgb(pattern + self.blurred(shape * weights["sketch"]))
         color, contrast = self.tone(descriptions)
@@ -264,7 +302,20 @@ class JointGenerator(nn.Module):
         shift = ((1 + shift) / (1 - shift)).log() / 2  # the inverse of tanh
         images = 1.01 * torch.tanh(shift + pattern * (contrast / self.CONTRAST))
         # Black and white are reached exactly, and gradients still pass.
-        return images + (images.clamp(-1, 1) - images).detach()
+        images = images + (images.clamp(-1, 1) - images).detach()
+        if not (with_masks and self.mask_labels):
+            return images
+        return torch.cat([images, self.mask_logits(weights, maps, pattern.detach())], 1)
+
+    def mask_logits(self, weights: dict[str, Tensor], maps: Tensor, pattern: Tensor) -> Tensor:
+        """Paints the masks from the decoder's last maps, and from the images to find their edges."""
+        lacking = 2 * maps.shape[3] - self.side
+        pixels = functional.pixel_unshuffle(functional.pad(pattern, (0, lacking, 0, lacking)), 2)
+        inner, outer = (weights[name].permute(0, 3, 1, 2) for name in ("mask_in", "mask_out"))
+        hidden = torch.cat([maps, 2 * pixels], 1).contiguous(memory_format=torch.channels_last)
+        hidden = functional.silu(functional.conv2d(hidden, inner, weights["mask_in_bias"], 1, 1))
+        logits = functional.conv2d(hidden, outer, weights["mask_out_bias"], 1, 1).float()
+        return functional.pixel_shuffle(logits.contiguous(), 2)[..., : self.side, : self.side]
 
     def basis(self, like: Tensor) -> tuple[Tensor, Tensor, Tensor, Tensor]:
         """Returns each wave's channel (one-hot), its values down and across the image, and a gain.
@@ -292,8 +343,10 @@ class JointGenerator(nn.Module):
         channels, rows, columns, gains = self.basis(shape)
         return ((shape / gains)[:, None, None] * channels[:, None] * rows) @ columns.T
 
-    def pattern(self, weights: dict[str, Tensor], noise: Tensor, style: Tensor) -> Tensor:
-        """Returns standardized images in opponent colors.
+    def pattern(
+        self, weights: dict[str, Tensor], noise: Tensor, style: Tensor
+    ) -> tuple[Tensor, Tensor]:
+        """Returns standardized images in opponent colors, and the maps of the last stage.
 
         Each stage adds its own details to the enlarged image of the stage before it. The last stage
         first warps what the others have painted. A shape is thus learned once for all its sizes and
@@ -327,7 +380,7 @@ class JointGenerator(nn.Module):
             images = self.enlarged(images + details, 2 * details.shape[3])
             up, bias = weights[f"up{stage}"].permute(0, 3, 1, 2), weights[f"up{stage}_bias"]
             maps = functional.conv_transpose2d(maps, up, bias, 2, 1).permute(0, 2, 3, 1)
-        return images
+        return images, maps
 
     def enlarged(self, maps: Tensor, side: int) -> Tensor:
         return functional.interpolate(maps, (side, side), mode="bilinear")
@@ -346,8 +399,10 @@ class JointGenerator(nn.Module):
             places = places + self.enlarged(bend, side)
         # Places become indices, so they must stay in range even if the weights have diverged.
         places = places.nan_to_num().clamp(-3.0, 3.0).permute(0, 2, 3, 1)
+        # A mirror would double the objects at the border, which a mask would then show twice.
+        beyond = "border" if self.mask_labels else "reflection"
         return functional.grid_sample(
-            maps.float(), places, padding_mode="reflection", align_corners=False
+            maps.float(), places, padding_mode=beyond, align_corners=False
         )
 
     def grain(self, noise: Tensor, stage: int) -> Tensor:
@@ -403,9 +458,9 @@ class JointGenerator(nn.Module):
 
 
 @torch.no_grad()
-def new_joint(channels: int, side: int, classes: int) -> JointGenerator:
+def new_joint(channels: int, side: int, classes: int, mask_labels: int = 0) -> JointGenerator:
     """Builds a generator with random weights."""
-    generator = JointGenerator(channels, side, classes)
+    generator = JointGenerator(channels, side, classes, mask_labels)
     weights = dict(generator.weights.items())
     for name in ("style", "first", "first_bias"):
         weights[name].normal_(std=0.051)
@@ -416,19 +471,26 @@ def new_joint(channels: int, side: int, classes: int) -> JointGenerator:
     gains = {f"prior_mix{block}": 0.5 for block in range(generator.PRIOR_BLOCKS)}
     for name, gain in {"prior_style": 1.0, "prior_in": 1.0, **gains}.items():
         weights[name].normal_(std=gain / math.sqrt(weights[name].shape[1]))
+    if mask_labels:
+        weights["mask_in"].normal_(std=1 / math.sqrt(weights["mask_in"][0].numel()))
+        weights["mask_out_bias"][:4] = 2  # the first masks are empty
     return generator
 
 
 class JointDiscriminator(nn.Module):
     """The discriminator of the `joint-` models: narrow heads, which are cheap to send.
 
-    Its heads are conditioned on `code` values: an image's description and its class.
+    Its heads are conditioned on `code` values: an image's description and its class. For a
+    model with masks, a segmenter for each view tells which mask fits an image.
     """
 
-    def __init__(self, views: int, code: int) -> None:
+    def __init__(self, views: int, code: int, channels: int = 0, mask_labels: int = 0) -> None:
         super().__init__()
         of_view = [*_NARROW_HEADS.items()]
         self.heads = nn.ModuleList(Head(widths, code, inputs) for inputs, widths in of_view * views)
+        if mask_labels:
+            segmenters = (Segmenter(channels, [*_NARROW_HEADS], mask_labels) for _ in range(views))
+            self.segmenters = nn.ModuleList(segmenters)
 
     def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
         """Returns the logits `(B, patches)` of each head."""

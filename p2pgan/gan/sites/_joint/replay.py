@@ -36,13 +36,19 @@ class ReplayBatch(NamedTuple):
     descriptions_BD: Tensor
     labels_B: Tensor
     images: Tensor
+    """The teacher's images, followed by the logits of any masks."""
     flow: Flow
 
     def loss(self, generator: JointGenerator, made: Tensor) -> Tensor:
         """Returns how far the images that the generator has `made` are from the replay batch's."""
         _, contrast = generator.tone(self.descriptions_BD)
-        errors = (made - self.images).abs() * (generator.CONTRAST / contrast)
-        return errors.mean() * len(errors) / IMAGES
+        (images, logits), (wanted, wanted_logits) = (
+            one.tensor_split([generator.channels], 1) for one in (made, self.images)
+        )
+        error = ((images - wanted).abs() * (generator.CONTRAST / contrast)).mean()
+        if generator.mask_labels:
+            error = error + (logits.softmax(1) - wanted_logits.softmax(1)).abs().sum(1).mean() / 2
+        return error * len(made) / IMAGES
 
 
 class Attendance:
@@ -116,7 +122,9 @@ def batches(
     is_sound, is_new = torch.stack([is_sound, is_new]).cpu()
     is_shown = is_sound & is_new & (torch.arange(len(drawn)) % _POINTS < IMAGES)
     shown = _rows((noise, descriptions, labels), is_shown)
-    images = generator.decode(teacher.weights, *shown) if is_shown.any() else shown[0]
+    images = shown[0]
+    if is_shown.any():
+        images = generator.decode(teacher.weights, *shown, with_masks=True)
     flows = map(Flow._make, _by_iteration(_rows(flow, is_sound), is_sound))
     pairs = zip(_by_iteration([*shown, images], is_shown), flows, strict=True)
     return [ReplayBatch._make((*of_images, of_flow)) for of_images, of_flow in pairs]

@@ -9,7 +9,7 @@ A peer can be started afresh, or on other images, while the others hold its old 
 a new *edition* of the row, with its clock at 0. Between peers, the newer copy of a row therefore
 replaces the older one (`keeping_newest_rows`). The site table holds nothing that identifies images.
 
-Shape letters: V values of the generator, K classes, S slots, D description.
+Shape letters: V values of the generator, K classes, S slots, D description, L mask labels.
 """
 
 import math
@@ -66,6 +66,15 @@ class SiteTable(NamedTuple):
             counts
         )
         return cls(age, clocks_S, editions_S, presence_S, sizes.view(shape))
+
+    @property
+    def counts_KS1(self) -> Tensor:
+        """The image counts, without the shares of mask labels that follow them."""
+        return self.sizes_KS1[..., :1]
+
+    @property
+    def label_shares_SL(self) -> Tensor:
+        return self.sizes_KS1[0, :, 1:]
 
     def on_cpu(self) -> "SiteTable":
         """Returns this table, or a copy of it if it is on a GPU, for which each read would wait."""

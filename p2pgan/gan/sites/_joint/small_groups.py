@@ -12,11 +12,15 @@ The prior never learns a Gaussian of the group alone. It learns its own present 
 toward the group by a part of the share, and so comes to rest at the mean and the variances of all
 pooled patients together.
 
-Shape letters: K classes, S slots, D description, G clusters, M images, B draws.
+Every site also tells its share of each mask label, which is 1 if it has enough. A site that pools
+leaves out the images that show a label until the shares of that label sum to 1.
+
+Shape letters: K classes, S slots, L mask labels, D description, G clusters, M images, B draws.
 """
 
 from dataclasses import replace
-from typing import Final
+from functools import cached_property
+from typing import Final, NamedTuple
 
 import numpy as np
 import torch
@@ -36,28 +40,67 @@ _VARIANCE_MAX: Final = 4.0
 """A bound on the variances of those draws, which feed back into the prior."""
 
 
+class _Waiting(NamedTuple):
+    """The classes and the mask labels, from 0, of which all sites together have too few."""
+
+    classes: tuple[int, ...] = ()
+    mask_labels: tuple[int, ...] = ()
+
+
 class SmallGroups:
     """Decides what a site trains on. It changes nothing for a site that pools no class."""
 
     def __init__(self, examples: Examples, slot: int) -> None:
         self.whole, self._slot = examples, slot
-        self._admitted: dict[tuple[int, ...], Examples] = {(): examples}
-        """The site's images without some classes, by their labels."""
+        self._admitted: dict[_Waiting, Examples] = {_Waiting(): examples}
+        """The site's images without some classes and mask labels."""
+
+    @cached_property
+    def _shows_ML(self) -> np.ndarray:
+        """Whether each image of the shard shows each mask label."""
+        whole, numbers = self.whole, 1 + self.whole.generator.mask_labels
+        if whole.masks is None:
+            return np.zeros((len(whole.shard), 0), bool)
+        masks = (whole.masks[index].ravel() for index in whole.shard)
+        return np.array([np.bincount(mask, minlength=numbers)[1:] > 0 for mask in masks])
+
+    @cached_property
+    def _label_shares_L(self) -> Tensor:
+        patients = [len(np.unique(self.whole.patients[shows_M])) for shows_M in self._shows_ML.T]
+        return (torch.tensor(patients) / self.whole.least).clamp(max=1)
 
     def announce(self, sizes_KS: Tensor) -> None:
         """Replaces the image counts of the small classes in the site's row by their shares."""
         for label, share in self.whole.shares.items():
             sizes_KS[label, self._slot] = share * JointGenerator.SHARE
 
-    def admitted(self, sizes_KS: Tensor) -> Examples | None:
-        """Returns the images of the classes of which all sites together have enough, if any."""
+    def announce_labels(self, shares_SL: Tensor) -> None:
+        """Writes the site's share of each mask label. Only a site that pools tells a small one."""
+        own_L = self._label_shares_L
+        shares_SL[self._slot] = JointGenerator.SHARE * (
+            own_L if self.whole.pools else own_L.floor()
+        )
+
+    def admitted(self, sizes_KS: Tensor, shares_SL: Tensor | None = None) -> Examples | None:
+        """Returns the images of the groups of which all sites together have enough, if any."""
         whole, is_offered_K = self.whole, JointGenerator.offered(sizes_KS).sum(1) > 0
-        waiting = tuple(label for label in whole.shares if not is_offered_K[label])
+        waiting = _Waiting(tuple(label for label in whole.shares if not is_offered_K[label]))
+        if whole.pools and shares_SL is not None:
+            is_short_L = shares_SL.clamp(max=0).sum(0) / JointGenerator.SHARE < 0.999
+            short = (is_short_L & (self._label_shares_L > 0)).nonzero().flatten()
+            waiting = waiting._replace(mask_labels=tuple(short.tolist()))
         if waiting not in self._admitted:
-            kept = ~np.isin(whole.labels[whole.shard], waiting)
-            rest = replace(whole, shard=whole.shard[kept], patients=whole.patients[kept])
-            self._admitted = {(): whole, waiting: rest}
+            self._admitted = {_Waiting(): whole, waiting: self._without(waiting)}
         return self._admitted[waiting] if len(self._admitted[waiting].shard) else None
+
+    def _without(self, waiting: _Waiting) -> Examples:
+        """Leaves out what is waiting, and then the classes that this has made too small."""
+        whole, classes = self.whole, self.whole.labels[self.whole.shard]
+        kept = ~np.isin(classes, waiting.classes) & ~self._shows_ML[:, waiting.mask_labels].any(1)
+        rest = replace(whole, shard=whole.shard[kept], patients=whole.patients[kept])
+        if shrunk := rest.shares.keys() - whole.shares.keys():
+            return self._without(waiting._replace(classes=(*waiting.classes, *shrunk)))
+        return rest
 
     def slots(self, labels: Tensor) -> Tensor:
         """Returns the slots under which the site teaches the prior these classes."""

@@ -8,7 +8,7 @@ A decoder that only ever reconstructs a few hundred images turns the new descrip
 into blends of them. As a site trains on, more of its batch is therefore unpaired: such an image is
 made from a drawn description, and need not have the layout of any real one.
 
-Shape letters: B batch, P trained values of the generator, Z noise.
+Shape letters: B batch, H W image, P trained values of the generator, Z noise.
 """
 
 from collections.abc import Callable, Sequence
@@ -27,7 +27,7 @@ from p2pgan.gan.modules.layer import recordable
 from p2pgan.gan.modules.state import Entry
 from p2pgan.gan.players import Player
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites._joint import rates, replay
+from p2pgan.gan.sites._joint import masks, rates, replay
 from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, Examples
 from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, feature_distances, pixel_distance
@@ -61,6 +61,7 @@ class _Drawn(NamedTuple):
     """The random inputs of one iteration."""
 
     real: Described
+    masks_BHW: Tensor | None
     paired: int
     """How many images, from the first, are reconstructed from their own descriptions."""
     asked_BD: Tensor
@@ -173,9 +174,11 @@ class JointTask:
         table = self._table(player).on_cpu()
         if self.table.is_trusting:  # a robust rule keeps the rows whole (`SizeTable.guarded`)
             table.restore()
-        self.table.write(table.sizes_KS1, self.nodes[index], learner.small.whole.sizes_K1)
+        self.table.write(table.counts_KS1, self.nodes[index], learner.small.whole.sizes_K1)
         learner.small.announce(table.sizes_KS1[..., 0])
-        if (examples := learner.small.admitted(table.sizes_KS1[..., 0])) is None:
+        learner.small.announce_labels(table.label_shares_SL)
+        examples = learner.small.admitted(table.sizes_KS1[..., 0], table.label_shares_SL)
+        if examples is None:
             table.enter(learner.slot)
             self._table(player).assign(table)
             return self._wait(learner, block, feed, iterations)
@@ -326,7 +329,7 @@ class JointTask:
 
     def _drawn(self, learner: _Learner, rng: np.random.Generator, *, is_warming_up: bool) -> _Drawn:
         examples = learner.examples
-        real = examples.batch(rng, self.batch)
+        real, masks_BHW = examples.batch_with_masks(rng, self.batch)
         noise_BZ = normal(rng, self.batch, self.generator.NOISE, like=real.images)
         uniforms = torch.from_numpy(rng.random((6, 1, 1), np.float32))
         uniforms[0] = (2 * uniforms[0] - 1).clamp(min=0)  # zooming blurs, so half go without
@@ -340,23 +343,24 @@ class JointTask:
         paired = _paired(self.batch, learner.descent.steps)
         asked_BD, shown_BD = examples.varied(rng, real, paired)
         view = uniforms, int(rng.choice(ORIENTATIONS))
-        return _Drawn(
-            real, paired, asked_BD, shown_BD, noise_BZ, *view, flow, replayed, is_warming_up
-        )
+        inputs = paired, asked_BD, shown_BD, noise_BZ
+        return _Drawn(real, masks_BHW, *inputs, *view, flow, replayed, is_warming_up)
 
     def _gradients(
         self, learner: _Learner, tensors: Sequence[Tensor], judge: Bound, drawn: _Drawn
     ) -> Gradients:
         examples, weights, real = learner.examples, learner.descent.named(tensors), drawn.real
-        images, losses = self._made(weights, drawn)
+        painted, losses = self._made(weights, drawn)
+        images, logits = painted.tensor_split([self.generator.channels], 1)
         losses["prior"] = self._prior_loss(weights, drawn)
         if drawn.is_warming_up:
             losses["pixels"] = relative_errors(real.images, images).abs().mean()
             return Gradients(images.new_zeros(()), (), *descended(losses, tensors))
         fake = real._replace(images=images)
-        of_real, of_fake = (
-            examples.seen(one, iter(drawn.uniforms), drawn.orientation) for one in (real, fake)
-        )
+        sights = [
+            examples.sight(one, iter(drawn.uniforms), drawn.orientation) for one in (real, fake)
+        ]
+        of_real, of_fake = map(examples.whitened, sights)
         paired = drawn.paired
         wanted, made = examples.look(real, of_real), examples.look(fake, of_fake)
         misses = distances(wanted.paired(paired), made.paired(paired), examples.scales)
@@ -367,17 +371,22 @@ class JointTask:
         seen = (real, of_real), (fake, of_fake)
         with arithmetic(self.precision, images.device):
             loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
-        of_judge = torch.autograd.grad(loss_d, judge.trained, retain_graph=True)
+            of_heads = [loss_d]
+            if drawn.masks_BHW is not None:
+                of_heads.append(masks.segmenting_loss(judge.module, sights[0], drawn.masks_BHW))
+                fitting_BHW = masks.fitting_masks(judge.module, sights[1], self.generator.side)
+                losses["masks"] = masks.misfit(logits, fitting_BHW)
+        of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)
         return Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
 
     def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
-        """Returns the generated images of the batch, and the loss on any replayed images."""
+        """Returns the batch's images with the logits of any masks, and the loss of any replay."""
         inputs: Sequence[Tensor] = drawn.noise_BZ, drawn.asked_BD, drawn.real.labels_B
         replayed = drawn.replayed if drawn.replayed and len(drawn.replayed.images) else None
         if replayed is not None:
             inputs = [torch.cat(pair) for pair in zip(inputs, replayed[:3], strict=True)]
         with arithmetic(self.precision, drawn.noise_BZ.device):
-            images = self.generator.decode(weights, *inputs)
+            images = self.generator.decode(weights, *inputs, with_masks=True)
         if replayed is None:
             return images, {}
         images, made = images.tensor_split([self.batch])

@@ -31,12 +31,14 @@ class TunedGenerator(JointGenerator):
                 self._constants[key] = build()
         return cast(_T, self._constants[key])
 
-    def in_pieces(self, latents: Tensor, at_once: int) -> Iterator[Tensor]:
-        """Yields the images of `forward`, a few at a time. The prior takes all latents at once."""
+    def in_pieces(
+        self, latents: Tensor, at_once: int, *, with_masks: bool = False
+    ) -> Iterator[Tensor]:
+        """Yields the samples of `finished`, a few at a time. The prior takes all latents at once."""
         weights = dict(self.weights.items())
         pieces = (torch.split(one, at_once) for one in self.planned(weights, latents))
         for noise, descriptions, labels in zip(*pieces, strict=True):
-            yield self.flattened(self.decode(weights, noise, descriptions, labels), descriptions)
+            yield self.finished(weights, noise, descriptions, labels, with_masks)
 
     def constant(self, values: tuple[object, ...], like: Tensor) -> Tensor:
         return self._kept(values, like, partial(super().constant, values, like))
