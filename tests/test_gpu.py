@@ -179,14 +179,15 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
     given = FEATURES["site model"] | {"model": "joint-16-gray", "batch_size": 2}
     run = p2pgan.simulate(**SMALL | given | {"iterations": 16, "exchange_every": 4})
     assert 0 < max(waits[2:]) <= 4
-    assert starts[4] - starts[2] <= 2 * 4 + 2  # a round of both nodes, with its exchange
+    assert starts[4] - starts[2] <= 2 * (4 + 2) + 2  # a round of both nodes and their guards
     saved = Run.open(run.path)
     assert SiteTable.of(saved.checkpoint("0").generator, saved.model.sites).iterations() == 16
 
 
 @pytest.mark.usefixtures("pretrained", "rough_site_models")
-def test_a_daemon_waits_once_in_a_merge_of_the_default_model(gpu, monkeypatch):
-    """It reads which row of the site table is newer. Received networks go up without a wait."""
+def test_a_daemon_waits_only_for_decisions_in_a_merge_of_the_default_model(gpu, monkeypatch):
+    """It reads which row of the site table is newer, and the guard reads the node's own step and
+    the partner's distance. Received networks go up without a wait."""
     waits, mix = [], CohortWork.mix
 
     def counted(*arguments):
@@ -198,7 +199,7 @@ def test_a_daemon_waits_once_in_a_merge_of_the_default_model(gpu, monkeypatch):
     monkeypatch.setattr(CohortWork, "mix", counted)
     given = FEATURES["site model"] | {"model": "joint-16-gray", "batch_size": 2}
     p2pgan.simulate(**SMALL | given | {"iterations": 3}, clock="virtual")
-    assert set(waits[2:]) == {1}  # the first merge of each node also uploads constants
+    assert set(waits[2:]) == {2, 3}  # the first merge of each node also uploads constants
 
 
 @pytest.mark.always

@@ -130,14 +130,14 @@ class Guard:
         self, theirs: Networks, ours: Networks, apart: float, missed: float
     ) -> tuple[Verdict, float]:
         """Returns the verdict, and the distance as far as it tells of other partners."""
-        distance, norm = _distance(theirs, ours), math.hypot(*map(_norm, ours.values()))
+        distance, norm, are_unrelated = _compared(theirs, ours)
         others = [partner[0] for partner in self._partners.values()]
         usual = max(2 * self._step, median_high(others or [0.0]))
         if not (usual > 0 and norm < math.inf):  # it has never trained, or has diverged
             return Verdict(), distance if distance < math.inf else 0.0
         excess = distance / max(usual, _ROUNDING * norm)
         explained = excess / allowance(1 + apart)
-        is_foreign = excess > CLIPPED and any(_are_unrelated(theirs[n], ours[n]) for n in ours)
+        is_foreign = excess > CLIPPED and are_unrelated
         if is_foreign or not explained <= DROPPED * allowance(missed):
             return Verdict(0.0, excess), distance if distance < math.inf else 0.0
         factor = CLIPPED / max(CLIPPED, explained)
@@ -152,23 +152,35 @@ class Guard:
 
 
 def step_between(before_P: Tensor, after_P: Tensor) -> float:
-    return _norm(after_P - before_P)
+    return float(_norm(after_P - before_P))
 
 
 def step_of(update: Networks, model: Networks) -> float:
     """Returns how far a worker has moved a coordinator's model; infinite if it is another one."""
-    is_foreign = any(_are_unrelated(update[net], model[net]) for net in model)
-    return math.inf if is_foreign else _distance(update, model)
+    distance, _, are_unrelated = _compared(update, model)
+    return math.inf if are_unrelated else distance
 
 
-def _norm(vector_P: Tensor) -> float:
-    return float(torch.linalg.vector_norm(vector_P))
+def _norm(vector_P: Tensor) -> Tensor:
+    norm: Tensor = torch.linalg.vector_norm(vector_P)
+    return norm
 
 
 def _distance(one: Networks, other: Networks) -> float:
     """Returns the distance over all networks. It is not finite if float32 overflows."""
-    return math.hypot(*(_norm(one[net] - other[net]) for net in other))
+    return math.hypot(*torch.stack([_norm(one[net] - other[net]) for net in other]).tolist())
 
 
-def _are_unrelated(one_P: Tensor, other_P: Tensor) -> bool:
-    return float(one_P @ other_P) < _RELATED * _norm(one_P) * _norm(other_P)
+def _compared(theirs: Networks, ours: Networks) -> tuple[float, float, bool]:
+    """Returns the distance, the norm of `ours`, and whether any two networks are unrelated.
+
+    All figures leave a GPU in one copy, since each copy waits for it.
+    """
+    pairs = [(theirs[net], ours[net]) for net in ours]
+    rows = [torch.stack([_norm(a - b), _norm(a), _norm(b), a @ b]) for a, b in pairs]
+    distances, their_norms, norms, products = torch.stack(rows).T.tolist()
+    are_unrelated = any(
+        product < _RELATED * their_norm * norm
+        for product, their_norm, norm in zip(products, their_norms, norms, strict=True)
+    )
+    return math.hypot(*distances), math.hypot(*norms), are_unrelated
