@@ -154,6 +154,6 @@ def test_a_saved_copy_lives_in_its_own_folder(untrained, tmp_path):
 
 
 def test_a_program_is_warned_of_an_interrupt():
-    ended = Mock(summary={"warnings": []}, interrupted=True, path="there")
+    ended = Mock(summary={"warnings": []}, outcome=None, interrupted=True, path="there")
     with pytest.warns(UserWarning, match="interrupted; .* is in there"):
         assert with_warnings(ended) is ended

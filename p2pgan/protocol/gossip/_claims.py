@@ -19,6 +19,10 @@ from p2pgan.protocol.messages import MAX_SECONDS, Standing
 _ASKED_MAX: Final = 4
 """The most neighbors that a node asks for their standing in one round."""
 
+_ROUNDS_CREDITED: Final = 2
+"""The most rounds that a neighbor is taken to have trained since its claim. A node that sits out a
+round, as one of three does, has no newer claim than that."""
+
 _NEWCOMER_MERGES: Final = 4
 """After so many merges, a node that began late or has resumed counts as being in step."""
 
@@ -63,7 +67,7 @@ class Claims:
         if self._is_newcomer or {*self._neighborhood.ready()} <= {peer}:
             return progress
         others = (
-            claim + ROUND * (self._rounds > rounds)  # that neighbor has trained since
+            claim + ROUND * min(self._rounds - rounds, _ROUNDS_CREDITED)
             for (other, of_group), (claim, rounds) in self._progress.items()
             if other != peer and of_group == group
         )
