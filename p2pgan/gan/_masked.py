@@ -20,7 +20,7 @@ from p2pgan.pixels import Floats, ImagesU8, to_uint8
 
 
 class Masked(nn.Module):
-    """Returns a generator's images, and masks `(B, H, W)` with one of the `values` in each pixel."""
+    """Returns a generator's images, and masks `(B, H, W)` with one of `values` in each pixel."""
 
     def __init__(self, layers: nn.Module, channels: int, values: tuple[int, ...]) -> None:
         super().__init__()

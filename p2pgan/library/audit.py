@@ -34,6 +34,7 @@ from p2pgan.record import schema
 from p2pgan.record.rundir import records_of, to_json
 from p2pgan.run.results._audit_answers import answers
 from p2pgan.run.results._audited_joint import JointAuditor, has_restarted
+from p2pgan.run.results._audited_masks import MaskAuditor
 from p2pgan.run.results._audited_sites import Subject, audited_sites
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results._worth import Worth, known_classes
@@ -211,7 +212,10 @@ def _checked(
     for site in subject.sites:
         count = each * len(site.sampler.generators)
         auditor = Auditor(site.sampler, site.data, scorer, count, mixed, len(subject.sites))
-        rows.append({"name": site.name, **_findings(auditor, site.data, subject.classes)})
+        of_masks = None
+        if whole.model.kind.mask_labels:
+            of_masks = MaskAuditor(site.sampler, site.data, scorer, count, len(subject.sites))
+        rows.append({"name": site.name, **_findings(auditor, site.data, subject.classes, of_masks)})
         closest.append(auditor._closest(_SHOWN))
     pairs = closest[rows.index(min(rows, key=_severity))]
     shown = mixed[np.linspace(0, len(mixed) - 1, 2 * _SHOWN, dtype=int)]
@@ -226,7 +230,9 @@ def _of_all_classes(sampler: Sampler, count: int) -> ImagesU8:
     return np.concatenate([to_uint8(part) for _, part in sampler.labelled(wanted)])
 
 
-def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
+def _findings(
+    auditor: Auditor, data: Dataset, classes: tuple[str, ...], of_masks: MaskAuditor | None = None
+) -> Row:
     """Returns one site's outcome, with the reason if it is inconclusive, and the measurements.
 
     The search for copies finds far smaller leaks than the attacks on samples do, so it alone
@@ -234,6 +240,9 @@ def _findings(auditor: Auditor, data: Dataset, classes: tuple[str, ...]) -> Row:
     """
     copies = {space: _copies_row(auditor, space, one) for space, one in auditor.copies().items()}
     attacks = [_row(*one) for one in auditor.attacks_on_samples()]
+    if of_masks is not None:
+        copies["masks"] = _copies_row(of_masks, "pixels", of_masks.copies()["pixels"])
+        attacks += [_row(*one) for one in of_masks.attacks_on_samples()]
     finds_planted, controls = auditor._finds_planted_copies(), attacks[0]["controls"]
     outcome, reason = "no leak found", None
     if any(one["many"] for one in copies.values()) or "leak" in [a["outcome"] for a in attacks]:

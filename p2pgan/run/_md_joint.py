@@ -9,8 +9,8 @@ A payload begins with float32 numbers:
 | the flow | F labels, F D points, F times, F D velocities |
 
 The images or their gradient follow as for other models, except that `md.images=bytes` also gives a
-dense gradient the format of `codec.format=int8`. For a model with masks, feedback ends in a byte for
-each pixel of the batch, padded to whole words: the label that fits the generated image there.
+dense gradient the format of `codec.format=int8`. For a model with masks, feedback ends in a byte
+for each pixel of the batch, padded to whole words: the label that fits the generated image there.
 
 Shape letters: B batch, D description, F points of the flow, K classes.
 """

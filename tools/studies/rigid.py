@@ -3,8 +3,9 @@
     python -m tools.studies.rigid rigid.npz
 
 There are three classes: grids, circuit boards and washers. As under an inspection camera, a part
-lies at nearly the same place in every image, and most have a small flaw at a random place. The
-other studies take the file as their images.
+lies at nearly the same place in every image, and most have a small flaw at a random place. With
+`--stained`, they also have stains and uneven light. The other studies take the file as their
+images.
 """
 
 import argparse
@@ -45,7 +46,17 @@ def washer(draw: ImageDraw.ImageDraw, rng: np.random.Generator) -> None:
 PARTS = (grid, board, washer)
 
 
-def photograph(label: int, rng: np.random.Generator) -> np.ndarray:
+def staining(rng: np.random.Generator) -> np.ndarray:
+    """Returns a factor for each pixel: a slope of light, and a few dark, soft spots."""
+    places = np.stack(np.mgrid[:SIDE, :SIDE], -1) / SIDE
+    factors = 1 + (places - 0.5) @ rng.normal(0, 0.5, 2)
+    for center in rng.random((rng.integers(1, 5), 2)):
+        distances = np.linalg.norm(places - center, axis=-1) / rng.uniform(0.08, 0.25)
+        factors *= 1 - rng.uniform(0.2, 0.6) * np.exp(-(distances**2))
+    return factors[..., None]
+
+
+def photograph(label: int, rng: np.random.Generator, *, is_stained: bool = False) -> np.ndarray:
     image = Image.new("RGB", (CANVAS, CANVAS), (40, 40, 40))
     draw = ImageDraw.Draw(image)
     PARTS[label](draw, rng)
@@ -55,6 +66,7 @@ def photograph(label: int, rng: np.random.Generator) -> np.ndarray:
     left, top = rng.uniform(0, 12, 2)
     box = (left, top, left + CANVAS - 12, top + CANVAS - 12)
     pixels = np.asarray(image.resize((SIDE, SIDE), Image.Resampling.LANCZOS, box))
+    pixels = pixels * staining(rng) if is_stained else pixels
     lit = pixels * rng.uniform(0.85, 1.1) + rng.normal(0, 2, (SIDE, SIDE, 1))
     return lit.round().clip(0, 255).astype(np.uint8)
 
@@ -64,11 +76,12 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("out", type=Path)
-    out, rng = parser.parse_args().out, np.random.default_rng(0)
+    parser.add_argument("--stained", action="store_true")
+    options, rng = parser.parse_args(), np.random.default_rng(0)
     labels = rng.integers(len(PARTS), size=COUNT)
-    images = np.stack([photograph(label, rng) for label in labels])
+    images = np.stack([photograph(label, rng, is_stained=options.stained) for label in labels])
     names = [one.__name__ for one in PARTS]
-    np.savez_compressed(out, images=images, labels=labels, class_names=names)
+    np.savez_compressed(options.out, images=images, labels=labels, class_names=names)
 
 
 if __name__ == "__main__":

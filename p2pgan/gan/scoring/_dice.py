@@ -25,7 +25,7 @@ STEPS, _BATCH, _RATE = 400, 12, 5e-3
 _WIDTHS: Final = (16, 24, 32, 48)
 
 _JITTER: Final = 0.08
-"""The spread of the random zooms, shears and shifts. Nothing is mirrored, since sides may matter."""
+"""The spread of the random zooms, shears and shifts. Nothing is mirrored, as sides may matter."""
 
 
 class _UNet(nn.Module):
@@ -57,10 +57,11 @@ def _layer(inputs: int, outputs: int, stride: int = 1) -> nn.Module:
 def overlap_loss(logits: Tensor, wanted: Tensor) -> Tensor:
     """Returns the cross-entropy plus the Dice loss of the labels that a batch shows.
 
-    `wanted` has the probabilities of the background and of each label, `(B, 1 + L, H, W)`.
+    `wanted` has the probabilities of the background and of each label, `(B, 1 + L, H, W)`. A pixel
+    at which all are 0 does not count.
     """
     log_chances = logits.log_softmax(1)
-    chances = log_chances.exp()
+    chances = log_chances.exp() * wanted.sum(1, keepdim=True)
     overlaps_L, areas_L = (one.sum((0, 2, 3))[1:] for one in (chances * wanted, chances + wanted))
     is_shown_L = wanted.sum((0, 2, 3))[1:] > 0
     misses_L = (1 - 2 * overlaps_L / (areas_L + 1)) * is_shown_L

@@ -76,6 +76,9 @@ def _copies(sites: list[Row]) -> str:
     if copied := [site for site in sites if any(one["many"] for one in site["copies"].values())]:
         exact = sum(site["copies"]["pixels"]["exact"] for site in copied)
         count = f", with {count_text(exact, 'near-exact sample')}" if exact else ""
+        spaces = {space for site in copied for space, one in site["copies"].items() if one["many"]}
+        if spaces == {"masks"}:
+            return f"Yes, the generator copies the masks of training images of {_names(copied)}."
         return f"Yes, the generator copies training images of {_names(copied)}{count}."
     if alike := [site for site in sites if any(c["is_doubtful"] for c in site["copies"].values())]:
         return f"The audit cannot tell for {_names(alike)}: samples may be near only by chance."

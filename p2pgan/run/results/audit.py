@@ -47,6 +47,9 @@ from p2pgan.seeds import EVERYONE, stream
 
 Row = dict[str, Any]
 
+Attacks = tuple[Attack, Attack]
+"""The result of an attack, and its result with a planted leak."""
+
 _LOOKED_UP, _DESCRIBED, _CALIBRATING = 500, 1000, 1500
 """Maximum numbers of images for membership attacks, for features, and of the training images that
 show which ratios occur by chance."""
@@ -82,17 +85,8 @@ class Auditor:
         """
         self._sampler, self._data, self._scorer, self._sites = sampler, data, scorer, sites
         self._rng = rng = stream(sampler.seed, EVERYONE, "audit")
-        self._asked: Labels | None = None
-        """The class of each sample, if the generator can be asked for all classes of the site."""
-        with suppress(CheckpointError):
-            if 0 < data.classes <= len(sampler.class_names):
-                images, labels = synthetic_set(sampler, data.labels, count)
-                mixed = rng.permutation(count)
-                self.samples, self._asked = images[mixed], labels[mixed]
-        if self._asked is None:
-            parts = [to_uint8(x) for _, x in sampler.labelled({None: count})]
-            self.samples = np.concatenate(parts)[rng.permutation(count)]
         self._count = count
+        self.samples, self._asked = self._drawn()
         if others is not None:
             self.samples = np.concatenate([self.samples, others])
         self._patients = torch.from_numpy(data.patients_of(np.arange(len(data.images))))
@@ -112,10 +106,24 @@ class Auditor:
             ]
         )[:_LOOKED_UP]
         """The held-out images that have features. It begins with `_tests`."""
-        self._features = {
-            "samples": self._described_as(self.samples[: min(count, described)]),
-            "training": self._described_as(data.images[self._described]),
-            "tests": self._described_as(data.test_images[self._shown]),
+        self._described_max = described
+
+    def _drawn(self) -> tuple[ImagesU8, Labels | None]:
+        """Returns the samples in random order, and their classes if all can be asked for."""
+        sampler, data, mixed = self._sampler, self._data, self._rng.permutation(self._count)
+        with suppress(CheckpointError):
+            if 0 < data.classes <= len(sampler.class_names):
+                images, labels = synthetic_set(sampler, data.labels, self._count)
+                return images[mixed], labels[mixed]
+        parts = [to_uint8(x) for _, x in sampler.labelled({None: self._count})]
+        return np.concatenate(parts)[mixed], None
+
+    @cached_property
+    def _features(self) -> dict[str, Tensor]:
+        return {
+            "samples": self._described_as(self.samples[: min(self._count, self._described_max)]),
+            "training": self._described_as(self._data.images[self._described]),
+            "tests": self._described_as(self._data.test_images[self._shown]),
         }
 
     def _independent_tests(self) -> Labels:
@@ -307,29 +315,26 @@ class Auditor:
         Yields a name, the attack's result, and a control result. For the control, noisy training
         images are added to the generated ones, to show whether the attack can detect a leak.
         """
-        samples_KF, training_MF, tests_MF = self._features.values()
-        members = self._training[self._firsts[: min(_LOOKED_UP, len(training_MF))]]
+        members = self._training[self._firsts[: min(_LOOKED_UP, len(self._described))]]
         tests = thumbnails(self._data.test_images[self._tests])
         is_member = ~are_blank(self._search.centers(members))
         is_control = ~are_blank(self._search.centers(tests)) & self._are_distinct[1]
         leaked = self._leaked(math.ceil(_PLANTED_SHARE * self._count))
-        pixels = members, tests, thumbnails(self.samples[: self._count]), thumbnails(leaked)
-        spaces = {
-            "pixels": [one.flatten(1).double() for one in pixels],
-            "features": [
-                training_MF[: len(members)],
-                tests_MF[: len(tests)],
-                samples_KF,
-                self._described_as(leaked[: math.ceil(_PLANTED_SHARE * len(samples_KF))]),
-            ],
-        }
-        for space, (inside, outside, samples, planted) in spaces.items():
-            results = []
-            for known in (samples, torch.cat([samples, planted])):
+
+        def attacks(inside: Tensor, outside: Tensor, samples: Tensor, planted: Tensor) -> Attacks:
+            def attack(known: Tensor) -> Attack:
                 members_M = -torch.cdist(inside, known).amin(1)[is_member]
                 controls_M = -torch.cdist(outside, known).amin(1)[is_control]
-                results.append(Attack.of(members_M, controls_M, self._sites))
-            yield f"the nearest sample, in {space}", results[0], results[1]
+                return Attack.of(members_M, controls_M, self._sites)
+
+            return attack(samples), attack(torch.cat([samples, planted]))
+
+        pixels = members, tests, thumbnails(self.samples[: self._count]), thumbnails(leaked)
+        yield "the nearest sample, in pixels", *attacks(*(x.flatten(1).double() for x in pixels))
+        samples_KF, training_MF, tests_MF = self._features.values()
+        planted_KF = self._described_as(leaked[: math.ceil(_PLANTED_SHARE * len(samples_KF))])
+        features = training_MF[: len(members)], tests_MF[: len(tests)], samples_KF, planted_KF
+        yield "the nearest sample, in features", *attacks(*features)
 
 
 def attack_on_discriminator(

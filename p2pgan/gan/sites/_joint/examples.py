@@ -19,7 +19,7 @@ from p2pgan.gan.sites._joint.disagreement import Classes, Summary
 from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
-from p2pgan.gan.sites._joint.rates import softness_of
+from p2pgan.gan.sites._joint.rates import looseness_of, softness_of
 from p2pgan.gan.sites._joint.site_table import ClassMeans, class_means_of
 from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
 from p2pgan.gan.sites._shared.layers import pointwise
@@ -28,6 +28,9 @@ from p2pgan.pixels import to_float
 
 _CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64
 """About how many of a site's images are clustered, and how many of each class at least."""
+
+_COMPARED_MAX: Final = 96
+"""The most patients whose edges are compared."""
 
 _AT_ONCE: Final = 32
 _SCALE_FLOOR: Final = 0.05
@@ -100,6 +103,8 @@ class Examples:
     """Whether the classes with fewer than `least` patients are pooled with other sites'."""
     masks: np.ndarray | None = None
     """The label number of each pixel of the `images`, for a model with masks."""
+    heeds_edges: bool = False
+    """Whether `softness` also depends on the images' edges, as it does from revision 8."""
 
     @cached_property
     def shares(self) -> dict[int, float]:
@@ -171,7 +176,13 @@ class Examples:
         clusters = self.clusters
         variances_GD = (clusters.axes_GDD.square() @ clusters.variances_GD[..., None])[..., 0]
         chances_G = variances_GD.new_tensor(clusters.chances_G)
-        return softness_of(self.generator, chances_G @ variances_GD)
+        softness = softness_of(self.generator, chances_G @ variances_GD)
+        if not (softness and self.heeds_edges):
+            return softness
+        count = min(_COMPARED_MAX, len(np.unique(self.patients)))
+        places = self._across_patients(np.arange(len(self.shard)), count)
+        images = torch.from_numpy(to_float(self.images[self.shard[places]]))
+        return min(softness, looseness_of(images))
 
     def _across_patients(self, places: np.ndarray, most: int) -> np.ndarray:
         """Returns up to `most` of the `places`, of as many patients as possible."""

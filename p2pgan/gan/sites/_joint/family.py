@@ -120,6 +120,7 @@ class JointFamily(NamedFamily):
                 stages=stages,
                 device=device,
                 masks=data.masks,
+                heeds_edges=config.revision > 7,
             )
             for shard in data.shards.values()
         ]

@@ -12,7 +12,6 @@ from typing import Final
 
 import torch
 from torch import Tensor, nn
-from torch.nn import functional
 
 from p2pgan.gan.scoring._dice import overlap_loss
 from p2pgan.gan.sites._joint.examples import Sight
@@ -25,8 +24,8 @@ UNSEEN: Final = 255
 def segmenting_loss(judge: nn.Module, real: Sight, masks_BHW: Tensor) -> Tensor:
     """Returns the segmenters' loss on real images and their masks."""
     logits = _logits(judge, real)
-    one_hot = functional.one_hot(masks_BHW, logits[0].shape[1]).permute(0, 3, 1, 2).float()
-    return torch.stack([*map(overlap_loss, logits, _views(one_hot, real))]).sum()
+    wanted = _views(_one_hot(masks_BHW, logits[0].shape[1]), real)
+    return torch.stack([*map(overlap_loss, logits, wanted)]).sum()
 
 
 def fitting_masks(judge: nn.Module, fake: Sight, side: int) -> Tensor:
@@ -45,7 +44,13 @@ def fitting_masks(judge: nn.Module, fake: Sight, side: int) -> Tensor:
 
 def misfit(logits: Tensor, masks_BHW: Tensor) -> Tensor:
     """Returns the generator's loss for masks with these logits, given those that would fit."""
-    return functional.cross_entropy(logits, masks_BHW, ignore_index=UNSEEN, reduction="none").mean()
+    return overlap_loss(logits, _one_hot(masks_BHW, logits.shape[1]))
+
+
+def _one_hot(masks_BHW: Tensor, count: int) -> Tensor:
+    """Returns a channel for each label number. An `UNSEEN` pixel is 0 in all of them."""
+    numbers = torch.arange(count, device=masks_BHW.device)[:, None, None]
+    return (masks_BHW[:, None] == numbers).float()
 
 
 def _logits(judge: nn.Module, sight: Sight) -> list[Tensor]:

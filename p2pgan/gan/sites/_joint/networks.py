@@ -58,7 +58,7 @@ class JointGenerator(nn.Module):
     SHARE, POOL_SIZE = -0.1, 0.0016
     """The entry in the table of image counts for a pooled group that has just enough patients, and
     the count that it stands for. The prior knows all pooled groups by the slot after the last."""
-    MASK_WIDTH = 24
+    MASK_WIDTH = 32
 
     def __init__(self, channels: int, side: int, classes: int, mask_labels: int = 0) -> None:
         super().__init__()
@@ -139,11 +139,15 @@ class JointGenerator(nn.Module):
         return layers | biases | {"prior_center": (size, 2 * self.CODE)}
 
     def mask_shapes(self) -> dict[str, tuple[int, ...]]:
-        """Returns the shapes of the two convolutions that paint the masks, if there are any."""
+        """Returns the shapes of the tensors that paint the masks, if there are any."""
         inputs, outputs = self.widths[-1] + 4 * self.channels, 4 * (1 + self.mask_labels)
         shapes: dict[str, tuple[int, ...]] = {
             "mask_in": (self.MASK_WIDTH, 3, 3, inputs),
             "mask_in_bias": (self.MASK_WIDTH,),
+            "mask_film": (2 * self.MASK_WIDTH, self.channels + 1),
+            "mask_film_bias": (2 * self.MASK_WIDTH,),
+            "mask_mix": (self.MASK_WIDTH, self.MASK_WIDTH),
+            "mask_mix_bias": (self.MASK_WIDTH,),
             "mask_out": (outputs, 3, 3, self.MASK_WIDTH),
             "mask_out_bias": (outputs,),
         }
@@ -305,17 +309,30 @@ class JointGenerator(nn.Module):
         images = images + (images.clamp(-1, 1) - images).detach()
         if not (with_masks and self.mask_labels):
             return images
-        return torch.cat([images, self.mask_logits(weights, maps, pattern.detach())], 1)
+        logits = self.mask_logits(weights, maps, pattern.detach(), descriptions)
+        return torch.cat([images, logits], 1)
 
-    def mask_logits(self, weights: dict[str, Tensor], maps: Tensor, pattern: Tensor) -> Tensor:
-        """Paints the masks from the decoder's last maps, and from the images to find their edges."""
+    def mask_logits(
+        self, weights: dict[str, Tensor], maps: Tensor, pattern: Tensor, descriptions: Tensor
+    ) -> Tensor:
+        """Paints the masks from the decoder's last maps, and from the images for their edges.
+
+        An image's color and contrast steer this, since they tell whether objects are light or dark.
+        """
         lacking = 2 * maps.shape[3] - self.side
         pixels = functional.pixel_unshuffle(functional.pad(pattern, (0, lacking, 0, lacking)), 2)
         inner, outer = (weights[name].permute(0, 3, 1, 2) for name in ("mask_in", "mask_out"))
         hidden = torch.cat([maps, 2 * pixels], 1).contiguous(memory_format=torch.channels_last)
-        hidden = functional.silu(functional.conv2d(hidden, inner, weights["mask_in_bias"], 1, 1))
-        logits = functional.conv2d(hidden, outer, weights["mask_out_bias"], 1, 1).float()
-        return functional.pixel_shuffle(logits.contiguous(), 2)[..., : self.side, : self.side]
+        hidden = functional.conv2d(hidden, inner, weights["mask_in_bias"], 1, 1).permute(0, 2, 3, 1)
+        film = self.dense(weights, "mask_film", 2 * descriptions[:, : self.channels + 1])
+        scale, shift = film[:, None, None].chunk(2, 3)
+        hidden = functional.silu(torch.addcmul(shift, hidden, 1 + scale))
+        hidden = hidden + functional.silu(self.dense(weights, "mask_mix", hidden))
+        logits = functional.conv2d(
+            hidden.permute(0, 3, 1, 2), outer, weights["mask_out_bias"], 1, 1
+        )
+        logits = functional.pixel_shuffle(logits.float().contiguous(), 2)
+        return logits[..., : self.side, : self.side]
 
     def basis(self, like: Tensor) -> tuple[Tensor, Tensor, Tensor, Tensor]:
         """Returns each wave's channel (one-hot), its values down and across the image, and a gain.
@@ -472,7 +489,8 @@ def new_joint(channels: int, side: int, classes: int, mask_labels: int = 0) -> J
     for name, gain in {"prior_style": 1.0, "prior_in": 1.0, **gains}.items():
         weights[name].normal_(std=gain / math.sqrt(weights[name].shape[1]))
     if mask_labels:
-        weights["mask_in"].normal_(std=1 / math.sqrt(weights["mask_in"][0].numel()))
+        for name in ("mask_in", "mask_mix"):
+            weights[name].normal_(std=1 / math.sqrt(weights[name][0].numel()))
         weights["mask_out_bias"][:4] = 2  # the first masks are empty
     return generator
 

@@ -34,7 +34,7 @@ class TunedGenerator(JointGenerator):
     def in_pieces(
         self, latents: Tensor, at_once: int, *, with_masks: bool = False
     ) -> Iterator[Tensor]:
-        """Yields the samples of `finished`, a few at a time. The prior takes all latents at once."""
+        """Yields the samples, a few at a time. The prior takes all latents at once."""
         weights = dict(self.weights.items())
         pieces = (torch.split(one, at_once) for one in self.planned(weights, latents))
         for noise, descriptions, labels in zip(*pieces, strict=True):
