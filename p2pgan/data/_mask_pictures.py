@@ -1,0 +1,48 @@
+"""Draws masks over their images, for previews and for `data check`.
+
+K: images, C: channels, H: height, W: width.
+"""
+
+from typing import Final
+
+import numpy as np
+
+COLORS: Final = {
+    "red": "e6194b",
+    "green": "3cb44b",
+    "blue": "4363d8",
+    "yellow": "ffe119",
+    "magenta": "f032e6",
+    "cyan": "42d4f4",
+    "orange": "f58231",
+    "purple": "911eb4",
+    "lime": "bfef45",
+    "pink": "fabed4",
+    "teal": "469990",
+    "lavender": "dcbeff",
+    "brown": "9a6324",
+    "mint": "aaffc3",
+    "maroon": "800000",
+    "olive": "808000",
+}
+"""The color of each label, in the order of the label numbers."""
+
+_FILL: Final = 0.3
+"""The opacity of a label within its outline, through which the image must still show."""
+
+
+def overlaid(images_KCHW: np.ndarray, masks_KHW: np.ndarray) -> np.ndarray:
+    """Returns the images with each label tinted and outlined in its color, `[K, 3, H, W]`.
+
+    The images are gray or RGB floats in [-1, 1], as is the result. The masks hold label numbers,
+    and the background, 0, is left as it is. An outline lies on the label's own outermost pixels.
+    """
+    masks_KHW = np.asarray(masks_KHW, dtype=np.int64)
+    palette = np.array([[0, 0, 0], *map(list, map(bytes.fromhex, COLORS.values()))]) / 127.5 - 1
+    colors_KCHW = palette[masks_KHW].transpose(0, 3, 1, 2)
+    around = np.pad(masks_KHW, ((0, 0), (1, 1), (1, 1)), mode="edge")
+    neighbors = around[:, :-2, 1:-1], around[:, 2:, 1:-1], around[:, 1:-1, :-2], around[:, 1:-1, 2:]
+    is_outline_KHW = np.any([neighbor != masks_KHW for neighbor in neighbors], axis=0)
+    opacity_K1HW = (np.where(is_outline_KHW, 1.0, _FILL) * (masks_KHW > 0))[:, None]
+    mixed_KCHW = (1 - opacity_K1HW) * np.asarray(images_KCHW) + opacity_K1HW * colors_KCHW
+    return np.asarray(mixed_KCHW, dtype=np.float32)
