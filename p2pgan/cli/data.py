@@ -39,7 +39,7 @@ Json = JsonOption
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"labels", "model"})
+@with_sources(*RUN_OPTIONS.keys() - {"labels", "masks", "model"})
 def check(
     sources: Sources,
     path: Annotated[
@@ -139,12 +139,16 @@ def example(
         ),
     ] = "digits",
     out: Annotated[Path, typer.Option(help="Where to make the three folders.")] = Path(),
+    *,
+    masks: Annotated[
+        bool, typer.Option("--masks", help="Draw shapes with segmentation masks instead.")
+    ] = False,
 ) -> None:
     """Make the example sites north, south and east from a built-in data set.
 
     Example: p2pgan data example
     """
-    from p2pgan.data._example_sites import write_example_sites
+    from p2pgan.data._example_sites import write_example_sites, write_mask_sites
     from p2pgan.data.datasets import DATASETS, load
 
     if name not in DATASETS:
@@ -153,7 +157,10 @@ def example(
             at="NAME",
             hint=f"choose one of {', '.join(DATASETS)}",
         )
-    for folder, count in write_example_sites(load(name, data_dir()), out).items():
+    if masks and name != "digits":
+        raise DataError(message=f"`{name}` has no masks", at="NAME, --masks", hint="leave out NAME")
+    counts = write_mask_sites(out) if masks else write_example_sites(load(name, data_dir()), out)
+    for folder, count in counts.items():
         typer.echo(printable(f"{folder}: {count} images"))
 
 

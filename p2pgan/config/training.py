@@ -43,15 +43,19 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     patient_column: str | None = None
     """The column of `site.labels` that holds the patient. `None`: one with a common name, such as
     `patient_id`."""
-    fit: Literal["crop", "pad", "stretch"] = "crop"
+    fit: Literal["crop", "pad", "stretch", "auto"] = "crop"
     """What becomes of an image of other proportions than `site.aspect`: `crop` keeps its center,
-    `pad` adds black borders, and `stretch` distorts it. A new run takes `pad`."""
+    `pad` adds black borders, and `stretch` distorts it. `auto`, which a new run takes, pads an
+    image whose edges are black already, and stretches any other."""
     aspect: str | None = None
     """The proportions of samples as `WIDTH:HEIGHT`, such as `4:3`. A new run takes those of the
     median image, or `1:1` with `site.fit=crop`. `None`: those of the model."""
     keep_masks: bool = False
     """Also train on files that seem to be segmentation masks, by their content and by their names
     or the images that they are paired with."""
+    missing_masks: Annotated[Literal["refuse", "skip", "empty"], LATER] = "refuse"
+    """What a run with `masks` does about an image that has no mask. `refuse`: it stops. `skip`: it
+    leaves the image out. `empty`: it takes the image to show no label."""
     skip: tuple[str, ...] = ()
     """Files and folders to leave out, such as `previews` or `*_edges.png`. A pattern with a `/` is
     a path from the top of the folder, and any other matches a name at any depth."""

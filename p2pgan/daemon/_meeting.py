@@ -25,11 +25,13 @@ def held(
     read: Callable[[], tuple[SiteImages, Collection[str]]],
     wait_s: float,
     units: str | None = None,
+    masks: Collection[str] = (),
 ) -> Iterator[None]:
     """Tells the result of `read`, and then waits for `wait_s` seconds or until the meeting is over.
 
     The node goes on answering until the context ends, so that slower nodes hear its findings while
-    it reads its images. It also tells their `units`, if given, unless it follows the others.
+    it reads its images. It also tells their `units`, if given, unless it follows the others,
+    and the marks of their `masks`.
 
     Raises:
         P2PGanError: if the node cannot listen at its address.
@@ -49,7 +51,7 @@ def held(
                         told_s = time.monotonic()
                         images, classes = own.result()
                         told = () if units is None or images.is_small else (units,)
-                        _send(transport, meeting.tell(images, classes, told))
+                        _send(transport, meeting.tell(images, classes, told, masks))
                     if told_s and not concluded.done() and is_due(time.monotonic() - told_s):
                         # The findings of a node that is late must not bind those who are later.
                         _send(transport, [] if meeting.running else meeting.conclude())

@@ -2,12 +2,22 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
+from itertools import combinations, islice
 from typing import Final
 
 import numpy as np
 
+from p2pgan.config._mask_labels import ANY, values_of
 from p2pgan.config._windows import PLANES
-from p2pgan.data._small_classes import at_site, classes_text, patients_text, small_classes
+from p2pgan.data._mask_pictures import COLORS
+from p2pgan.data._small_classes import (
+    at_site,
+    classes_text,
+    labels_shown,
+    patients_text,
+    small_classes,
+)
+from p2pgan.data.images._mask_agreement import names_of
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._words import is_id
@@ -39,14 +49,22 @@ def plan_lines(
     patients = f"{_by_site(sites, 'patients')}; {limit if least > 1 else 'no limit applies'}"
     skipped = sum((own.skipped for own in sites.values()), Counter[str]())
     counts = ", ".join(f"{count:,} {kind}" for kind, count in skipped.items())
+    masks, doubts = _masks(sites)
     lines = [
         *pixel_lines(reading, shape),
+        *masks,
         f"classes: {classes} (`train.conditional`, `classes`, `site.labels`)",
         f"patients: {patients} (`site.together`, `site.min_patients`, `site.small_groups`)",
         f"test images: {_by_site(sites, 'tests')} (`site.split`, `site.test_share`)",
         f"skipped: {counts or 'nothing'} ({_skipping_settings(skipped)})",
     ]
-    return [HEADING, *(_INDENT + line for line in lines), *misfits(reading, shape), *warnings]
+    return [
+        HEADING,
+        *(_INDENT + line for line in lines),
+        *misfits(reading, shape),
+        *warnings,
+        *doubts,
+    ]
 
 
 def is_of_plan(line: str) -> bool:
@@ -72,6 +90,10 @@ def _skipping_settings(skipped: Counter[str]) -> str:
     keys = ["site.keep_masks", "site.keep_blank", "site.skip"]
     if any(f"{plane} slices" in skipped for plane in PLANES):
         keys.append("site.axis")
+    if "masks" in skipped and not RULES.get().masks:
+        keys.insert(0, "--masks")
+    if "images without a mask" in skipped:
+        keys.append("site.missing_masks")
     if "unlabeled images" in skipped:
         keys.append("train.conditional")
     return ", ".join(f"`{key}`" for key in keys)
@@ -115,6 +137,39 @@ def _classes(sites: Mapping[str, OwnImages], are_used: bool, least: int) -> tupl
         remedy = "`train.conditional=true` uses them"
     lost = f"{len(names):,} labels, such as `{min(names)}`"
     return f"none, as {reason}", [f"warning: {lost}, are not used as classes: {reason}; {remedy}"]
+
+
+def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
+    """Returns the plan's line on masks, and a warning if two sites have no label in common.
+
+    Raises:
+        DataError: if the sites name a value differently.
+    """
+    if not (labels := RULES.get().mask_labels):
+        return [], []
+    names = names_of({mark for own in sites.values() for mark in own._mask_marks})
+    shown = {}
+    for site, own in sites.items():
+        both = (own.dataset.masks, own.dataset.test_masks)
+        rows = np.concatenate([labels_shown(masks) for masks in both if masks is not None])
+        shown[site] = rows[: len(rows) - own._repeats]
+    every, parts = np.concatenate([*shown.values()]), []
+    for number, (label, color) in enumerate(zip(labels, COLORS, strict=False), 1):
+        values = values_of(label)
+        text = "any value but 0" if label == ANY else " or ".join(values)
+        if values[0].isdecimal() and int(values[0]) in names:
+            text += f" {names_text([names[int(values[0])]])}"
+        parts.append(f"{text} in {every[:, number].sum():,} (drawn {color})")
+    empty = (~every.any(axis=1)).sum()
+    line = f"masks: {', '.join(parts)}; {empty:,} of {len(every):,} are empty"
+    held = {site: rows.any(axis=0) for site, rows in shown.items() if rows.any()}
+    apart = ((a, b) for a, b in combinations(held, 2) if not (held[a] & held[b]).any())
+    doubts = [
+        f"warning: the masks of {names_text(pair)} have no label in common; if their values mean "
+        "the same, say so with a bar, as in `--set 'mask_labels=1|2'`"
+        for pair in islice(apart, 1)
+    ]
+    return [f"{line} (`mask_labels`, `site.missing_masks`)"], doubts
 
 
 def _class_counts(own: OwnImages) -> Counter[str]:

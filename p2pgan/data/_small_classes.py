@@ -1,13 +1,14 @@
 """Counts the patients of each class at a site, and words the classes that have too few."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Final, Literal
 
 import numpy as np
 
+from p2pgan.config._mask_labels import LABELS_MAX
 from p2pgan.data.datasets import Dataset
-from p2pgan.data.types import Indices
+from p2pgan.data.types import ImagesU8, Indices
 from p2pgan.files import natural
 from p2pgan.text.wording import count_text, names_text
 
@@ -32,6 +33,10 @@ class Census:
     """Whether these are all sites of the run. Otherwise others may complete a pool."""
     noun: str
     """What is counted: `patient`, or `training image` if there are no ids."""
+    labels: "Census | None" = None
+    """The same for the labels in the masks, if the run has masks."""
+    kept: Mapping[str, Indices] = field(default_factory=dict)
+    """The images that each site trains on."""
 
     @property
     def classes(self) -> list[str]:
@@ -40,7 +45,7 @@ class Census:
     def fate(self, site: str, name: str) -> Fate:
         if self.patients[site][name] >= self.least:
             return "trained"
-        if not self.pools:
+        if not (self.pools and self.patients[site][name]):
             return "left out"
         total = sum(own.get(name, 0) for own in self.patients.values())
         return "pooled" if total >= self.least or not self.is_complete else "left out"
@@ -59,6 +64,11 @@ class Census:
 
     def table(self) -> list[str]:
         """Returns the lines of a table of classes and sites. A large one shows the small groups."""
+        if self.labels is not None:
+            both = {
+                site: {**own, **self.labels.patients[site]} for site, own in self.patients.items()
+            }
+            return replace(self, patients=both, labels=None).table()
         small, lacking = self.having("pooled", "left out"), self.lacking()
         affected = {name for own in small.values() for name in own}
         sites = _chosen([*small], {site for site in small if small[site]}, _COLUMNS_MAX)
@@ -92,6 +102,19 @@ def patients_by_class(data: Dataset, shard: Indices | None = None) -> dict[int, 
     pairs = np.unique(np.stack([data.labels[shard], data.patients_of(shard)]), axis=1)
     labels, counts = np.unique(pairs[0], return_counts=True)
     return dict(zip(labels.tolist(), counts.tolist(), strict=True))
+
+
+def labels_shown(masks_MHW: ImagesU8) -> np.ndarray:
+    """Returns which label numbers each mask has, `[M, 1 + LABELS_MAX]`. No mask has the label 0."""
+    shown = np.zeros((len(masks_MHW), 1 + LABELS_MAX), bool)
+    for row, mask_HW in zip(shown, masks_MHW, strict=True):
+        row[1:] = np.bincount(mask_HW.ravel(), minlength=len(row))[1:]
+    return shown
+
+
+def label_name(label: str) -> str:
+    """Returns the name that an entry of `mask_labels` has beside the classes."""
+    return f"mask label {label}"
 
 
 def small_classes(data: Dataset, least: int, shard: Indices | None = None) -> list[int]:

@@ -112,6 +112,8 @@ def hold(
             about = node, part.images.shape, [*part.labels], [*part.groups], part.is_test
             digest.update(repr(about).encode())
             digest.update(part.images.data)
+            if part.masks is not None:
+                digest.update(repr(part.masks.shape).encode() + part.masks.tobytes())
     name = f"{MEMORY}:{digest.hexdigest()[:16]}"
     if streams:  # equal stand-ins may stand for other data
         name += secrets.token_hex(4)

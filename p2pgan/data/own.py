@@ -17,12 +17,16 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.data._small_classes import labels_shown
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
-from p2pgan.data.images import _patients
+from p2pgan.data.images import _mask_survey, _patients
 from p2pgan.data.images._classes import are_ids, missing_from, with_classes
 from p2pgan.data.images._copies import COPIES, copied_tests, with_copies_joined, with_near_copies
 from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
+from p2pgan.data.images._mask_agreement import agreed_labels
+from p2pgan.data.images._mask_files import check_complete
+from p2pgan.data.images._mask_fitting import MaskReader
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
 from p2pgan.data.images._sequences import channel_names, mixed_sequences
@@ -33,11 +37,19 @@ from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import forget_withdrawn, private, shape_name
 from p2pgan.data.images.decode import APART, SUFFIXES
-from p2pgan.data.images.fitting import FittedImages, fitted, fitted_arrays, tests_first
+from p2pgan.data.images.fitting import (
+    FittedImages,
+    fitted,
+    fitted_arrays,
+    fitted_files,
+    tests_first,
+    with_array_masks,
+)
 from p2pgan.data.images.sources import (
     IMAGES_MIN,
     TEST_MIN,
     Arrays,
+    array_masks,
     images_at,
     kept_folder,
     labelled,
@@ -195,6 +207,8 @@ class OwnImages:
     """A few skipped images of each kind."""
     _repeats: int = 0
     """How many of the last test images are training images, because too few could be spared."""
+    _mask_marks: frozenset[str] = frozenset()
+    """What the masks hold, in the notation of `_mask_agreement`."""
 
 
 class _Parts(msgspec.Struct):
@@ -300,6 +314,9 @@ def _parted(
         test_labels=labels[is_test],
         classes=max(1, len(names)),
     )
+    if found.masks is not None:
+        tests_first(found.masks, is_test)
+        dataset = replace(dataset, masks=found.masks[cut:], test_masks=found.masks[:cut])
     if wanted.together != "none" or any(joined):
         # An image without a group is a group of its own.
         each = [group or f"/{n}" for n, group in enumerate(joined)]
@@ -316,7 +333,9 @@ def _parted(
     repeats = len(dataset.test_images) - cut
     ordered += ordered[:repeats]
     choices = {"patients": groups.text, "tests": origin}
-    return OwnImages(dataset, names, ordered, choices, found.left_out, found.examples, repeats)
+    return OwnImages(
+        dataset, names, ordered, choices, found.left_out, found.examples, repeats, found.mask_marks
+    )
 
 
 def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
@@ -332,7 +351,6 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
         if wanted.together == "none" and any(part.groups for part in tree.parts):
             say('warning: its groups stay together only with `site.together = "folder"`')
         return _fitted_parts(path, tree.parts, wanted, say)
-    cache = None if kept is None else kept / shape_name(wanted.shape)
     listed, notes = tree, [*tree.remarks]
     try:
         tree = with_classes(tree, wanted.classes, notes)
@@ -340,7 +358,7 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
             say(line)
         if not tree.files:
             raise _too_few(path, 0, tree)
-        images = fitted(tree, wanted.shape, cache, say)
+        images = _fitted_tree(tree, wanted, kept, say)
     finally:
         if kept is not None:
             forget_withdrawn(kept, {file.stored: file.stamp for file in listed.files})
@@ -361,6 +379,27 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
     return _with_skipped(images, listed, tree, wanted)
 
 
+def _fitted_tree(tree: ImageTree, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
+    if not RULES.get().masks:
+        return fitted(tree, wanted.shape, kept and kept / shape_name(wanted.shape), say)
+    for line in check_complete(tree):
+        say(line)
+    survey = _mask_survey.of_files(tree, kept)
+    reader = _mask_reader(survey, say)
+    cache = kept and kept / shape_name(wanted.shape, reader.key)
+    return replace(fitted_files(tree, wanted.shape, reader, cache, say), mask_marks=survey.marks)
+
+
+def _mask_reader(survey: _mask_survey.MaskSurvey, say: Say) -> MaskReader:
+    labels = RULES.get().mask_labels or agreed_labels(survey.marks)
+    if survey.may_count and len(labels) > 1:
+        say(
+            "warning: each mask counts up from 1, and each number is taken for a label; if the "
+            "numbers are those of objects, `--set mask_labels=any` makes them one label"
+        )
+    return MaskReader(survey, labels)
+
+
 def _with_skipped(
     images: FittedImages, listed: ImageTree, used: ImageTree, wanted: ImageSpec
 ) -> FittedImages:
@@ -369,7 +408,8 @@ def _with_skipped(
     files = {"masks": listed.masks, "unlabeled images": unlabeled, "stray images": used.strays}
     counts = Counter({kind: len(some) for kind, some in files.items()})
     counts["unreadable files"] = len(images.damaged)
-    counts["other files"] = used.passed_over.total() - len(listed.masks)
+    counts["images without a mask"] = bare = used.passed_over["images without a mask"]
+    counts["other files"] = used.passed_over.total() - used.passed_over["masks"] - bare
     examples = dict(images.examples)
     for kind, some in files.items():
         if some and wanted.shows_skipped:
@@ -442,7 +482,15 @@ def _fitted_parts(
         named = labelled(parts, wanted.classes, path)
     for line in notes:
         say(line)
-    return fitted_arrays(named, wanted.shape)
+    found = fitted_arrays(named, wanted.shape)
+    if RULES.get().masks:
+        values = array_masks(parts, str(path))
+        survey = _mask_survey.of_arrays(values, str(path))
+        found = with_array_masks(found, values, _mask_reader(survey, say), str(path))
+        return replace(found, mask_marks=survey.marks)
+    if any(part.masks is not None for part in parts):
+        say("passed over: the array of masks (`--masks` generates masks too)")
+    return found
 
 
 def read_sites(
@@ -607,7 +655,8 @@ def _spared(found: FittedImages, groups: list[str], is_test: np.ndarray) -> np.n
     if (rules := RULES.get()).least == 1:
         return is_test
     labels = [file.label if rules.spares_classes else "" for file in found.files]
-    split = Split(labels, groups, found.digests)
+    shown = () if found.masks is None else labels_shown(found.masks)
+    split = Split(labels, groups, found.digests, [np.flatnonzero(row).tolist() for row in shown])
     return split.spared(is_test, rules.least, keeps_small=rules.keeps_small)
 
 

@@ -14,7 +14,8 @@ from p2pgan.config._sample_form import sample_size
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
 from p2pgan.data._briefing import is_of_plan
-from p2pgan.data._small_classes import Census
+from p2pgan.data._mask_pictures import overlaid
+from p2pgan.data._small_classes import ALL_IMAGES, Census
 from p2pgan.data.images._examples import evenly_spaced
 from p2pgan.data.images._words import is_id
 from p2pgan.data.images.fitting import reading_progress
@@ -29,6 +30,7 @@ from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
 from p2pgan.record._disagreement import disagreement_text
 from p2pgan.record.schema import Disagreement
+from p2pgan.run._mask_settings import check_masks, with_masks
 from p2pgan.run._min_patients import (
     census_of,
     check_applicable,
@@ -66,7 +68,8 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
     try:
         with reading_progress(say):
             best = best_settings(config, flat(sources.given()), "all nodes", data_dir())
-            config = with_settings(config, best)
+            config = with_masks(with_settings(config, best))
+            check_masks(config)
             wanted = wanted_shape(config, model(config.model or "mlp-digits").image_shape)
             wanted = replace(wanted, is_shared=True, shows_skipped=True)
             only = absolute(paths[0]) if len(paths) == 1 else None
@@ -79,8 +82,7 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
         remarks = [line for line in said if line not in lines]
         for line in (*lines, *sorted(remarks, key=lambda line: "warning: " in line)):
             say(line)
-    left_out = census.having("left out")
-    rows = {name: _rows(name, own, left_out[name]) for name, own in sites.items()}
+    rows = {name: _rows(name, own, census) for name, own in sites.items()}
     _draw(sites, sheet, config, say)
     owns = [*sites.values()]
     names = max((own.classes for own in owns), key=len)
@@ -94,11 +96,9 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
         "all": _counted([row for own in rows.values() for row in own]),
         "sites": {name: _counted(own) for name, own in rows.items() if name},
         "classes": _class_counts([rows[name] for name in sites if sites[name].classes], names),
-        "groups": [
-            {"site": site, "class": name, "patients": count, "fate": census.fate(site, name)}
-            for site, own in census.patients.items()
-            for name, count in own.items()
-        ],
+        "groups": _groups(census, "class"),
+        "mask_labels": [*config.mask_labels],
+        "mask_groups": _groups(census.labels, "label") if census.labels else [],
         "missing_classes": census.lacking() if config.uses_labels else [],
         "disagreements": msgspec.to_builtins(found),
         "table": census.table() if census.least > 1 else [],
@@ -108,6 +108,14 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
         "remarks": remarks,
         "contact_sheet": str(sheet),
     }
+
+
+def _groups(census: Census, kind: str) -> list[dict[str, Any]]:
+    return [
+        {"site": site, kind: name, "patients": count, "fate": census.fate(site, name)}
+        for site, own in census.patients.items()
+        for name, count in own.items()
+    ]
 
 
 def _census(config: RunConfig, sites: Mapping[str, OwnImages], say: Say) -> Census:
@@ -163,14 +171,16 @@ _Row = tuple[int, bool, tuple[str, str]]
 """An image's label, whether it is a test image, and its site and patient."""
 
 
-def _rows(site: str, own: OwnImages, left_out: Collection[str]) -> list[_Row]:
-    """Returns the rows of a site's images, without the training images of classes `left_out`."""
-    data, unused = own.dataset, {k for k, name in enumerate(own.classes) if name in left_out}
+def _rows(site: str, own: OwnImages, census: Census) -> list[_Row]:
+    """Returns the rows of a site's images, without those that its groups' small size costs it."""
+    data, kept = own.dataset, {*census.kept[site].tolist()}
+    if ALL_IMAGES in census.having("left out")[site]:  # the run is refused instead
+        kept = {*range(len(data.labels))}
     labels = [*data.labels.tolist(), *data.test_labels.tolist()]
     labels = labels[: len(labels) - own._repeats]
     groups = own.groups or [""] * len(labels)
     rows = [(label, n >= len(data.labels), (site, groups[n])) for n, label in enumerate(labels)]
-    return [row for row in rows if row[1] or row[0] not in unused]
+    return [row for place, row in enumerate(rows) if row[1] or place in kept]
 
 
 def _class_counts(sites: Sequence[list[_Row]], names: Sequence[str]) -> dict[str, dict[str, int]]:
@@ -216,11 +226,16 @@ def _draw(sites: Mapping[str, OwnImages], sheet: Path, config: RunConfig, say: S
         chosen = evenly_spaced(places.tolist(), most)
         for row, first in enumerate(range(0, len(chosen), _COLUMNS)):
             title = f"{name} ({row + 1})" if row else name
-            rows[title] = to_float(own.dataset.images[chosen[first : first + _COLUMNS]])
+            some = chosen[first : first + _COLUMNS]
+            rows[title] = to_float(own.dataset.images[some])
+            if own.dataset.masks is not None:
+                rows[title] = overlaid(rows[title], own.dataset.masks[some])
     for kind in dict.fromkeys(kind for own in sites.values() for kind in own.examples):
         images = [one for own in sites.values() for one in own.examples.get(kind, ())]
         if images:
             rows[f"skipped: {kind}"] = to_float(np.stack(evenly_spaced(images, _COLUMNS)))
+    if config.masks:  # gray rows must match the colored ones
+        rows = {name: row.repeat(3 // row.shape[1], axis=1) for name, row in rows.items()}
     image_rows({name: stretched(row, config.site.aspect) for name, row in rows.items()}, sheet)
 
 
@@ -247,5 +262,6 @@ def report_lines(report: dict[str, Any]) -> list[str]:
         lines.append(f"images per {group}: {sizes[0]} to {sizes[-1]}, median {median_low(sizes)}")
     lines += report["table"]
     kind = f"{width} x {height} {'gray' if channels == 1 else 'color'} images"
+    kind += " with their masks" if report["mask_labels"] else ""
     lines.append(f"the model sees {kind}{' and their classes' if report['uses_classes'] else ''}")
     return [*lines, f"contact sheet: {report['contact_sheet']}  (shows real images)"]

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from p2pgan.config._mask_labels import ANY
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._sample_form import SQUARE, aspect_text, ratio_of, units_of
 from p2pgan.config._told_form import told_form
@@ -23,6 +24,7 @@ from p2pgan.daemon.network.keys import Keyring, folder_of, is_local
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images._color import is_color_run
+from p2pgan.data.images._mask_agreement import shortened
 from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.images.sources import Survey
@@ -34,9 +36,10 @@ from p2pgan.library.paths import data_dir
 from p2pgan.mixing._counts import rounded_up
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.links._meeting import READING, Meeting
-from p2pgan.protocol.messages import MAX_LISTED, Findings, SiteImages
+from p2pgan.protocol.messages import MAX_LISTED, MAX_MASK_MARKS, Findings, SiteImages
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
+from p2pgan.run._mask_settings import wants_masks
 from p2pgan.run._min_patients import small_sites, trained_classes
 from p2pgan.run._reading import patient_limit
 from p2pgan.run._resolver import resolve
@@ -62,7 +65,7 @@ class Others(NamedTuple):
     sites: list[Survey]
     """Their images, for the resolver; empty if it has met none."""
     form: dict[str, Any]
-    """The settings of the table `site` that the run has settled, by dotted key."""
+    """The settings of the table `site` and of masks that the run has settled, by dotted key."""
 
 
 @contextmanager
@@ -89,7 +92,8 @@ def other_sites(
     transport = partial(Transport, address, neighbors, say=say, keys=keys)
     read = partial(_introduction, config, given, own, say, is_hub=node == COORDINATOR)
     units = str(units_of(config.site.units or own[0].units) or "") if own else None
-    with held(meeting, transport, read, wait_s, units if config.revision > 6 else None):
+    marks = shortened(own[0].mask_marks) if own else []
+    with held(meeting, transport, read, wait_s, units if config.revision > 6 else None, marks):
         running = (_of_running(neighbors[peer], keys) for peer in [*meeting.running])
         begun = next(filter(None, running), None)
         if begun is None and meeting.unheard:
@@ -123,6 +127,12 @@ def _introduction(
     if own:
         (channels, *sides), labels, count, *_ = own[0]
         is_wanted = bool(labels) and _wants_classes(config, given)
+        if wants_masks(config):
+            say("telling the other nodes which values this node's masks have, and their names")
+            # Empty masks fit whatever labels the others have.
+            own = [own[0]._replace(mask_marks=own[0].mask_marks or frozenset({ANY}))]
+            if not config.mask_labels and (kind := model_kind(config.model)).mask_labels:
+                config = replace(config, masks=True, model=kind.in_family("joint").name)
         run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
         with reading_progress(say):
             alone = resolve(run, resnet.fetched).config
@@ -240,7 +250,8 @@ def _overlay_to_meet(config: RunConfig, given: Collection[str]) -> Overlay | Non
     has_sites = config.data is not None or config.dataset == OWN
     is_tuned = config.defaults == "best" and config.revision > 5 and not config.privacy.is_on
     has_open_classes = not config.classes and _wants_classes(config, given)
-    has_choices = has_open_classes or _has_open_aspect(config)
+    has_open_labels = wants_masks(config) and not config.mask_labels
+    has_choices = has_open_classes or has_open_labels or _has_open_aspect(config)
     is_open = config.model is None or (model_kind(config.model).is_site_model and has_choices)
     if has_sites and is_tuned and is_open and not config.start_from:
         with suppress(OverlayError):  # preparing the run reports it
@@ -277,7 +288,10 @@ def _surveys(findings: Findings, named: Collection[str]) -> list[Survey]:
         follows = site not in leading
         return Counter(dict.fromkeys(classes if site.has_classes or follows else (), each))
 
-    return [Survey(shape, labels(site), site.count, aspect, units) for site in sites]
+    marks = frozenset(findings.masks or ())
+    if len(marks) == MAX_MASK_MARKS:  # some may be missing, so the labels must be given
+        marks = frozenset()
+    return [Survey(shape, labels(one), one.count, aspect, units, mask_marks=marks) for one in sites]
 
 
 def _median(counted: Iterable[tuple[int, int]]) -> int:
@@ -301,6 +315,7 @@ def _of_running(address: str, keys: Keyring | None) -> Others | None:
             names = classes if is_used and isinstance(classes, list) else []
             labels = Counter(dict.fromkeys(map(str, names), _PLENTY))
             form = told_form(told)
+            form |= {key: told[key] for key in ("masks", "mask_labels") if key in told}
             site = with_settings(RunConfig(), form).site
             survey = Survey(model(name).image_shape, labels, 0, site.aspect or SQUARE, site.units)
             return Others([survey], form)

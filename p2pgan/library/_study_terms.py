@@ -47,7 +47,7 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
     room = []
     if members.room < SITES_MAX:
         room = [f"room: {members.room} sites, counting removed ones; the model's `-xN` sets it"]
-    kept = "images, file names and paths"
+    kept = f"images, {'masks, ' * plan.config.masks}file names and paths"
     if plan.model.step == "own":
         layer: Any = plan.model.generator.layers[0]
         if local := layer.task.local:
@@ -91,6 +91,12 @@ def _model_lines(members: Members, plan: Experiment, iterations: int) -> Iterato
     yield f"model: {config.model}{images}; {iterations:,} iterations {where}"
     if images and config.revision > 4:
         yield from reading_terms(config)
+    if config.mask_labels:
+        yield (
+            f"masks: every image needs one, with the labels {names_text(config.mask_labels, 16)}; "
+            "no mask leaves a site. A site cannot add a label, so the founder names those of all "
+            "sites with `study new --set mask_labels=1,2`"
+        )
     if members._gathers_classes:
         so_far = names_text(config.classes or [*filter(None, plan.own_classes)], 100) or "none"
         yield (

@@ -18,7 +18,7 @@ from torch.utils.data import DataLoader, Dataset, IterableDataset
 from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES, load
 from p2pgan.data.examples import NAMES, Examples, examples_of, read_examples
 from p2pgan.data.images import _levels, arrays
-from p2pgan.data.images.arrays import IMAGES, LABELS, scaled_part
+from p2pgan.data.images.arrays import IMAGES, LABELS, MASKS, scaled_part
 from p2pgan.data.images.decode import OVERSHOOT
 from p2pgan.data.images.fitting import DARK
 from p2pgan.data.memory import MemoryImages, Site, hold, place_of
@@ -39,6 +39,7 @@ class Stack(NamedTuple):
     labels: npt.NDArray[Any] | None = None
     classes: tuple[str, ...] = ()
     """Names by label, if a data set has them."""
+    masks: npt.NDArray[Any] | None = None
 
 
 def stack_of(value: object, at: str) -> Stack:
@@ -85,7 +86,7 @@ def _of_dataset(dataset: Any, at: str) -> Stack:
     if not isinstance(dataset, IterableDataset):
         items = (dataset[place] for place in range(len(dataset)))
     images: list[npt.NDArray[Any]] = []
-    labels = []
+    labels, masks = [], []
     for place, item in enumerate(items):
         image, *label = (_array(part).copy() for part in _parts(item, at))
         if images and (image.shape, image.dtype) != (images[0].shape, images[0].dtype):
@@ -97,6 +98,7 @@ def _of_dataset(dataset: Any, at: str) -> Stack:
             )
         images.append(image)
         labels += label
+        masks += _mask_of(item)
     if not images:
         raise DataError(message="the data set is empty", at=at)
     if not isinstance(dataset, IterableDataset):
@@ -105,9 +107,20 @@ def _of_dataset(dataset: Any, at: str) -> Stack:
             np.array_equal(*pair, equal_nan=True) for pair in zip(again, images, strict=False)
         ):
             warn(f"the random transforms of {at} are drawn once; a `p2pgan.Task` redraws them")
-    if not labels:
-        return Stack(np.stack(images))
-    return Stack(np.stack(images), np.stack(labels), class_names(dataset))
+    are_masks = len(masks) == len(images) and len({mask.shape for mask in masks}) == 1
+    stack = Stack(np.stack(images), masks=np.stack(masks) if are_masks else None)
+    return (
+        stack._replace(labels=np.stack(labels), classes=class_names(dataset)) if labels else stack
+    )
+
+
+def _mask_of(item: Any) -> list[npt.NDArray[Any]]:
+    """Returns the mask that an item has beside its image and label, if it has one."""
+    others = item[2:3] if isinstance(item, tuple | list) else []
+    if isinstance(item, Mapping):
+        others = [item[key] for key in MASKS if key in item][:1]
+    pictures = (one for one in others if hasattr(one, "getbands") or getattr(one, "ndim", 0) > 1)
+    return [_array(one).copy() for one in pictures]
 
 
 def _parts(item: Any, at: str) -> list[Any]:
@@ -157,7 +170,7 @@ def _examples(value: object, node: str) -> Examples | None:
         with blamed("four arrays: `x, y, x_test, y_test`", at):
             parts = [*map(_array, value)]
     else:
-        inputs, targets, _ = stack_of(value, at)
+        inputs, targets, *_ = stack_of(value, at)
         parts = [inputs] if targets is None else [inputs, targets]
     return examples_of(dict(zip(NAMES[1], parts, strict=False)), at)
 
@@ -243,7 +256,14 @@ def _held(given: Mapping[str, Any], is_exact: bool) -> MemoryImages:
 def _stack(value: object, node: str) -> Stack:
     """Returns one node's images in the layout `[M, C, H, W]`."""
     at = place_of(node)
-    stack = stack_of(value, at)
+    if isinstance(value, tuple) and len(value) == 3:
+        with blamed("`(images, labels, masks)`", at):
+            stack = stack_of(value[:2], at)._replace(masks=_array(value[2]))
+    else:
+        stack = stack_of(value, at)
+    # Masks and labels may come in either order, since only masks have rows and columns.
+    if stack.labels is not None and stack.labels.ndim > 2:
+        stack = stack._replace(labels=stack.masks, masks=stack.labels)
     shape = stack.images.shape
     is_single = len(shape) == 3 and bool({shape[0], shape[2]} & {*arrays.CHANNELS})
     if is_single or (node and len(shape) < 3):
@@ -301,6 +321,7 @@ def _range(images: npt.NDArray[Any], ends: tuple[float, float], at: str) -> tupl
 def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
     # The user may change that array later.
     part = scaled_part(stack.images.copy(), ends, at)
+    part = replace(part, masks=None if stack.masks is None else stack.masks.copy())
     pixels = part.images
     _warn_of_dark(int(pixels.max()), at)
     if stack.labels is None:

@@ -250,15 +250,19 @@ class SiteSettings(TypedDict, total=False):
     patient_column: str | None
     """The column of `site.labels` that holds the patient. `None`: one with a common name, such as
     `patient_id`."""
-    fit: Literal["crop", "pad", "stretch"]
+    fit: Literal["crop", "pad", "stretch", "auto"]
     """What becomes of an image of other proportions than `site.aspect`: `crop` keeps its center,
-    `pad` adds black borders, and `stretch` distorts it. A new run takes `pad`."""
+    `pad` adds black borders, and `stretch` distorts it. `auto`, which a new run takes, pads an
+    image whose edges are black already, and stretches any other."""
     aspect: str | None
     """The proportions of samples as `WIDTH:HEIGHT`, such as `4:3`. A new run takes those of the
     median image, or `1:1` with `site.fit=crop`. `None`: those of the model."""
     keep_masks: bool
     """Also train on files that seem to be segmentation masks, by their content and by their names
     or the images that they are paired with."""
+    missing_masks: Literal["refuse", "skip", "empty"]
+    """What a run with `masks` does about an image that has no mask. `refuse`: it stops. `skip`: it
+    leaves the image out. `empty`: it takes the image to show no label."""
     skip: list[str] | tuple[str, ...]
     """Files and folders to leave out, such as `previews` or `*_edges.png`. A pattern with a `/` is
     a path from the top of the folder, and any other matches a name at any depth."""

@@ -465,6 +465,10 @@ class Confirm(_Message, frozen=True, kw_only=True, tag="confirm"):
 
 _ClassName = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_CHARS)]
 _Units = Annotated[str, msgspec.Meta(max_length=48)]
+_MaskMark = Annotated[str, msgspec.Meta(pattern=r"\A[ -~]{1,20}\Z")]
+
+MAX_MASK_MARKS: Final = 56
+"""More marks than any masks with 16 labels have."""
 
 
 class SiteImages(msgspec.Struct, frozen=True, array_like=True):
@@ -498,6 +502,10 @@ class Findings(msgspec.Struct, frozen=True, kw_only=True):
     """Whether some node has chosen its settings from these findings."""
     units: Annotated[tuple[_Units, ...], msgspec.Meta(max_length=2)] = ()
     """The sites' `site.units`, with "" for none. Two values show that they differ."""
+    masks: Annotated[tuple[_MaskMark, ...], msgspec.Meta(max_length=MAX_MASK_MARKS)] | UnsetType = (
+        UNSET
+    )
+    """What the sites' masks hold, in the notation of `data.images._mask_agreement`."""
 
 
 class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):

@@ -2,10 +2,11 @@
 
 A smaller class is left out of that site's shard, whatever the model is. A site that pools such
 classes keeps them, and its training step waits until all sites together have enough patients.
+The same holds for the images that show a label of the masks, since no label may be erased.
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,7 +20,8 @@ from p2pgan.data._small_classes import (
     Census,
     at_site,
     classes_text,
-    patients_by_class,
+    label_name,
+    labels_shown,
     patients_text,
 )
 from p2pgan.data.datasets import OWN, Dataset
@@ -66,37 +68,66 @@ def protected(
         _warn_of_sketches(config, sites, say)
         return dict(shards)
     census = census_of(config, sites, names)
-    if any(census.having("pooled", "left out").values()):
+    if any(
+        any(one.having("pooled", "left out").values()) for one in (census, census.labels) if one
+    ):
         for line in census.table():
             say(line)
     check_sites(census, sites)
     for line in warnings_of(census):
         say(line)
-    left_out = census.having("left out")
-    named = np.array([*names] or [str(label) for label in range(data.classes)])
-    return {
-        site: own[~np.isin(named[data.labels[own]], left_out[site])] if left_out[site] else own
-        for site, own in shards.items()
-    }
+    return dict(census.kept)
 
 
 def census_of(config: RunConfig, sites: Shards, names: Sequence[str]) -> Census:
-    """Counts the patients of the groups that the run's model tells apart."""
+    """Counts the patients of the groups that the run's model tells apart.
 
-    def counted(data: Dataset, shard: Indices) -> dict[str, int]:
-        if not config.uses_labels:
-            return {ALL_IMAGES: _patients(data, shard)}
-        counts = patients_by_class(data, shard)
-        return {names[label] if names else str(label): count for label, count in counts.items()}
-
+    Leaving out one group's images may make another too small, so it counts until nothing changes.
+    A group that is left out keeps the count that was too small.
+    """
     has_ids = any(data.patients is not None for data, _ in sites.values())
-    return Census(
-        patients={site: counted(*own) for site, own in sites.items()},
+    blank = Census(
+        patients={},
         least=patient_limit(config),
         pools=config.site._pools,
         is_complete=config.dataset != OWN and config.data is None,
         noun="patient" if has_ids else "training image",
     )
+    groups = [
+        {site: _by_class(config, *own, names) for site, own in sites.items()},
+        {site: _by_label(config, *own) for site, own in sites.items()},
+    ]
+    counts = [{site: dict[str, int]() for site in sites} for _ in groups]
+    classes, labels = (replace(blank, patients=own) for own in counts)
+    kept, gone = {site: shard for site, (_, shard) in sites.items()}, set[tuple[int, str, str]]()
+    every = [(kind, site, name) for kind in (0, 1) for site in sites for name in groups[kind][site]]
+    while True:
+        for kind, site, name in (group for group in every if group not in gone):
+            left = np.intersect1d(groups[kind][site][name], kept[site])
+            counts[kind][site][name] = _patients(sites[site][0], left)
+        small = {one for one in every if (classes, labels)[one[0]].fate(*one[1:]) == "left out"}
+        if small <= gone:
+            return replace(classes, labels=labels if config.mask_labels else None, kept=kept)
+        for kind, site, name in small - gone:
+            kept[site] = kept[site][~np.isin(kept[site], groups[kind][site][name])]
+        gone |= small
+
+
+def _by_class(
+    config: RunConfig, data: Dataset, shard: Indices, names: Sequence[str]
+) -> dict[str, Indices]:
+    if not config.uses_labels:
+        return {ALL_IMAGES: shard}
+    labels = data.labels[shard]
+    return {names[k] if names else str(k): shard[labels == k] for k in np.unique(labels).tolist()}
+
+
+def _by_label(config: RunConfig, data: Dataset, shard: Indices) -> dict[str, Indices]:
+    if data.masks is None:
+        return {}
+    shown = labels_shown(data.masks[shard])
+    groups = {label_name(one): shard[shown[:, k]] for k, one in enumerate(config.mask_labels, 1)}
+    return {name: images for name, images in groups.items() if len(images)}
 
 
 def check_applicable(config: RunConfig) -> None:
@@ -126,6 +157,15 @@ def check_sites(census: Census, sites: Shards) -> None:
             hint=f"add images, or use `--set {_KEY}={max(1, count)}` if they are not private"
             f"{ids}; or else {others}",
         )
+    if census.labels and (small := _small_labels(census.labels)[site]):
+        left = f"without the images that show {names_text(small)}, which has fewer than {enough}"
+        has_classes = ALL_IMAGES not in census.patients[site]
+        if not has_classes or len(census.classes) - len(census.lacking()) > 1:
+            raise DataError(
+                message=f"too few images are left{at_site(site)} {left}",
+                at=_KEY,
+                hint=f"add images, or lower the setting if they are not private; or else {others}",
+            )
     costs_others = len(census.classes) - len(census.lacking()) > 1
     raise (DataError if costs_others else NoLargeClassError)(
         message=f"every class{at_site(site)} has fewer than {enough}, so that the generator could "
@@ -136,11 +176,24 @@ def check_sites(census: Census, sites: Shards) -> None:
     )
 
 
+def _small_labels(labels: Census) -> dict[str, list[str]]:
+    """Returns each site's labels that have cost it images."""
+    left_out = labels.having("left out").items()
+    return {site: [name for name in own if labels.patients[site][name]] for site, own in left_out}
+
+
 def warnings_of(census: Census) -> list[str]:
-    """Returns a line on the classes that are left out, and one on those that are pooled."""
+    """Returns lines on the classes and labels that are left out, and on those that are pooled."""
+    lines = _warnings(census, _left_out_text)
+    if census.labels is not None:
+        lines += _warnings(census.labels, _left_out_labels_text)
+    return [*dict.fromkeys(lines)]
+
+
+def _warnings(census: Census, left_out_text: Callable[[str, str], str]) -> list[str]:
     lines, fewer = [], f"fewer than {count_text(census.least, census.noun)}"
     if listed := classes_text(census.having("left out")):
-        line = _left_out_text(fewer, listed)
+        line = left_out_text(fewer, listed)
         if census.is_complete and (lacking := census.lacking()):
             line += f"; the generator will lack {names_text(lacking, 20)}"
         lines.append(line)
@@ -234,6 +287,8 @@ def _of_first_classes(data: Dataset, count: int) -> Dataset:
         test_images=data.test_images[tests],
         test_labels=data.test_labels[tests],
         test_patients=None if data.test_patients is None else data.test_patients[tests],
+        masks=None if data.masks is None else data.masks[kept],
+        test_masks=None if data.test_masks is None else data.test_masks[tests],
         classes=count,
     )
 
@@ -242,6 +297,13 @@ def _left_out_text(fewer: str, listed: str) -> str:
     return (
         f"warning: classes with {fewer} at a site are left out of its training, because the "
         f"generator could give them away (`{_KEY}`): {listed}"
+    )
+
+
+def _left_out_labels_text(fewer: str, listed: str) -> str:
+    return (
+        f"warning: images whose masks show a label with {fewer} at a site are left out of its "
+        f"training, because the generator could give them away (`{_KEY}`): {listed}"
     )
 
 

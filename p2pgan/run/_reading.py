@@ -19,6 +19,7 @@ from p2pgan.config.values import check
 from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import is_single, task_of
+from p2pgan.run._mask_settings import wants_masks
 from p2pgan.user_code import is_own
 
 Say = Callable[[str], None]
@@ -106,6 +107,9 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         aspect=site.aspect,
         units=site.units,
         is_thorough=config.revision > 7,
+        masks=wants_masks(config),
+        mask_labels=config.mask_labels,
+        missing_masks=site.missing_masks,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
@@ -188,7 +192,8 @@ def common_reading(config: RunConfig) -> dict[str, Any]:
 def reading_terms(config: RunConfig) -> list[str]:
     """Describes the settings of `common_reading` for a site that is asked to accept them."""
     site, plan = config.site, plan_of(config.site.plan or "")
-    fitted = {"crop": "cropped", "pad": "padded", "stretch": "stretched"}[site.fit]
+    fitted = {"crop": "cropped", "pad": "padded", "stretch": "stretched"}.get(site.fit)
+    fitted = fitted or "stretched, or padded if their edges are black,"
     form = "a square" if ratio_of(site.aspect) == 1 else f"the proportions {site.aspect}"
     parts = [f"{fitted} to {form}"]
     if window := window_of(site.window):

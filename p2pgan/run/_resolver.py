@@ -12,22 +12,31 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pgan import optional
-from p2pgan.config._model_kind import model_kind
+from p2pgan.config._model_kind import TRAITS, model_kind
 from p2pgan.config._sample_form import SQUARE
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import RUN_TABLE, flat, read_tables, value_of
 from p2pgan.data.datasets import FOLDER, OWN, SITES, kind_of
+from p2pgan.data.images._mask_agreement import agreed_labels
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.gan.models import BUILT_IN, is_single, model
+from p2pgan.gan.models import BUILT_IN, fitting_site_model, is_single, model
 from p2pgan.gan.scoring import dino, resnet
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
+from p2pgan.run._mask_settings import check_masks, check_possible, wants_masks, with_masks
 from p2pgan.run._min_patients import NoLargeClassError, small_sites
 from p2pgan.run._reading import can_stretch, patient_limit
-from p2pgan.run._situation import SMALL_SIDE, Situation, check_folders, has_own_images, surveys_of
+from p2pgan.run._situation import (
+    SMALL_SIDE,
+    Situation,
+    check_folders,
+    has_own_images,
+    mask_marks_of,
+    surveys_of,
+)
 from p2pgan.run.components import Clock
 from p2pgan.run.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
 from p2pgan.run.prepare import check_images, prepare_all
@@ -172,11 +181,18 @@ def best_settings(
 def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     resolved = Resolved(replace(run, given=_settled_keys(run.config, run.given)))
     resolved.take(_of_start(run), "the checkpoint of `--from` has it")
+    if has_masks := wants_masks(resolved.config):
+        _check_masks_wanted(resolved)
     if run.config.defaults == "plain":
         _keep_limit(resolved)
         return resolved
     if not run.sites and run.config.virtual.train == "networks":
-        resolved.run = replace(resolved.run, sites=surveys_of(run.config, run.data_dir))
+        resolved.run = replace(
+            resolved.run,
+            sites=surveys_of(with_settings(run.config, {"masks": has_masks}), run.data_dir),
+        )
+    if has_masks:
+        _take_masks(resolved, fetch)
     if run.small and (plan := run.plan_of_large_sites()):
         resolved.take({"site.plan": plan}, "small sites follow the others")
     is_settled = run.config.classes or not resolved.open({"train.conditional": True})
@@ -220,11 +236,60 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     return resolved
 
 
+def _check_masks_wanted(resolved: Resolved) -> None:
+    """Raises `ConfigError` if a run that asks for masks cannot have them, or turns them off."""
+    run, config = resolved.run, resolved.config
+    check_possible(config)
+    if "masks" in run.given and not config.masks:
+        message = "`masks` is off, but `mask_labels`, the model or `--from` asks for masks"
+        raise ConfigError(message=message, at="masks", hint="leave out one of them")
+    about = about_of(Path(config.start_from).expanduser()) if config.start_from else None
+    if about and not model_kind(about.model).mask_labels:
+        message = f"cannot generate masks: the checkpoint's model, `{about.model}`, makes none"
+        raise ConfigError(message=message, at="--masks, --from", hint="leave out one of the two")
+
+
+def _take_masks(resolved: Resolved, fetch: Fetch | None) -> None:
+    """Takes the labels of all sites' masks, and their model, which has no fallback."""
+    run = resolved.run
+    resolved.take({"masks": True}, "the labels or the model ask for masks")
+    marks = {mark for site in run.sites for mark in site.mask_marks}
+    if not (marks or run.has_met):
+        marks = mask_marks_of(resolved.config, run.data_dir)
+    if not (labels := [*run.config.mask_labels] or agreed_labels(marks)):
+        why = "all masks are empty" if run.sites else "this node knows no site's masks"
+        if run.has_met:
+            why = "the nodes have told no usable values, or their run has begun without masks"
+        raise ConfigError(
+            message=f"cannot tell the labels of the masks, as {why}",
+            at="mask_labels",
+            hint="list the values of all sites' masks, as in `--set mask_labels=1,2`",
+        )
+    resolved.take({"mask_labels": labels}, "the values in the sites' masks")
+    if not (name := run.config.model):
+        if not run.sites:
+            message = "cannot choose a model for masks, as this node knows no site's images"
+            hint = "name the model that the other nodes have, such as `joint-64`"
+            raise ConfigError(message=message, at="model", hint=hint)
+        least = (1, *[TRAITS["joint"].side_min] * 2)
+        shapes = [least, *(site.shape for site in run.sites)]
+        name = model_kind(fitting_site_model(shapes, run.config.size)).in_family("joint").name
+    config = with_masks(with_settings(resolved.config, {"model": name, "mask_labels": labels}))
+    check_masks(config)
+    _fetch_weights({"model": config.model}, fetch)
+    if config.model != run.config.model:  # a named model gets the labels too
+        resolved.run = replace(resolved.run, config=config)
+        resolved.values["model"] = config.model
+        resolved.reasons["model"] = "it makes masks with these labels"
+
+
 def _take_form(resolved: Resolved, *, is_unaware: bool) -> None:
     """Takes the settings by which images stay whole, and samples get their form."""
     config, sites = resolved.config, resolved.run.sites
     if config.site.fit == "crop":
-        resolved.take({"site.fit": "pad"}, "nothing is cropped away")
+        # A network that makes no images cannot show the borders.
+        fit = "auto" if config.revision > 7 and not is_single(config.model) else "pad"
+        resolved.take({"site.fit": fit}, "nothing is cropped away")
     are_alike = not is_unaware or config.site.window != "auto" or config.site.plan
     if (
         sites
@@ -250,7 +315,7 @@ def _note_swaps(resolved: Resolved) -> None:
     """Notes that `gossip-swap` has cost the run the default model, whose row comes too late."""
     if "model" in resolved.values and resolved.run.traits >= {*JOINT_ROW.when, "gossip-swap"}:
         why = "the default model cannot swap its discriminators (`algorithm=gossip-swap`)"
-        if not resolved.config.start_from:
+        if not (resolved.config.start_from or resolved.config.masks):
             resolved.obstacles.setdefault("model", why)
 
 
@@ -494,7 +559,7 @@ def _of_start(run: Situation) -> dict[str, Any]:
     config = run.config
     path = Path(config.start_from or "").expanduser()
     about = about_of(path) if config.start_from else None
-    if about is None or config.model not in (None, about.model):
+    if about is None or config.model not in (None, about.model, about.model.partition("-masks")[0]):
         return {}
     if about.model not in BUILT_IN and not model_kind(about.model).is_site_model:
         return {}
@@ -505,6 +570,8 @@ def _of_start(run: Situation) -> dict[str, Any]:
         stored = flat(read_tables(run_toml))
         plain = {"classes": [], "train.conditional": False, "train.projection": False}
         values |= {key: stored.get(key, value) for key, value in plain.items()}
+        if pair.kind.mask_labels and "mask_labels" in stored:
+            values |= {"masks": True, "mask_labels": stored["mask_labels"]}
         if run.is_unaware and "site.aspect" in stored:
             values["site.aspect"] = stored["site.aspect"]
         withdrawn.update(stored.get("withdrawn_slots", ()))

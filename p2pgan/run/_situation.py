@@ -307,6 +307,12 @@ def surveys_of(config: RunConfig, data_dir: Path) -> list[Survey]:
         return sources.survey_sites(_places(config, data_dir))
 
 
+def mask_marks_of(config: RunConfig, data_dir: Path) -> set[str]:
+    """Returns what all the user's masks hold, or raises the `DataError` that a survey hides."""
+    with reading_rules(config):
+        return {mark for place in _places(config, data_dir) for mark in sources.mask_marks(place)}
+
+
 def check_folders(config: RunConfig, surveys: Sequence[Survey], data_dir: Path) -> None:
     """Raises `DataError` if the classes in `surveys` are folders that may as well be patients."""
     if config.revision > 6 and any(may_be_patients(one.labels) for one in surveys):

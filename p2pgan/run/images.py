@@ -250,6 +250,9 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
         whole = replace(
             whole, patients=np.concatenate(each), test_patients=np.concatenate(tested), unit=unit
         )
+    if data[0].masks is not None:
+        masks, test_masks = (_stacked([getattr(d, part) for d in data]) for part in _MASKS)
+        whole = replace(whole, masks=masks, test_masks=test_masks)
     if data[0].targets is not None:
         targets = np.concatenate([d.training_targets for d in data])
         held_out = np.concatenate([d.held_out_targets for d in data])
@@ -279,6 +282,7 @@ def _stacked(parts: list[np.ndarray]) -> np.ndarray:
 
 
 _TRAINING = ("images", "labels")
+_MASKS = ("masks", "test_masks")
 _TESTS = ("test_images", "test_labels")
 
 

@@ -28,6 +28,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run import compatibility
 from p2pgan.run._guarantee import check_unit
+from p2pgan.run._mask_settings import check_masks, with_masks
 from p2pgan.run._reading import asks_for_limit, can_stretch, patient_limit
 from p2pgan.run.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.run.compatibility import refuse
@@ -89,6 +90,7 @@ def prepare(
     chosen = algorithm(config.algorithm)
     loss(config.train.loss)
     config = with_model(config)
+    check_masks(config)
     pair = model(config.model or "")
     side = pair.image_shape[-1]
     check(config.size in (None, side), "size", f"{side}, the image size of the model", config.size)
@@ -250,7 +252,7 @@ def with_model(config: RunConfig) -> RunConfig:
     Raises:
         ConfigError: if the model is unknown, or a user's model does not fit the images in memory.
     """
-    given = held_images(config)
+    config, given = with_masks(config), held_images(config)
     kind = OWN if config.data is not None else kind_of(config.dataset)
     pair = model(
         config.model or (USUAL_MODEL[kind] if given is None else fitting_model(given.shapes))

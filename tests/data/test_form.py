@@ -83,13 +83,14 @@ def test_proportions_are_those_in_which_images_are_shown(tmp_path, rng, way):
 @pytest.mark.parametrize(
     ("given", "fit", "aspect"),
     [
-        ({}, "pad", "2:1"),
+        ({}, "auto", "2:1"),
+        ({"revision": 7}, "pad", "2:1"),
         ({"site.fit": "crop"}, "crop", "1:1"),
         ({"site.fit": "crop", "site.aspect": "3:4"}, "crop", "3:4"),
         ({"revision": 6}, "crop", None),
         ({"model": "classifier-digits"}, "pad", None),
-        ({"privacy.epsilon": 1.0}, "pad", "2:1"),
-        ({"privacy.epsilon": 1.0, "size": 8}, "pad", "1:1"),
+        ({"privacy.epsilon": 1.0}, "auto", "2:1"),
+        ({"privacy.epsilon": 1.0, "size": 8}, "auto", "1:1"),
     ],
 )
 def test_settings_decide_before_the_images(tmp_path, rng, given, fit, aspect):

@@ -30,9 +30,9 @@ class Daemons:
         self.words = {}
 
     @contextmanager
-    def held(self, meeting, transport, read, wait_s, units):
+    def held(self, meeting, transport, read, wait_s, units, masks):
         own = Meeting(self.node, PLACES, READING, ())
-        own.tell(*read(), (units,))
+        own.tell(*read(), (units,), masks)
         (call,) = own.handle(ev.LinkUp(peer="other"))
         self.words[self.node] = ev.Received(route=b"other", message=call.message)
         for word in self.words.values():

@@ -29,6 +29,9 @@ class DicomFrame:
     """The measure of its gray levels, if `values` were reduced to 8 bits by a window."""
     plane: str = ""
     """The plane in which its volume has thick slices, `any` if it has none, or else empty."""
+    region: tuple[slice, ...] = ()
+    sides: tuple[int, ...] = ()
+    """The part of the stored frame that `values` are, and that frame's height and width."""
 
 
 def leveled_frame(

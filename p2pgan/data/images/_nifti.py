@@ -1,7 +1,8 @@
 """Cuts NIfTI volumes into slices, oriented as a radiological viewer shows them."""
 
 import gzip
-from collections.abc import Callable, Iterator
+import io
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from importlib.util import find_spec
 from typing import Any, Final
@@ -84,13 +85,45 @@ def slices(content: bytes) -> Iterator[DicomFrame]:
         yield replace(frame, aspect=down / across, notes=frame.notes + blank, plane=scanned)
 
 
+def label_volume(content: bytes, image: bytes | None = None) -> np.ndarray:
+    """Returns the voxels of a mask, along the axes that the slices of its `image` are cut from.
+
+    A mask that was saved without an orientation has that of its image.
+    """
+    volume, _, notes = _opened(content, image)
+    if notes:
+        raise UnreadableError(
+            "a mask of several volumes", "merge them, with a value for each label"
+        )
+    return volume
+
+
+def label_slices(content: bytes, image: bytes, notes: Collection[str]) -> np.ndarray:
+    """Cuts a mask as `slices` has cut its `image`, whose slices have these `notes`."""
+    volume = label_volume(content, image)
+    axes = [axis for axis, plane in enumerate(PLANES) if plane in notes]
+    axes += [axis for axis in (2, 1, 0) if volume.shape[axis] == 1]
+    return np.moveaxis(volume, (*axes, 2)[0], 0).swapaxes(1, 2)[:, ::-1, ::-1]
+
+
+def _affine_of(content: bytes) -> np.ndarray:
+    """Returns the affine of a file without reading its voxels."""
+    from nibabel import nifti1, nifti2
+
+    head = gzip.open(io.BytesIO(content)).read(540) if content[0] == 0x1F else content[:540]  # noqa: SIM115
+    kind: Any = nifti2.Nifti2Header if head[4:7] == b"n+2" else nifti1.Nifti1Header
+    return np.asarray(kind(head[: kind.sizeof_hdr]).get_best_affine())
+
+
 def _is_label_map(volume: np.ndarray) -> bool:
     return bool((volume == np.rint(volume)).all()) and _has_labels(volume[:, :, ::4])
 
 
-def _opened(content: bytes) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
+def _opened(
+    content: bytes, like: bytes | None = None
+) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
     try:
-        return _volume(gzip.decompress(content) if content[0] == 0x1F else content)
+        return _volume(gzip.decompress(content) if content[0] == 0x1F else content, like)
     except (MemoryError, UnreadableError):
         raise
     except Exception:  # noqa: BLE001 - nibabel raises many kinds for damaged files
@@ -115,10 +148,11 @@ def _earlier_slices(
             yield DicomFrame(shown, aspect=down / across, notes=notes)
 
 
-def _volume(content: bytes) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
+def _volume(content: bytes, like: bytes | None) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
     """Returns the first 3D volume of a NIfTI file, its voxel sizes, and notes for the user.
 
-    The volume's axes are reordered to point right, anterior and superior (RAS).
+    The volume's axes are reordered to point right, anterior and superior (RAS). If it declares
+    no orientation, it takes that of the file `like`.
     """
     from nibabel import nifti1, nifti2, orientations
 
@@ -130,7 +164,11 @@ def _volume(content: bytes) -> tuple[np.ndarray, list[float], tuple[str, ...]]:
     first = (*[slice(None)] * 3, *[0] * 4)[: image.ndim]
     values = np.atleast_3d(image.dataobj[first]).astype(np.float32)
     values[~np.isfinite(values)] = 0
-    turn = orientations.io_orientation(image.affine)  # type: ignore[no-untyped-call]
+    has_codes = image.header["sform_code"] or image.header["qform_code"]
+    # Writers that are given no geometry store the identity, in their own or in ITK's axes.
+    is_bare = not has_codes or np.array_equal(np.abs(image.affine), np.eye(4))
+    affine = _affine_of(like) if like and is_bare else image.affine
+    turn = orientations.io_orientation(affine)  # type: ignore[no-untyped-call]
     sizes = np.linalg.norm(image.affine[:3, :3], axis=0)[np.argsort(turn[:, 0])]
     turned = orientations.apply_orientation(values, turn)  # type: ignore[no-untyped-call]
     return turned, sizes.tolist(), notes

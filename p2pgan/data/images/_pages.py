@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Any, Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -37,6 +37,9 @@ _CROP_KEEPS: Final = 0.74
 _STRETCH_KEEPS: Final = 0.95
 """An image that would fill this share is stretched, as thin borders would be the greater flaw."""
 
+_BLACK_MEAN, _BLACK_MAX = 2, 16
+"""An edge that is no brighter on average, and in any pixel, shows no seam beside black borders."""
+
 _PHOTOMETRIC, _WHITE_IS_ZERO = 262, 0
 """TIFF's photometric tag, and its value for negatives."""
 
@@ -51,6 +54,26 @@ _DEEP_STARTS: Final = (b"\x89P", b"P6", b"II", b"MM")
 """The first bytes of PNG, PPM and TIFF files, which may have color of 16 bits."""
 
 _FILTER: Final = Image.Resampling.LANCZOS
+
+
+class Placement(NamedTuple):
+    """How an image was fitted to the model's shape."""
+
+    kept: tuple[float, float] = (1, 1)
+    """The shares of its width and height that cropping has left in the middle."""
+    inner: tuple[int, int, int, int] | None = None
+    """The left, top, width and height of the place that it has between borders."""
+
+
+class Geometry(NamedTuple):
+    """The way from a file's pixels to those of a page, which its mask must follow."""
+
+    sides: tuple[int, ...] = ()
+    """The height and width of the upright image."""
+    placement: Placement = Placement()
+    orientation: int = 1
+    region: tuple[slice, ...] = ()
+    """The part that a scan was cropped to first."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -68,6 +91,7 @@ class Page:
     """The keys of the notes that the user gets about this image."""
     patient: str = ""
     """The digest of the patient's id, or `file` plus the volume's digest, or empty."""
+    geometry: Geometry = Geometry()  # noqa: RUF009 - immutable
 
 
 def scans_of(path: Path, file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
@@ -107,9 +131,9 @@ def byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 1
     image = image.convert(MODES[channels])
     if len(image.getcolors(4) or ()) > 1:
         notes += ("mask",)
-    resized, lost = resized_image(image, (width, height), aspect, 0)
+    resized, lost, placement = resized_image(image, (width, height), aspect, 0)
     pixels = resized.reshape(height, width, channels).transpose(2, 0, 1)
-    return Page(pixels, notes=notes + lost)
+    return Page(pixels, notes=notes + lost, geometry=Geometry(image.size[::-1], placement))
 
 
 def _is_transparency(pixels_HW4: ImagesU8) -> bool:
@@ -125,7 +149,7 @@ def _is_transparency(pixels_HW4: ImagesU8) -> bool:
 
 def resized_image(
     image: Image.Image, size: tuple[int, int], aspect: float, black: int
-) -> tuple[npt.NDArray[Any], tuple[str, ...]]:
+) -> tuple[npt.NDArray[Any], tuple[str, ...], Placement]:
     """Fits an image to the run's proportions and squeezes it to `size`; also returns notes.
 
     The image is first stretched if `aspect`, a pixel's height over its width, is not 1. `black` is
@@ -142,17 +166,30 @@ def resized_image(
     if rules.fit == "crop":
         height, width = sample_size(size[::-1], rules.aspect)
         cropped = ImageOps.fit(image, (width, height), _FILTER).resize(size, _FILTER)
-        return np.asarray(cropped), notes + (("cropped",) if share < _CROP_KEEPS else ())
+        wider = image.width * height / (image.height * width)
+        notes += ("cropped",) if share < _CROP_KEEPS else ()
+        return np.asarray(cropped), notes, Placement(kept=(min(1, 1 / wider), min(1, wider)))
     if rules.fit == "stretch" or (rules.keeps_form and share >= _STRETCH_KEEPS):
-        return np.asarray(image.resize(size, _FILTER)), notes
-    if rules.keeps_form:
-        notes += ("much padded" if share < _CROP_KEEPS else "padded",)
+        return np.asarray(image.resize(size, _FILTER)), notes, Placement()
     inner = max(1, round(size[0] * min(1, ratio))), max(1, round(size[1] / max(1, ratio)))
+    shrunk = image.resize(inner, _FILTER)
+    if rules.fit == "auto" and not _has_black_edges(shrunk, is_wide=ratio > 1):
+        notes += ("much distorted" if share < _CROP_KEEPS else "distorted",)
+        return np.asarray(image.resize(size, _FILTER)), notes, Placement()
+    if rules.fit == "auto":
+        notes += ("extended",)
+    elif rules.keeps_form:
+        notes += ("much padded" if share < _CROP_KEEPS else "padded",)
+    corner = (size[0] - inner[0]) // 2, (size[1] - inner[1]) // 2
     padded = Image.new(image.mode, size, black)
-    padded.paste(
-        image.resize(inner, _FILTER), ((size[0] - inner[0]) // 2, (size[1] - inner[1]) // 2)
-    )
-    return np.asarray(padded), notes
+    padded.paste(shrunk, corner)
+    return np.asarray(padded), notes, Placement(inner=(*corner, *inner))
+
+
+def _has_black_edges(image: Image.Image, *, is_wide: bool) -> bool:
+    """Returns whether the two edges that borders would touch are black."""
+    edges = np.asarray(image).take([0, -1], axis=0 if is_wide else 1)
+    return bool(edges.mean() <= _BLACK_MEAN and edges.max() <= _BLACK_MAX)
 
 
 def is_oblong(aspect: float) -> bool:
@@ -160,11 +197,17 @@ def is_oblong(aspect: float) -> bool:
     return 0.05 <= aspect <= 20 and abs(aspect - 1) > 0.01
 
 
+def orientation_of(frame: Image.Image) -> int:
+    """Returns an image's orientation tag, which is 1 if it is stored upright."""
+    with suppress(*UNREADABLE):
+        if (orientation := frame.getexif().get(_ORIENTATION)) in range(2, 9):
+            return int(orientation or 1)
+    return 1
+
+
 def is_turned(frame: Image.Image) -> bool:
     """Returns whether an image's orientation tag swaps its width and height."""
-    with suppress(*UNREADABLE):
-        return frame.getexif().get(_ORIENTATION) in (5, 6, 7, 8)
-    return False
+    return orientation_of(frame) >= 5
 
 
 def pixel_aspect(frame: Image.Image) -> float:

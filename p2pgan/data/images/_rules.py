@@ -75,6 +75,11 @@ class Rules(NamedTuple):
     is_thorough: bool = False
     """Whether copies, deep color, narrow ranges, sequences and maps of instances are recognized,
     as from revision 8 on."""
+    masks: bool = False
+    """Whether each image is read with its mask."""
+    mask_labels: tuple[str, ...] = ()
+    """The run's labels; empty: each site has its own."""
+    missing_masks: str = "refuse"
 
     @property
     def is_planned(self) -> bool:

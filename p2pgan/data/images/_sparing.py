@@ -15,15 +15,27 @@ from p2pgan.data.types import Say
 _SITE: Final = None
 """Stands for all of a site's images, where otherwise a class is named."""
 
+_Group = str | int | None
+"""A class, the number of a label in masks, or the site."""
+
 
 class Split:
     """Test images that were chosen by content, and the patients that they leave for training."""
 
     def __init__(
-        self, labels: Sequence[str], patients: Sequence[str], digests: Sequence[bytes]
+        self,
+        labels: Sequence[str],
+        patients: Sequence[str],
+        digests: Sequence[bytes],
+        shown: Sequence[Iterable[int]] = (),
     ) -> None:
-        """Takes each image's class, its patient or "", and a digest that its duplicates share."""
-        self._labels, self._digests = labels, digests
+        """Takes each image's class, its patient or "", and a digest that its duplicates share.
+
+        `shown` has the labels in each image's mask, which are spared as classes are.
+        """
+        both = zip(labels, shown or [()] * len(labels), strict=True)
+        self._labels: list[tuple[_Group, ...]] = [(_SITE, label, *own) for label, own in both]
+        self._digests = digests
         self._patients = [name or place for place, name in enumerate(patients)]
         self._twins = _places_by(digests)
         pairs = zip(patients, digests, strict=True)
@@ -31,7 +43,7 @@ class Split:
         order = sorted(groups, key=lambda name: hashlib.sha256(name).digest())
         self._groups = [groups[name] for name in order]
         self._is_test = np.ones(len(labels), bool)
-        self._trained = defaultdict[str | None, Counter[str | int]](Counter)
+        self._trained = defaultdict[_Group, Counter[str | int]](Counter)
         """The training images of each patient, by class."""
         self._move(range(len(labels)), to_tests=False)
         self._totals = {label: len(own) for label, own in self._trained.items()}
@@ -59,7 +71,7 @@ class Split:
         self._fill(singles, floors)
         return self._is_test
 
-    def _fill(self, groups: Iterable[list[int]], floors: dict[str | None, int]) -> None:
+    def _fill(self, groups: Iterable[list[int]], floors: dict[_Group, int]) -> None:
         """Holds out `groups` that the `floors` can spare, until there are enough test images."""
         tests = int(self._is_test.sum())
         for group in groups:
@@ -71,9 +83,9 @@ class Split:
             else:
                 tests += len(moved)
 
-    def _are_short(self, floors: dict[str | None, int], places: Iterable[int]) -> bool:
+    def _are_short(self, floors: dict[_Group, int], places: Iterable[int]) -> bool:
         """Returns whether the site, or a class of these images, has too few patients left."""
-        labels = {_SITE, *(self._labels[place] for place in places)}
+        labels = {_SITE, *(label for place in places for label in self._labels[place])}
         return any(len(self._trained[label]) < floors.get(label, 0) for label in labels)
 
     def _move(self, places: Iterable[int], *, to_tests: bool) -> list[int]:
@@ -83,7 +95,7 @@ class Split:
         moved = [place for place in twins if self._is_test[place] != to_tests]
         for place in moved:
             self._is_test[place], patient = to_tests, self._patients[place]
-            for counts in (self._trained[_SITE], self._trained[self._labels[place]]):
+            for counts in (self._trained[label] for label in self._labels[place]):
                 counts[patient] += -1 if to_tests else 1
                 if not counts[patient]:
                     del counts[patient]
@@ -100,6 +112,8 @@ def with_enough_tests(data: Dataset, say: Say) -> Dataset:
     )
     if data.patients is not None and data.test_patients is not None:
         data = replace(data, test_patients=np.append(data.test_patients, data.patients[:count]))
+    if data.masks is not None and data.test_masks is not None:
+        data = replace(data, test_masks=np.concatenate([data.test_masks, data.masks[:count]]))
     return replace(
         data,
         test_images=np.concatenate([data.test_images, data.images[:count]]),

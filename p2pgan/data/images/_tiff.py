@@ -101,6 +101,20 @@ def frames(file: IO[bytes]) -> list[DicomFrame] | None:
         raise UnreadableError("a damaged file", "") from None
 
 
+def wide_pages(file: IO[bytes]) -> Values | None:
+    """Returns the pages of a mask whose number type Pillow may misread, or else `None`."""
+    if not is_installed():
+        return None
+    import tifffile
+
+    # Pillow reports a damaged file.
+    with suppress(Exception), tifffile.TiffFile(file, name="mask.tif", _multifile=False) as tiff:
+        stack = tiff.series[0]
+        if stack.keyframe.samplesperpixel == 1 and stack.dtype.name not in _PLAIN_TYPES:
+            return np.asarray(stack.asarray(maxworkers=1)).reshape(-1, *stack.shape[-2:])
+    return None
+
+
 def _pillow_problem(file: IO[bytes]) -> str:
     """Returns why Pillow cannot read a TIFF file rightly, or "". It rewinds the file."""
     try:

@@ -30,6 +30,7 @@ SUFFIXES: Final = (".npy", ".npz")
 IMAGES: Final = ("", "data", "image", "images", "img", "imgs", "x")
 LABELS: Final = ("label", "labels", "target", "targets", "y")
 CLASSES: Final = ("class_names", "classes", "label_names")
+MASKS: Final = ("mask", "masks", "seg", "segs", "segmentation", "segmentations")
 GROUPS: Final = ("group", "groups", "patient", "patients")
 """Recognized array names without their split; `""` matches a bare `train` or `test`."""
 
@@ -58,6 +59,8 @@ class ArrayPart:
     """The values behind `images`, if they had to be scaled. A run scales them by its plan."""
     levels: Sequence[_levels.Levels] = ()
     """The measure of each image in `source`."""
+    masks: npt.NDArray[Any] | None = None
+    """The images' masks as they were given; only a run with masks looks at them."""
 
 
 @dataclass(frozen=True)
@@ -108,7 +111,9 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     ends = {name: ends_of(array, f"`{name}` in {path}") for name, array in ordered.items()}
     splits, notes = [], list[str]()
     for name, part in zip(images, parts, strict=True):
-        labels, groups = beside(part, LABELS), beside(part, GROUPS)
+        labels, groups, masks = (beside(part, kinds) for kinds in (LABELS, GROUPS, MASKS))
+        if labels and not masks and arrays[labels].ndim > 2:
+            labels, masks = None, labels
         count, shape = len(arrays[name]), arrays[name].shape
         is_alone = len(images) == 1 and not labels  # labels would confirm the number of images
         if is_alone and len(shape) == 3 and shape[0] == shape[1] != shape[2]:
@@ -126,6 +131,7 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
             replace(
                 scaled_part(ordered[name], (lowest, highest), f"`{name}` in {path}"),
                 labels=named,
+                masks=arrays[masks] if masks else None,
                 groups=label_names(arrays, groups, count, path) if groups else (),
                 is_test=part in TESTS if len(parts) > 1 else None,
             )

@@ -193,13 +193,18 @@ def _entries(file: IO[bytes], image_bytes: int) -> dict[tuple[str, ...], tuple[F
     return entries
 
 
-def shape_name(shape: tuple[int, int, int]) -> str:
-    """Returns the name of the cache file for this image shape and the current reading rules."""
+def shape_name(shape: tuple[int, int, int], masks: str = "") -> str:
+    """Returns the name of the cache file for this image shape and the current reading rules.
+
+    `masks` says how masks are read, if the cache holds them.
+    """
     assert math.prod(shape) > 0
     rules = RULES.get()
     name = "x".join(map(str, shape)) + ("" if rules.is_old else f"-{rules.fit}")
     if rules.aspect:
         name += f"-{rules.aspect.replace(':', 'to')}"
+    if masks:
+        name += f"-masks-{hashlib.sha256(masks.encode()).hexdigest()[:8]}"
     return name + (f"-{rules.decoding}" if rules.is_planned else "") + SUFFIX
 
 

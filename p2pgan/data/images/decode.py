@@ -20,9 +20,11 @@ from p2pgan.data.images._levels import WHITES as WHITES
 from p2pgan.data.images._pages import (
     DEEP_MODES,
     UNREADABLE,
+    Geometry,
     byte_page,
     frames_of,
     is_negative,
+    orientation_of,
     pixel_aspect,
     resized_image,
     scans_of,
@@ -191,6 +193,8 @@ def _pages(path: Path, file: IO[bytes], shape: tuple[int, int, int], name: str) 
             page = byte_page(Image.fromarray(frame.values), shape, frame.aspect)
         else:
             page = _deep_page(frame.values, shape, frame.aspect, is_negative=frame.is_negative)
+        if frame.region:
+            page = _with_geometry(page, sides=frame.sides, region=frame.region)
         pages.append(replace(page, notes=page.notes + frame.notes, patient=frame.patient))
     if not pages:
         raise dicom.PassedOverError("blank volumes")
@@ -211,16 +215,29 @@ def fit(image: Image.Image, shape: tuple[int, int, int]) -> ImagesU8:
 
 def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
     channels, height, width = shape
+    stored = frame.size
     # Decode no more pixels of a JPEG file than resizing can use.
     frame.draft(MODES[channels], (2 * max(height, width),) * 2)
+    is_drafted, orientation = (
+        frame.size != stored,
+        orientation_of(frame) if RULES.get().masks else 1,
+    )
     is_inverted, aspect = is_negative(frame), pixel_aspect(frame)
     frame.load()
     # Pillow rotates the image first, and may then fail to write unusual tags back.
     with suppress(*() if RULES.get().is_old else UNREADABLE):
         ImageOps.exif_transpose(frame, in_place=True)
-    if frame.mode not in DEEP_MODES:
-        return byte_page(frame, shape, aspect)
-    return _deep_page(np.asarray(frame), shape, aspect, is_negative=is_inverted)
+    if frame.mode in DEEP_MODES:
+        page = _deep_page(np.asarray(frame), shape, aspect, is_negative=is_inverted)
+    else:
+        page = byte_page(frame, shape, aspect)
+    if is_drafted:
+        page = _with_geometry(page, sides=stored if orientation >= 5 else stored[::-1])
+    return _with_geometry(page, orientation=orientation)
+
+
+def _with_geometry(page: Page, **changes: Any) -> Page:
+    return replace(page, geometry=page.geometry._replace(**changes))
 
 
 def _deep_page(
@@ -238,11 +255,12 @@ def _deep_page(
         page = byte_page(Image.fromarray(shown), shape, aspect)
         return replace(page, notes=(*page.notes, "ct"))
     white = white_of(float(values.min()), float(values.max()), is_float=is_float)
-    resized, notes = resized_image(
+    resized, notes, placement = resized_image(
         Image.fromarray(values), (width, height), aspect, white * is_negative
     )
     pixels = np.rint((resized * (255 / white)).clip(0, 255)).astype(np.uint8)
-    return Page(np.broadcast_to(pixels, shape), white, is_negative, is_float, notes)
+    page = Page(np.broadcast_to(pixels, shape), white, is_negative, is_float, notes)
+    return replace(page, geometry=Geometry(values.shape, placement))
 
 
 def _is_offset_ct(values: npt.NDArray[Any]) -> bool:

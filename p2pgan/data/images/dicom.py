@@ -148,7 +148,8 @@ def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
         notes, patient = _about(tags)
         region, text = _scan_region(tags)
         for number, whole in enumerate(_frames(tags)):
-            frame = replace(whole, values=whole.values[region])
+            sides = whole.values.shape[:2]
+            frame = replace(whole, values=whole.values[region], sides=sides, region=region)
             own = (*frame.notes, *notes, *text, *_slice_notes(tags, number, frame))
             yield replace(frame, aspect=_aspect(tags, number), notes=own, patient=patient)
     except (PassedOverError, UnreadableError, MemoryError):

@@ -22,7 +22,10 @@ from p2pgan.config._windows import PLANES
 from p2pgan.data.images import dicom
 from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._levels import BLANK
-from p2pgan.data.images._pages import byte_page
+from p2pgan.data.images._mask_fitting import MaskReader
+from p2pgan.data.images._mask_pixels import Values
+from p2pgan.data.images._mask_survey import content_of
+from p2pgan.data.images._pages import Geometry, byte_page
 from p2pgan.data.images._progress import PROGRESS, with_progress
 from p2pgan.data.images._progress import PROGRESS_S as PROGRESS_S
 from p2pgan.data.images._rules import RULES, room_for, threads
@@ -55,6 +58,15 @@ _NOTES: Final = {
     "padded": "{} get narrow black borders, as their proportions are not the run's (`site.fit`)",
     "much padded": "warning: {} have other proportions than the run (`site.aspect`), and get wide "
     "black borders that the model learns; `--set site.fit=stretch` fills them",
+    "extended": "{} are widened with more of their black background, to the run's proportions",
+    "distorted": "{} are stretched a little, to the run's proportions (`site.fit`)",
+    "much distorted": "warning: {} have other proportions than the run (`site.aspect`), and are "
+    "stretched by over a third; `--set site.fit=pad` keeps their shapes between black borders",
+    "soft": "{} have masks with soft edges, whose pixels get the nearest label",
+    "merged": "warning: {} have masks with several values that `mask_labels` makes one label",
+    "turned": "warning: {} are turned by their orientation tag, and their masks with them; `p2pgan "
+    "data check --masks` shows whether they fit",
+    "thin": "warning: {} have a label so thin that resizing loses most of it (`size`)",
     "mask": "warning: {} have at most four shades, as masks do",
     "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
     "text": "warning: {} are ultrasound or other scans that often show a patient's name or number "
@@ -116,6 +128,12 @@ class FittedImages:
     """Slices that are not trained on, by kind."""
     examples: Mapping[str, ImagesU8] = field(default_factory=dict)
     """A few slices of each kind in `left_out`."""
+    masks: ImagesU8 | None = None
+    """The label number of each pixel, `[M, H, W]`, in a run with masks."""
+    geometries: Sequence[Geometry] = ()
+    """How the images of arrays were fitted, until their masks have followed."""
+    mask_marks: frozenset[str] = frozenset()
+    """What the masks held, in the notation of `_mask_agreement`."""
 
     def without(self, skipped: Mapping[str, Sequence[int]]) -> "FittedImages":
         """Removes the images at some places, given by kind, and counts them. It reuses `pixels`."""
@@ -127,6 +145,8 @@ class FittedImages:
         }
         for row, place in enumerate(kept):
             self.pixels[row] = self.pixels[place]
+            if self.masks is not None:
+                self.masks[row] = self.masks[place]
         fields = ("files", "keys", "digests", "whites", "notes", "patients")
         rest: dict[str, Any] = {
             name: [values[n] for n in kept] for name in fields if (values := getattr(self, name))
@@ -134,6 +154,7 @@ class FittedImages:
         return replace(
             self,
             pixels=self.pixels[: len(kept)],
+            masks=None if self.masks is None else self.masks[: len(kept)],
             left_out=self.left_out + Counter({kind: len(some) for kind, some in skipped.items()}),
             examples={**self.examples, **examples},
             **rest,
@@ -211,8 +232,19 @@ def fitted(
     If a `cache` file is given, unchanged images are read from it, and it is updated. `say` is
     called with progress messages, and with a message if the cache cannot be written.
     """
-    rows = _Rows(shape, len(tree.files))
-    with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree.root, shape) as decode:
+    return fitted_files(tree, shape, None, cache, say)
+
+
+def fitted_files(
+    tree: ImageTree,
+    shape: tuple[int, int, int],
+    masks: MaskReader | None,
+    cache: Path | None,
+    say: Say,
+) -> FittedImages:
+    """Like `fitted`, but also reads the masks, which the cache holds as a further channel."""
+    rows = _Rows((shape[0] + bool(masks), *shape[1:]), len(tree.files))
+    with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree, shape, masks) as decode:
         new = [file for file in tree.files if kept.read(file.stored, file.stamp) is None]
         decoded = _decoded(decode, new, PROGRESS.get() or say)
         try:
@@ -232,7 +264,15 @@ def fitted(
             decoded.close()
         if rows.is_new or len(rows.entries) != len(kept.entries):
             _write(cache, rows, say)
-    return _without_skipped(rows.result())
+    return _without_skipped(_with_masks_apart(rows.result()) if masks else rows.result())
+
+
+def _with_masks_apart(both: FittedImages) -> FittedImages:
+    """Moves the last channel to `masks`. Images are copies whatever their masks are."""
+    count, channels, *sides = both.pixels.shape
+    pixels, masks = room_for((count, channels - 1, *sides)), room_for((count, *sides))
+    pixels[:], masks[:] = both.pixels[:, :-1], both.pixels[:, -1]
+    return replace(both, pixels=pixels, masks=masks, digests=[*map(digest_of, pixels)])
 
 
 def _without_skipped(images: FittedImages) -> FittedImages:
@@ -255,11 +295,13 @@ def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> Fi
     notes: list[tuple[str, ...]] = []
     files: list[ImageEntry] = []
     keys: list[bytes] = []
+    geometries: list[Geometry] = []
     for part in parts:
         first = len(files)
         images, scaling = scaled_by_plan(part)
         keys += [digest_of(image) for image in images]
-        fitting = _fit_all(images, pixels[first : first + len(images)])
+        fitting, own = _fit_all(images, pixels[first : first + len(images)])
+        geometries += own
         notes += [one + other for one, other in zip(scaling, fitting, strict=True)]
         for place in range(len(part.images)):
             group = part.groups[place] if part.groups else ""
@@ -267,14 +309,29 @@ def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> Fi
             inside = (group or str(place),)
             files.append(ImageEntry(inside, (0, 0, 0), label, part.is_test, (group,), group))
     digests = [digest_of(image) for image in pixels]
-    return FittedImages(pixels, files, keys, digests, damaged=(), notes=notes)
+    return FittedImages(
+        pixels, files, keys, digests, damaged=(), notes=notes, geometries=geometries
+    )
 
 
-def _fit_all(images: ImagesU8, into: ImagesU8) -> list[tuple[str, ...]]:
+def with_array_masks(
+    found: FittedImages, values: Sequence[Values], reader: MaskReader, at: str
+) -> FittedImages:
+    """Adds the masks to the result of `fitted_arrays`, given those of each part."""
+    masks, notes = room_for((len(found.pixels), *found.pixels.shape[2:])), [*found.notes]
+    for place, row in enumerate(row for part in values for row in part):
+        where = f"mask {place} of {at}"
+        masks[place], own = reader.of_array(row, found.geometries[place], masks.shape[1:], where)
+        notes[place] += own
+    return replace(found, masks=masks, notes=notes, geometries=())
+
+
+def _fit_all(images: ImagesU8, into: ImagesU8) -> tuple[list[tuple[str, ...]], list[Geometry]]:
     notes: list[tuple[str, ...]] = [()] * len(images)
+    geometries = [Geometry()] * len(images)
     if images.shape == into.shape and ratio_of(RULES.get().aspect) == 1:
         into[:] = images
-        return notes
+        return notes, geometries
     channels, height, width = into.shape[1:]
 
     def fit_some(first: int) -> None:
@@ -282,11 +339,11 @@ def _fit_all(images: ImagesU8, into: ImagesU8) -> list[tuple[str, ...]]:
             image = images[place].transpose(1, 2, 0)
             opened = Image.fromarray(image[..., 0] if image.shape[2] == 1 else image)
             page = byte_page(opened, (channels, height, width))
-            into[place], notes[place] = page.pixels, page.notes
+            into[place], notes[place], geometries[place] = page.pixels, page.notes, page.geometry
 
     with threads(CORES) as pool:
         list(pool.map(fit_some, range(0, len(images), ARRAYS_AT_ONCE)))
-    return notes
+    return notes, geometries
 
 
 def tests_first(pixels: ImagesU8, is_test: npt.NDArray[np.bool_]) -> int:
@@ -383,30 +440,45 @@ def _decoded(
 
 
 @contextmanager
-def _decoder(root: Path, shape: tuple[int, int, int]) -> Iterator[Callable[[ImageEntry], Decoded]]:
+def _decoder(
+    tree: ImageTree, shape: tuple[int, int, int], masks: MaskReader | None
+) -> Iterator[Callable[[ImageEntry], Decoded]]:
     """Yields a thread-safe decoder for the files of a folder or an archive."""
-    path = archive_of(root)
+    path = archive_of(tree.root)
     with Archive(path) if path else nullcontext() as archive, dicom.without_warnings():
-        yield partial(_decode, root, archive, shape)
+        yield partial(_decode, tree, archive, shape, masks)
 
 
 def _decode(
-    root: Path, archive: Archive | None, shape: tuple[int, int, int], file: ImageEntry
+    tree: ImageTree,
+    archive: Archive | None,
+    shape: tuple[int, int, int],
+    masks: MaskReader | None,
+    file: ImageEntry,
 ) -> Decoded:
-    path = root.joinpath(*file.inside)
+    """Decodes a file. A few damaged images are tolerated, but a faulty mask raises `DataError`."""
+    path, read = tree.root.joinpath(*file.inside), partial(content_of, archive=archive)
     try:
-        if archive is None:
-            decoded = read_image(path, shape)
-        else:
-            decoded = read_image(path, shape, archive.read(path.relative_to(archive.path).parts))
+        decoded = (
+            read_image(path, shape) if archive is None else read_image(path, shape, read(path))
+        )
     except dicom.PassedOverError as kind:
         return str(kind)
     except DataError as error:  # without its traceback, which holds the file's content
         return error.changed()
-    images = np.stack([page.pixels for page in decoded.pages])
+    found = decoded.pages
+    if masks:
+        paths = [tree.root.joinpath(*mask.inside) for mask in tree.pairs.get(file.inside, ())]
+        found = tuple(
+            replace(page, pixels=np.concatenate([page.pixels, [mask]]), notes=page.notes + notes)
+            for page, (mask, notes) in zip(
+                found, masks.of_files(path, found, paths, read), strict=True
+            )
+        )
+    images = np.stack([page.pixels for page in found])
     pages = tuple(
         PageEntry(digest_of(p.pixels), p.white, p.is_negative, p.is_float, p.notes, p.patient)
-        for p in decoded.pages
+        for p in found
     )
     return FileEntry(file.stored, file.stamp, decoded.digest, pages), images
 

@@ -10,11 +10,13 @@ from typing import Final, NamedTuple
 from p2pgan.config._sample_form import SQUARE
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
-from p2pgan.data.images import _survey
+from p2pgan.data.images import _mask_survey, _survey
 from p2pgan.data.images._classes import are_ids, are_patients, spellings_of, with_classes
 from p2pgan.data.images._layout import placed
+from p2pgan.data.images._mask_files import check_complete, named_masks, paired
+from p2pgan.data.images._mask_pixels import Values, array_planes
 from p2pgan.data.images._masks import without_masks
-from p2pgan.data.images._rules import RULES, changed_rules
+from p2pgan.data.images._rules import RULES, ChoiceError, changed_rules
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart, read_arrays
 from p2pgan.data.images.cache import private_folder
@@ -54,6 +56,8 @@ def images_at(path: Path) -> ImageTree | Arrays:
         _refuse_split_column(path)
         parts, others = read_arrays(path)
         return Arrays(parts, f"passed over: {', '.join(sorted(others))}" if others else "")
+    if RULES.get().masks:
+        return paired(_with_masks_known(path))
     tree = images_below(path)
     # Too few to train on: a data set may come with a picture of itself.
     if len(tree.files) < IMAGES_MIN and (published := published_in(path)):
@@ -61,6 +65,44 @@ def images_at(path: Path) -> ImageTree | Arrays:
         beside = f"passed over: {len(tree.files)} image files" if tree.files else ""
         return Arrays(_published_parts(*published), beside)
     return without_masks(tree) if RULES.get().is_by_structure else tree
+
+
+def _with_masks_known(path: Path) -> ImageTree:
+    """Lists the images and masks at `path`. Only if no name tells them apart does the content."""
+    with changed_rules(keep_masks=True):
+        tree = named_masks(images_below(path))
+    try:
+        return tree if tree.masks else without_masks(tree)
+    except ChoiceError as error:
+        raise error.changed(hint="if they are masks, put `mask` into their folder's name") from None
+
+
+def array_masks(parts: Sequence[ArrayPart], at: str) -> list[Values]:
+    """Returns the values of each part's masks, or raises `DataError` if they do not fit."""
+    given = [(part.masks, part.images.shape) for part in parts if part.masks is not None]
+    if len(given) < len(parts):
+        raise DataError(
+            message="found no masks" + (" for some splits" if given else ""),
+            at=at,
+            hint="save an array `masks` beside `images` in an `.npz` file, or pass `(images, "
+            "masks)` in Python",
+        )
+    return [array_planes(masks, shape, f"the masks of {at}") for masks, shape in given]
+
+
+def mask_marks(place: Path | Sequence[ArrayPart]) -> frozenset[str]:
+    """Returns what the masks at a place hold, or raises `DataError` if they cannot be read."""
+    return _mask_marks(_source(place), str(place) if isinstance(place, Path) else "data")
+
+
+def _mask_marks(source: ImageTree | Arrays, at: str = "data") -> frozenset[str]:
+    if isinstance(source, Arrays):
+        return _mask_survey.of_arrays(array_masks(source.parts, at), at).marks
+    with suppress(DataError):  # a stray picture needs no mask
+        source = placed(source, (), [])
+    check_complete(source)
+    kept = kept_folder(RULES.get().scratch, source.root, lambda _: None)
+    return _mask_survey.of_files(source, kept).marks
 
 
 def _refuse_split_column(path: Path) -> None:
@@ -130,6 +172,8 @@ class Survey(NamedTuple):
     units: str | None = None
     """The values of `site.aspect` and `site.units` that suit them."""
     color_share: float = 0.0
+    mask_marks: frozenset[str] = frozenset()
+    """What their masks hold, in the notation of `_mask_agreement`."""
 
     def _in_form_of(self, other: "Survey") -> "Survey":
         return self._replace(shape=other.shape, aspect=other.aspect, units=other.units)
@@ -147,9 +191,12 @@ def survey_sites(places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
         with suppress(DataError):
             source = _source(place)
             if (own := findings_of(source, RULES.get().scratch)).sizes:
+                marks = _mask_marks(source) if RULES.get().masks else frozenset[str]()
                 found += own
                 labels, count = _labels(source), own.sizes.total()
-                surveys.append(Survey(own.shape, labels, count, color_share=own.color_share))
+                surveys.append(
+                    Survey(own.shape, labels, count, color_share=own.color_share, mask_marks=marks)
+                )
     if not surveys:
         return []
     together = Survey(found.shape, Counter(), aspect=found.aspect, units=found.units)

@@ -103,7 +103,7 @@ _UNREAD: Final = {
 """Formats of images that are not read, with a way to convert each."""
 
 ADVICE: Final = {
-    "masks": "`--set site.keep_masks=true` trains on them",
+    "masks": "`--masks` generates masks too; `--set site.keep_masks=true` takes them for images",
     ".xlsx": "saved as `metadata.csv`, a table gives classes and patients",
     ".csv": "`--labels FILE` reads classes and patients from a table of file names",
     **dict.fromkeys(_nifti.SUFFIXES, _nifti.INSTALL),
@@ -175,6 +175,8 @@ class ImageTree:
     """Messages for the user about the listing."""
     split_files: tuple[str, ...] = ()
     """The paths of the files whose names say that they may mark test images."""
+    pairs: Mapping[tuple[str, ...], tuple[ImageEntry, ...]] = field(default_factory=dict)
+    """The masks of each image by its path, in a run that reads them."""
 
     @property
     def names(self) -> tuple[str, ...]:

@@ -12,12 +12,14 @@ import hashlib
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.messages import (
     MAX_LISTED,
+    MAX_MASK_MARKS,
     MAX_NAME_CHARS,
     PROTOCOL_VERSION,
     Findings,
@@ -69,11 +71,17 @@ class Meeting:
         return self.findings.is_final or bool(self.running) or not self.unheard
 
     def tell(
-        self, images: SiteImages, classes: Iterable[str], units: tuple[str, ...] = ()
+        self,
+        images: SiteImages,
+        classes: Iterable[str],
+        units: tuple[str, ...] = (),
+        masks: Iterable[str] = (),
     ) -> list[Send | Reply]:
         """Adds the images of this node, which was `READING`, and returns the messages to send."""
         sites = tuple(images if one == self._node else None for one in self._nodes)
-        told = replace(self.findings, sites=sites, classes=_listed(classes), units=units)
+        told = replace(
+            self.findings, sites=sites, classes=_listed(classes), units=units, masks=_marks(masks)
+        )
         return self._changed(self._merged(told))
 
     def conclude(self) -> list[Send | Reply]:
@@ -116,6 +124,7 @@ class Meeting:
             for ours, theirs in zip(own.sites, heard.sites, strict=True)
         )
         own = replace(own, units=tuple(sorted({*own.units, *heard.units})[:2]))
+        own = replace(own, masks=_marks([*(own.masks or ()), *(heard.masks or ())]))
         if own.classes is None or heard.classes is None:
             return replace(own, sites=sites, classes=None)
         return replace(own, sites=sites, classes=_listed([*own.classes, *heard.classes]))
@@ -129,6 +138,11 @@ class Meeting:
 
     def _word(self) -> Inquire:
         return Inquire(clock=0, protocol=PROTOCOL_VERSION, findings=self.findings)
+
+
+def _marks(marks: Iterable[str]) -> tuple[str, ...] | UnsetType:
+    """Returns the first distinct marks in order. A run without masks sends no such field."""
+    return tuple(sorted({*marks})[:MAX_MASK_MARKS]) or UNSET
 
 
 def _listed(classes: Iterable[str]) -> tuple[str, ...] | None:

@@ -77,6 +77,8 @@ def images_of(
             dataset=OWN,
             data=place,
             classes=config.classes or classes,
+            masks=config.masks,
+            mask_labels=config.mask_labels,
             site=config.site,
             privacy=config.privacy,
             revision=config.revision,

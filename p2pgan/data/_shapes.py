@@ -1,0 +1,52 @@
+"""Draws colored shapes with their masks, as an example of data for segmentation."""
+
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+
+from p2pgan.data.types import ImagesU8
+
+LABELS: Final = (1, 2, 3, 4)
+"""The values of a red disc, a green square, a blue triangle and a yellow cross."""
+
+_COLORS: Final = {1: (205, 70, 60), 2: (70, 170, 85), 3: (65, 100, 205), 4: (225, 195, 60)}
+_SHAPES_MAX: Final = 3
+
+
+def drawn_shapes(
+    seed: int, count: int, labels: Sequence[int] = LABELS, side: int = 64
+) -> tuple[ImagesU8, ImagesU8]:
+    """Returns images `[count, side, side, 3]` and their masks `[count, side, side]`.
+
+    Each image shows one to three of the `labels` on a shaded ground, and shapes may overlap.
+    """
+    rng = np.random.default_rng(seed)
+    images, masks = (
+        np.empty((count, side, side, 3), np.uint8),
+        np.zeros((count, side, side), np.uint8),
+    )
+    places_HW2 = (np.stack(np.mgrid[:side, :side], axis=2) + 0.5) / side
+    for image, mask in zip(images, masks, strict=True):
+        light_HW1 = 1 + (places_HW2 - 0.5) @ rng.uniform(-0.3, 0.3, (2, 1))
+        colors_HW3 = np.full(image.shape, rng.uniform(90, 170) + rng.uniform(-12, 12, 3))
+        for label in rng.permutation(labels)[: rng.integers(1, _SHAPES_MAX + 1)].tolist():
+            radius, angle = rng.uniform(0.13, 0.22), rng.uniform(0, 2 * np.pi)
+            turn = np.array([[np.cos(angle), -np.sin(angle)], [np.sin(angle), np.cos(angle)]])
+            own_HW2 = (places_HW2 - rng.uniform(radius, 1 - radius, 2)) @ turn / radius
+            inside_HW = _inside(label, own_HW2[..., 0], own_HW2[..., 1])
+            mask[inside_HW], colors_HW3[inside_HW] = label, _COLORS[label] + rng.uniform(-25, 25, 3)
+        image[:] = (colors_HW3 * light_HW1 + rng.normal(0, 3, image.shape)).clip(0, 255)
+    return images, masks
+
+
+def _inside(label: int, x_HW: np.ndarray, y_HW: np.ndarray) -> np.ndarray:
+    """Returns which points lie in a label's shape, whose radius is about 1."""
+    far_HW, near_HW = np.maximum(abs(x_HW), abs(y_HW)), np.minimum(abs(x_HW), abs(y_HW))
+    shapes = {
+        1: np.hypot(x_HW, y_HW) < 0.9,
+        2: far_HW < 0.75,
+        3: (y_HW > -0.6) & (y_HW + np.sqrt(3) * abs(x_HW) < 1.2),
+        4: (far_HW < 1) & (near_HW < 0.38),
+    }
+    return np.asarray(shapes[label])

@@ -1,0 +1,137 @@
+"""Derives `mask_labels` from what all sites have found in their masks.
+
+A site's findings are a set of short texts, its marks, so that those of all sites are their union:
+
+    2, #ff0000    a value that occurs
+    ~200          a value that occurs in masks with soft edges, and is not exact
+    2:#ff0000     the index of a palette, with its color
+    2=liver       the name that nnU-Net's `dataset.json` gives a value
+    any           the values number objects
+    labeled       the values do not number objects
+    both          some mask has both 1 and 255
+
+Marks may come from other daemons, so any other text is ignored.
+"""
+
+import hashlib
+import re
+from collections.abc import Collection, Iterable
+from typing import Final
+
+import numpy as np
+
+from p2pgan.config._mask_labels import ANY, LABELS_MAX
+from p2pgan.data.images._mask_pixels import COLOR, WHITE, text_of, unpacked, value_of
+from p2pgan.errors import DataError
+from p2pgan.text.wording import names_text
+
+SOFT: Final = "~"
+LABELED: Final = "labeled"
+BOTH: Final = "both"
+
+NEAR: Final = 24
+"""A value of a soft mask stands for a label whose channels differ from it by less than this."""
+
+_VALUE: Final = "([0-9]{1,9}|#[0-9a-f]{6})"
+_NAME_CHARS: Final = 10
+_INDEX_MAX: Final = 31
+"""Values up to this are indices, which look black, and cannot be meant beside colors."""
+
+
+def indexed(index: int, color: int) -> str:
+    return f"{index}:{text_of(color)}"
+
+
+def named(value: int, name: str) -> str:
+    return f"{value}={' '.join(re.split(r'[-_ ]+', name.casefold()))}"
+
+
+def shortened(marks: Iterable[str]) -> list[str]:
+    """Returns marks with short names in ASCII, which fit into a message."""
+
+    def short(mark: str) -> str:
+        value, sign, name = mark.partition("=")
+        if not re.fullmatch(f"[ -~]{{0,{_NAME_CHARS}}}", name):
+            digest = hashlib.sha256(name.encode(errors="replace")).hexdigest()
+            name = f"{re.sub('[^ -~]', '', name)[:5]}.{digest}"[:_NAME_CHARS]
+        return value + sign + name
+
+    return sorted(map(short, marks))
+
+
+def _matches(pattern: str, marks: Collection[str]) -> list[re.Match[str]]:
+    return [match for mark in sorted(marks) if (match := re.fullmatch(pattern, mark))]
+
+
+def names_of(marks: Collection[str]) -> dict[int, str]:
+    """Returns the names of the values.
+
+    Raises:
+        DataError: if a value has two names, or a name has two values.
+    """
+    names, values = dict[int, str](), dict[str, int]()
+    for match in _matches("([0-9]{1,9})=(.*)", marks):
+        value, name = int(match[1]), match[2]
+        if names.setdefault(value, name) != name:
+            problem = f"the value {value} is {names_text([names[value], name])}"
+        elif values.setdefault(name, value) != value:
+            problem = f"{names_text([name])} has the values {values[name]} and {value}"
+        else:
+            continue
+        raise DataError(
+            message=f"the sites name their masks' labels differently: {problem}",
+            at="dataset.json",
+            hint="give all sites the same values for the same labels, and the same names",
+        )
+    return names
+
+
+def has_one_palette(marks: Collection[str]) -> bool:
+    """Returns whether each index has one color in all masks, and each color one index."""
+    pairs = [match.groups() for match in _matches(f"([0-9]{{1,3}}):{_VALUE}", marks)]
+    return all(len({*side}) == len(pairs) for side in zip(*pairs, strict=True))
+
+
+def values_in(marks: Collection[str]) -> list[int]:
+    """Returns the values other than 0, where palettes give their indices if they can."""
+    values = {value_of(match[1]) for match in _matches(_VALUE, marks)}
+    soft = [value_of(match[1]) for match in _matches(SOFT + _VALUE, marks)]
+    by_color = max([0, *values, *soft]) >= COLOR or not has_one_palette(marks)
+    palettes = _matches(f"([0-9]{{1,3}}):{_VALUE}", marks)
+    values |= {value_of(match[2 if by_color else 1]) for match in palettes}
+    for value in soft:
+        if np.abs(unpacked([0, *values]) - unpacked(value)).max(axis=1).min() >= NEAR:
+            values.add(value)
+    return sorted(values - {0})
+
+
+def agreed_labels(marks: Collection[str]) -> list[str]:
+    """Returns the `mask_labels` for masks with these marks; none if all masks are empty.
+
+    Raises:
+        DataError: if the sites' values do not fit together, or are too many.
+    """
+    names, values = names_of(marks), values_in(marks)
+    listed = names_text(map(text_of, values), 8)
+    if ANY in marks and (LABELED in marks or names):
+        raise _open(f"some masks number their objects, but others have the labels {listed}")
+    if ANY in marks:
+        return [ANY]
+    if len(values) > LABELS_MAX:
+        raise _open(f"the masks have over {LABELS_MAX} values beside the background: {listed}")
+    if values and {*values} <= {1, WHITE} and BOTH not in marks:
+        return [f"{WHITE}|1" if WHITE in values else f"1|{WHITE}"]
+    if {1, WHITE} <= {*values} and BOTH not in marks:
+        raise _open(f"cannot tell whether 1 and {WHITE} are one label, among the values {listed}")
+    if values and values[0] <= _INDEX_MAX and values[-1] >= COLOR:
+        raise _open(f"cannot tell which numbers and colors are one label, among {listed}")
+    return [*map(text_of, values)]
+
+
+def _open(message: str) -> DataError:
+    return DataError(
+        message=message,
+        at="mask_labels",
+        hint="list the labels, with a bar between values that mean the same, as in `--set "
+        "'mask_labels=1|255,2'`; `--set mask_labels=any` makes all values one label",
+    )

@@ -1,0 +1,237 @@
+"""Turns the values of a mask into label numbers, and gives it exactly its image's geometry."""
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+from PIL import Image
+
+from p2pgan.config._mask_labels import ANY, values_of
+from p2pgan.data.images import _nifti
+from p2pgan.data.images._mask_agreement import NEAR, has_one_palette
+from p2pgan.data.images._mask_pixels import (
+    COLOR,
+    Plane,
+    Values,
+    is_volume,
+    numbers,
+    planes_of,
+    reading,
+    text_of,
+    unpacked,
+    value_of,
+)
+from p2pgan.data.images._mask_survey import APART, MaskSurvey, channels_of
+from p2pgan.data.images._pages import Geometry, Page
+from p2pgan.data.types import ImagesU8
+from p2pgan.errors import DataError
+from p2pgan.text.wording import count_text, names_text
+
+_TURNS: Final[dict[int, Callable[[np.ndarray], np.ndarray]]] = {
+    2: np.fliplr,
+    3: lambda plane: np.rot90(plane, 2),
+    4: np.flipud,
+    5: np.transpose,
+    6: lambda plane: np.rot90(plane, -1),
+    7: lambda plane: np.rot90(plane, 2).T,
+    8: np.rot90,
+}
+"""How each value of the orientation tag makes stored pixels upright."""
+
+_SHADED_SHARE: Final = 0.25
+"""A soft mask with a larger share of pixels far from all labels is some other picture."""
+
+_EDGE: Final = 3
+"""The width in pixels of a soft edge."""
+
+Notes = tuple[str, ...]
+
+
+class MaskReader:
+    """Reads the masks of one site by the run's `mask_labels`."""
+
+    def __init__(self, survey: MaskSurvey, labels: Sequence[str]) -> None:
+        self._survey, self._labels = survey, labels
+        self._numbers = {0: 0} | {
+            value_of(text): number
+            for number, label in enumerate(labels, 1)
+            for text in values_of(label)
+            if text != ANY
+        }
+        self._by_color = max(self._numbers) >= COLOR or not has_one_palette(survey.marks)
+
+    @property
+    def key(self) -> str:
+        """What decides the result beside the files, for the name of the cache."""
+        return repr(([*self._labels], self._by_color, self._survey.is_blended, self._survey.solids))
+
+    def of_files(
+        self,
+        image: Path,
+        pages: Sequence[Page],
+        masks: Sequence[Path],
+        read: Callable[[Path], bytes],
+    ) -> list[tuple[ImagesU8, Notes]]:
+        """Returns the joined `masks` for each page of the file `image`, with the notes on them.
+
+        Raises:
+            DataError: if one is damaged, does not fit the image, or has an unknown value.
+        """
+        joined: list[ImagesU8] = []
+        notes = [set[str]() for _ in pages]
+        for path in masks:
+            for place, plane in enumerate(_planes_for(image, pages, path, read)):
+                own_HW = self._numbered(plane, str(path), notes[place])
+                own_HW = _upright(own_HW, plane, pages[place].geometry, notes[place])
+                _check_size(own_HW, pages[place].geometry, image, path)
+                if place == len(joined):
+                    joined.append(own_HW)
+                else:
+                    joined[place] = _joined(joined[place], own_HW, path)
+        if not masks:
+            return [(np.zeros(page.pixels.shape[1:], np.uint8), ()) for page in pages]
+        return [
+            (_placed(whole, page.geometry, page.pixels.shape[1:], own), tuple(sorted(own)))
+            for whole, page, own in zip(joined, pages, notes, strict=True)
+        ]
+
+    def of_array(
+        self, values_HW: Values, geometry: Geometry, sides: tuple[int, ...], at: str
+    ) -> tuple[ImagesU8, Notes]:
+        """Returns one mask of an array at the model's height and width, with the notes on it."""
+        notes = set[str]()
+        mask_HW = _placed(self._numbered(Plane(values_HW), at, notes), geometry, sides, notes)
+        return mask_HW, tuple(sorted(notes))
+
+    def _numbered(self, plane: Plane, at: str, notes: set[str]) -> ImagesU8:
+        values_HW, is_soft = plane.values_HW, self._survey.is_soft(plane)
+        if is_soft:
+            values_HW = _sharpened(values_HW, self._survey.solids, at)
+            notes.add("soft")
+        if ANY in self._labels:
+            return (values_HW > 0).astype(np.uint8)
+        values = np.unique(values_HW)
+        palette = plane.palette if self._by_color else {}
+        meant = [palette.get(value, value) for value in values.tolist()]
+        meant = [*map(self._nearest, meant)] if is_soft else meant
+        if unknown := [text_of(value) for value in meant if value not in self._numbers]:
+            raise DataError(
+                message=f"the mask has {names_text(unknown)}, but the run's labels are "
+                f"{names_text(self._labels, 16)} (`mask_labels`)",
+                at=at,
+                hint="correct the mask, or begin a new run or study whose `mask_labels` list the "
+                "values of all sites, as in `--set mask_labels=1,2,3`",
+            )
+        table = np.array([self._numbers[value] for value in meant], np.uint8)
+        if len({*table.tolist()}) < len(table):
+            notes.add("merged")
+        return table[np.searchsorted(values, values_HW)]
+
+    def _nearest(self, value: int) -> int:
+        known = [*self._numbers]
+        distances = np.abs(unpacked(known) - unpacked(value)).max(axis=1)
+        return known[int(distances.argmin())] if distances.min() < NEAR else value
+
+
+def _planes_for(
+    image: Path, pages: Sequence[Page], mask: Path, read: Callable[[Path], bytes]
+) -> list[Plane]:
+    """Returns a plane of the file `mask` for each page of its image."""
+    if is_volume(image) != is_volume(mask):
+        message = f"only one of this mask and its image `{image.name}` is a NIfTI volume"
+        raise DataError(message=message, at=str(mask), hint="save both in one format")
+    with reading(mask):
+        if is_volume(mask):
+            slices = _nifti.label_slices(read(mask), read(image), pages[0].notes)
+            planes = [Plane(one) for one in numbers(slices)]
+        else:
+            planes = planes_of(mask, read(mask))
+    if len(planes) != len(pages):
+        noun = "slice" if is_volume(mask) else "page"
+        raise DataError(
+            message=f"the mask has {count_text(len(planes), noun)}, but its image `{image.name}` "
+            f"has {len(pages):,}",
+            at=str(mask),
+            hint=f"give it one for each {noun} of the image",
+        )
+    return planes
+
+
+def _upright(mask_HW: ImagesU8, plane: Plane, geometry: Geometry, notes: set[str]) -> ImagesU8:
+    """Turns a mask as its image's tag says, unless its own tag or its size shows it is upright."""
+    if plane.is_upright or geometry.orientation not in _TURNS:
+        return mask_HW
+    turned_HW = _TURNS[geometry.orientation](mask_HW)
+    if turned_HW.shape == mask_HW.shape:
+        notes.add("turned")
+    return turned_HW if turned_HW.shape == geometry.sides else mask_HW
+
+
+def _check_size(mask_HW: ImagesU8, geometry: Geometry, image: Path, mask: Path) -> None:
+    if mask_HW.shape != geometry.sides:
+        own, wanted = (f"{width} x {height}" for height, width in (mask_HW.shape, geometry.sides))
+        raise DataError(
+            message=f"the mask has {own} pixels, but its image `{image.name}` has {wanted}",
+            at=str(mask),
+            hint="if it shows the whole image, resize it with the nearest neighbor's value",
+        )
+
+
+def _joined(one_HW: ImagesU8, other_HW: ImagesU8, path: Path) -> ImagesU8:
+    if ((one_HW != other_HW) & (np.minimum(one_HW, other_HW) > 0)).any():
+        message = "this mask and another one of the same image give some pixels different labels"
+        raise DataError(message=message, at=str(path), hint="merge them into one mask")
+    return np.maximum(one_HW, other_HW)
+
+
+def _sharpened(values_HW: Values, solids: Sequence[int], at: str) -> Values:
+    """Gives each pixel of a soft mask the nearest of the background and the `solids`.
+
+    An edge may pass through the shade of a third label, so a label counts only near its regions.
+    """
+    from scipy import ndimage  # slow to import
+
+    targets = np.array([0, *solids], np.int32)
+    pixels_HWC = channels_of(values_HW).astype(np.float32)
+    distances_KHW = np.stack([((pixels_HWC - one) ** 2).mean(axis=2) for one in unpacked(targets)])
+    if (distances_KHW.min(axis=0) > APART**2).mean() > _SHADED_SHARE:
+        message = "the mask has many shades, as a photograph or a map of probabilities does"
+        hint = "save it with one value for each label, or leave such files out with `site.skip`"
+        raise DataError(message=message, at=at, hint=hint)
+    if len(solids) > 1:
+        is_label_KHW = distances_KHW.argmin(axis=0) == np.arange(1, len(targets))[:, None, None]
+        is_core_KHW = ndimage.minimum_filter(is_label_KHW, (1, 3, 3))
+        is_near_KHW = ndimage.maximum_filter(is_core_KHW, (1, 2 * _EDGE + 1, 2 * _EDGE + 1))
+        distances_KHW[1:][~is_near_KHW & is_near_KHW.any(axis=0)] = np.inf
+    sharp_HW: Values = targets[distances_KHW.argmin(axis=0)]
+    return sharp_HW
+
+
+def _placed(
+    whole_HW: ImagesU8, geometry: Geometry, sides: tuple[int, ...], notes: set[str]
+) -> ImagesU8:
+    """Crops, resizes and pads a mask as its image was. A pixel gets the label that covers most."""
+    source_HW, placement = whole_HW[geometry.region], geometry.placement
+    left, top, width, height = placement.inner or (0, 0, sides[1], sides[0])
+    mask_HW = np.zeros(sides, np.uint8)
+    inner_HW = mask_HW[top : top + height, left : left + width]
+    labels = np.flatnonzero(np.bincount(source_HW.ravel())).astype(np.uint8)
+    if len(labels) == 1:
+        inner_HW[:] = labels[0]
+        return mask_HW
+    (across, down), (rows, columns) = placement.kept, source_HW.shape
+    x, y = columns * (1 - across) / 2, rows * (1 - down) / 2
+    box = x, y, columns - x, rows - y
+    # The mean over a pixel's area shrinks best, but would enlarge into blocks.
+    is_enlarged = width > columns * across or height > rows * down
+    way = Image.Resampling.BILINEAR if is_enlarged else Image.Resampling.BOX
+    planes = (Image.fromarray((source_HW == label).astype(np.float32)) for label in labels)
+    shares_KHW = np.stack([np.asarray(one.resize((width, height), way, box)) for one in planes])
+    inner_HW[:] = labels[shares_KHW.argmax(axis=0)]
+    for label, shares_HW in zip(labels, shares_KHW, strict=True):
+        if label and 2 * (inner_HW == label).sum() < shares_HW.sum():
+            notes.add("thin")
+            if not (inner_HW == label).any():  # the image still shows it
+                inner_HW[np.unravel_index(shares_HW.argmax(), shares_HW.shape)] = label
+    return mask_HW

@@ -1,0 +1,258 @@
+"""Finds the values that a site's masks hold, and whether they are labels, blends or objects.
+
+The facts about each file are cached, so that only new files are opened at the next start.
+"""
+
+import json
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import numpy as np
+
+from p2pgan.config._mask_labels import ANY, LABELS_MAX
+from p2pgan.data.images import _mask_agreement as marks
+from p2pgan.data.images._mask_pixels import (
+    COLOR,
+    WHITE,
+    Plane,
+    Values,
+    is_volume,
+    packed,
+    planes_of,
+    reading,
+    text_of,
+    unpacked,
+)
+from p2pgan.data.images._progress import PROGRESS, with_progress
+from p2pgan.data.images._rules import threads
+from p2pgan.data.images.archive import Archive, archive_of
+from p2pgan.data.images.cache import private
+from p2pgan.data.images.tree import ImageEntry, ImageTree
+from p2pgan.errors import DataError
+from p2pgan.files import made_whole
+
+APART: Final = 48
+"""In masks with soft edges, two labels differ by at least this in some channel."""
+
+_KEPT: Final = 4 * LABELS_MAX
+"""The values of a file that are remembered. A site with more has numbered its objects."""
+
+_FLAT_RANGE, _FLAT_MIN = 6, 9
+"""A label of a soft mask has so many pixels whose neighbors differ by at most this range."""
+
+_BLENDS_MIN: Final = 3
+_OBJECTS_MIN: Final = 6
+"""Masks that count up to smaller numbers may as well have nested labels."""
+
+_THREADS: Final = 4
+
+
+class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """What one mask holds."""
+
+    values: tuple[int, ...]
+    """Its lowest values other than 0."""
+    count: int
+    highest: int
+    palette: tuple[tuple[int, int], ...] = ()
+    is_lossy: bool = False
+    blends: tuple[int, ...] = ()
+    """Some values that lie between their neighbors, if many of its values do."""
+    solids: tuple[tuple[int, int], ...] = ()
+    """The values of its flat regions, each with its number of pixels."""
+
+
+_Known = dict[str, tuple[tuple[int, int, int], tuple[_Facts, ...]]]
+
+
+@dataclass(frozen=True)
+class MaskSurvey:
+    """What the masks of a site hold."""
+
+    marks: frozenset[str]
+    """Their values in the notation of `_mask_agreement`."""
+    is_blended: bool = False
+    """Whether lossless masks have soft edges."""
+    solids: tuple[int, ...] = ()
+    """The values of the labels in the masks with soft edges."""
+    may_count: bool = False
+    """Whether values that are taken for labels may number objects instead."""
+
+    def is_soft(self, plane: Plane) -> bool:
+        """Returns whether a mask has values between its labels."""
+        is_blended = self.is_blended and len(np.unique(plane.values_HW)) > 2
+        return plane.is_lossy or is_blended
+
+
+def of_arrays(masks: Iterable[Values], at: str) -> MaskSurvey:
+    """Surveys arrays of masks, each `[M, H, W]`."""
+    return _survey([_facts(Plane(row)) for part in masks for row in part], {}, at)
+
+
+def of_files(tree: ImageTree, kept: Path | None) -> MaskSurvey:
+    """Surveys the masks of a tree's images, with a cache in the folder `kept`.
+
+    Raises:
+        DataError: if one cannot be read.
+    """
+    files = [*dict.fromkeys(one for file in tree.files for one in tree.pairs.get(file.inside, ()))]
+    cache, known = kept and kept / "masks.values", _Known()
+    with suppress(OSError, msgspec.DecodeError):
+        known = msgspec.msgpack.decode(cache.read_bytes(), type=_Known) if cache else known
+    names = {file: "/".join(file.stored) for file in files}
+    fresh = {names[f]: known[names[f]] for f in files if known.get(names[f], [()])[0] == f.stamp}
+    if new := [file for file in files if names[file] not in fresh]:
+        found = zip(new, _of_new_files(tree.root, new), strict=True)
+        fresh |= {names[file]: (file.stamp, facts) for file, facts in found}
+    if cache and fresh != known:
+        with suppress(DataError), made_whole(cache, DataError) as part, private(part) as out:
+            out.write(msgspec.msgpack.encode(fresh))
+    facts = [one for file in files for one in fresh[names[file]][1]]
+    return _survey(facts, _label_names(tree), str(tree.root))
+
+
+def _of_new_files(root: Path, files: Sequence[ImageEntry]) -> list[tuple[_Facts, ...]]:
+    place = archive_of(root)
+    with Archive(place) if place else nullcontext() as archive, threads(_THREADS) as pool:
+
+        def facts(file: ImageEntry) -> tuple[_Facts, ...]:
+            with reading(path := root.joinpath(*file.inside)):
+                planes = planes_of(path, content_of(path, archive))
+                return tuple(_facts(plane, is_exact=is_volume(path)) for plane in planes)
+
+        say = PROGRESS.get() or (lambda _: None)
+        return [*with_progress(pool.map(facts, files), len(files), say, "surveyed the masks of")]
+
+
+def content_of(path: Path, archive: Archive | None) -> bytes:
+    return archive.read(path.relative_to(archive.path).parts) if archive else path.read_bytes()
+
+
+def _facts(plane: Plane, *, is_exact: bool = False) -> _Facts:
+    distinct = np.unique(plane.values_HW)
+    values = distinct[distinct > 0].tolist()
+    palette = tuple(plane.palette.items())[:_KEPT]
+    facts = _Facts(tuple(values[:_KEPT]), len(values), int(distinct[-1]), palette, plane.is_lossy)
+    has_bytes = not ((distinct > WHITE) & (distinct < COLOR)).any()
+    may_blend = len(distinct) > 2 and distinct[-1] >= APART and has_bytes and not is_exact
+    if plane.palette or min(plane.values_HW.shape) < 3 or not (plane.is_lossy or may_blend):
+        return facts
+    blends, solids = _blends(plane.values_HW), solids_of(plane.values_HW)
+    return msgspec.structs.replace(facts, blends=blends, solids=solids)
+
+
+def channels_of(values_HW: Values) -> np.ndarray:
+    """Returns values as `[H, W, C]`, with one channel if all are gray."""
+    has_color = values_HW.max() >= COLOR
+    return (unpacked(values_HW) if has_color else values_HW[..., None]).astype(np.int16)
+
+
+def _blends(values_HW: Values) -> tuple[int, ...]:
+    """Returns some values whose pixels mostly lie between two neighbors, if many values do."""
+    around = np.pad(channels_of(values_HW).astype(np.int32), ((1, 1), (1, 1), (0, 0)), mode="edge")
+    own = around[1:-1, 1:-1]
+    down = (around[:-2, 1:-1] - own) * (around[2:, 1:-1] - own)
+    across = (around[1:-1, :-2] - own) * (around[1:-1, 2:] - own)
+    is_between_HW = (np.minimum(down, across) < 0).any(axis=2)
+    values, counts = np.unique(values_HW, return_counts=True)
+    some, between = np.unique(values_HW[is_between_HW], return_counts=True)
+    blends = some[2 * between > counts[np.searchsorted(values, some)]]
+    return tuple(blends[:_BLENDS_MIN].tolist()) if 3 * len(blends) >= len(values) - 1 else ()
+
+
+def solids_of(values_HW: Values) -> tuple[tuple[int, int], ...]:
+    """Returns the values of a soft mask's flat regions, each with its number of pixels."""
+    high = low = channels_of(values_HW)
+    for _ in range(2):  # down, and then across
+        high = np.maximum(np.maximum(high[:-2], high[1:-1]), high[2:]).swapaxes(0, 1)
+        low = np.minimum(np.minimum(low[:-2], low[1:-1]), low[2:]).swapaxes(0, 1)
+    is_flat_HW = (high - low).max(axis=2) <= _FLAT_RANGE
+    values, counts = np.unique(values_HW[1:-1, 1:-1][is_flat_HW], return_counts=True)
+    found = _clusters(Counter(dict(zip(values.tolist(), counts.tolist(), strict=True))))
+    return tuple((value, count) for value, count in found.items() if count >= _FLAT_MIN)
+
+
+def _clusters(counts: Counter[int]) -> Counter[int]:
+    """Adds the count of each value to a near one that is more frequent, and drops those near 0."""
+    values = [0, *sorted(counts, key=lambda value: (-counts[value], value))]
+    colors, sizes = unpacked(values), np.array([counts[value] for value in values])
+    is_open, clusters = np.ones(len(values), bool), Counter[int]()
+    while is_open.any():
+        first = int(is_open.argmax())
+        is_near = is_open & (np.abs(colors - colors[first]).max(axis=1) < APART)
+        clusters[values[first]] = int(sizes[is_near].sum())
+        is_open &= ~is_near
+    del clusters[0]
+    return clusters
+
+
+def _rounded(value: int) -> int:
+    """Returns the round value that JPEG has probably changed into this one."""
+    color = unpacked(value)
+    for usual in (0, 128, WHITE):
+        color[np.abs(color - usual) <= _FLAT_RANGE] = usual
+    return int(packed(color))
+
+
+def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurvey:
+    varied = [one for one in facts if one.count > 1 and not one.is_lossy]
+    blended = [one for one in varied if one.blends]
+    has_blends = len({value for one in blended for value in one.blends}) >= _BLENDS_MIN
+    is_blended = has_blends and 2 * len(blended) >= len(varied)
+    soft, exact = list[_Facts](), list[_Facts]()
+    for one in facts:
+        (soft if one.is_lossy or (is_blended and one.count > 1) else exact).append(one)
+    solids = _solids(soft, at)
+    found = {marks.SOFT + text_of(value) for value in solids}
+    values = {value for one in exact for value in one.values}
+    counts = {one.count for one in exact if one.count}
+    counted = sum(one.count == one.highest for one in exact if one.count)
+    are_counted = not names and counted >= 0.8 * sum(one.count > 0 for one in exact)
+    has_objects = are_counted and len(counts) > 2 and max(counts) >= _OBJECTS_MIN
+    if len(values) > LABELS_MAX and not names:
+        has_objects = are_counted or len(values) >= _KEPT
+    if has_objects:
+        return MaskSurvey(frozenset({ANY}), is_blended, solids)
+    for one in exact:
+        found |= {marks.indexed(index, color) for index, color in one.palette}
+        found |= {text_of(value) for value in one.values if not one.palette}
+        found |= {marks.BOTH} if {1, WHITE} <= {*one.values} else set()
+    found |= {marks.named(value, name) for value, name in names.items()}
+    if len(values - {WHITE}) > 1 and not are_counted:
+        found.add(marks.LABELED)
+    may_count = are_counted and len(counts) > 2
+    return MaskSurvey(frozenset(found), is_blended, solids, may_count)
+
+
+def _solids(soft: Sequence[_Facts], at: str) -> tuple[int, ...]:
+    """Returns the values of the labels in a site's soft masks."""
+    counts = Counter[int]()
+    for one in soft:
+        counts.update(dict(one.solids))
+    highest = max((one.highest for one in soft), default=0)
+    if 0 < highest < APART:
+        raise DataError(
+            message=f"the masks have values of at most {highest} in a format that changes such "
+            "values, as JPEG does",
+            at=at,
+            hint="save the original masks as PNG files",
+        )
+    # Thin lines have no flat region.
+    return tuple(sorted(map(_rounded, _clusters(counts)))) or ((WHITE,) if highest else ())
+
+
+def _label_names(tree: ImageTree) -> dict[int, str]:
+    """Returns the names that the `dataset.json` of nnU-Net gives the values other than 0."""
+    for _, content in tree.tables:
+        with suppress(ValueError, TypeError, AttributeError, KeyError, RecursionError):
+            pairs = json.loads(content)["labels"].items()
+            # Its first version maps values to names. A list of values is a region, not a label.
+            pairs = [(b, a) if a.isdecimal() and isinstance(b, str) else (a, b) for a, b in pairs]
+            names = {int(value): name for name, value in pairs if not isinstance(value, list)}
+            return {value: name for value, name in names.items() if value > 0}
+    return {}
