@@ -8,9 +8,11 @@ import numpy as np
 from p2pgan.data.types import ImagesU8
 
 LABELS: Final = (1, 2, 3, 4)
-"""The values of a red disc, a green square, a blue triangle and a yellow cross."""
+"""The values of a blue disc, a red square, a yellow triangle and a green cross."""
 
-_COLORS: Final = {1: (205, 70, 60), 2: (70, 170, 85), 3: (65, 100, 205), 4: (225, 195, 60)}
+_COLORS: Final = {1: (65, 100, 205), 2: (205, 70, 60), 3: (225, 195, 60), 4: (70, 170, 85)}
+"""Each differs from the color in which its label is drawn over it."""
+
 _SHAPES_MAX: Final = 3
 
 

@@ -60,6 +60,8 @@ def missing_from(part: ImageTree, whole: ImageTree) -> list[ImageEntry]:
 
 def _of_folders(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
     labeled = classified(tree, agreed)
+    if RULES.get().masks and not agreed and len(labeled.names) == len(tree.files):
+        return tree  # each folder holds one image with its masks
     if not agreed and are_patients(labeled):
         if not RULES.get().needs_labels:
             return tree

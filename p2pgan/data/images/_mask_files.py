@@ -8,19 +8,20 @@ only masks have.
 import hashlib
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from p2pgan.data.images._rules import RULES, ChoiceError
 from p2pgan.data.images._sequences import sequence_in
-from p2pgan.data.images._words import is_filler, side_of, words_of
+from p2pgan.data.images._words import common_folders, is_filler, side_of, words_of
 from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
 from p2pgan.errors import DataError
 from p2pgan.text.wording import count_text
 
 _MASK: Final = re.compile(
-    r"masks?|segs?|segm|segmentations?|gts?|ground|truths?|groundtruths?|annotations?|annot?|anns?"
+    r"masks?|segs?|segm|segmentations?|gts?|(ground)?truths?|annotations?|annot?|anns?"
     r"|labels?|labelids|lbls?|trimaps?|manual|dseg"
 )
 """Matches the words for a mask."""
@@ -77,10 +78,9 @@ def paired(tree: ImageTree) -> ImageTree:
         return tree
     if not tree.masks:
         raise _no_masks(tree)
-    owners = max(
-        (_Matcher(tree, by_folder=by_folder).owners() for by_folder in (False, True)),
-        key=lambda found: len({image for images in found.values() for image in images}),
-    )
+    owners = _Matcher(tree, by_folder=False).owners()
+    if _covered(owners) < len(tree.files):
+        owners = max(owners, _Matcher(tree, by_folder=True).owners(), key=_covered)
     pairs = defaultdict[Inside, list[ImageEntry]](list)
     for mask, images in owners.items():
         _check_one_scan(tree, mask, images)
@@ -109,6 +109,10 @@ def paired(tree: ImageTree) -> ImageTree:
         passed_over=+passed_over,
         remarks=tuple(remarks),
     )
+
+
+def _covered(owners: Mapping[ImageEntry, Sequence[ImageEntry]]) -> int:
+    return len({image for images in owners.values() for image in images})
 
 
 def check_complete(tree: ImageTree) -> list[str]:
@@ -150,7 +154,6 @@ class _Path(NamedTuple):
 
     @property
     def folder_words(self) -> Words:
-        # `imagesTr` and `labelsTr` both end in `tr`.
         return tuple(word for name in self.folders for word in _core(_words(name)))
 
 
@@ -163,6 +166,9 @@ class _Matcher:
         sides = [*self._images.values()], [*self._masks.values()]
         self._folders = _Vocabulary(*([{*one.folder_words} for one in side] for side in sides))
         self._names = _Vocabulary(*([{*_core(_words(one.stem))} for one in side] for side in sides))
+        backwards = {_words(path.stem)[::-1] for path in sides[0]}
+        self._ending = len(common_folders(backwards)) if len(backwards) > 1 else 0
+        """The number of words with which all images' names end."""
         self._index = defaultdict[tuple[Words, Words], list[ImageEntry]](list)
         for file, path in self._images.items():
             folders = self._folders.shared(path.folder_words)
@@ -187,7 +193,8 @@ class _Matcher:
         yield "words", *_with_gaps(_words(stem))
         yield "core", *_core(_words(stem))
         yield "shared", *self._shared(_words(stem))
-        yield "channel", *self._shared(_words(_CHANNEL.sub("", stem)))
+        yield "start", *self._shared(_words(_CHANNEL.sub("", stem)))
+        yield "start", *self._shared(_words(stem)[: -self._ending or None])
 
     def _names_of_mask(self, stem: str) -> Iterator[Words]:
         """Yields the names under which a mask's image may be listed, from the surest on."""
@@ -197,7 +204,7 @@ class _Matcher:
         yield "exactly", stem
         yield "words", *_with_gaps(words)
         yield from (("core", *_core(start)) for start in starts)
-        yield from ((way, *self._shared(one)) for way in ("channel", "shared") for one in starts)
+        yield from ((way, *self._shared(one)) for way in ("shared", "start") for one in starts)
         if len(_core(words)) > 1 and words[-1].isdigit():  # it numbers the masks of one image
             yield "core", *_core(words[:-1])
 
@@ -247,8 +254,10 @@ def _stem(file: ImageEntry) -> str:
     return _ENDING.sub("", plain(file.inside[-1]))
 
 
+@lru_cache(maxsize=4096)
 def _words(name: str) -> Words:
-    return tuple(word.lower().lstrip("0") or "0" for word in words_of(name))
+    words = " ".join(word.lower().lstrip("0") or "0" for word in words_of(name))
+    return tuple(words.replace("ground truth", "groundtruth").split())
 
 
 def _has_mask_word(name: str) -> bool:
@@ -260,6 +269,7 @@ def _core(words: Words) -> Words:
     return tuple(word for word in _with_gaps(words) if word != _GAP)
 
 
+@lru_cache(maxsize=4096)
 def _with_gaps(words: Words) -> Words:
     marked = (_GAP if _MASK.fullmatch(word) or is_filler(word) else word for word in words)
     return tuple(" ".join(marked).strip(f"{_GAP} ").split())

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from p2pgan.data.images._rules import RULES
-from p2pgan.data.images._words import is_id, is_part
+from p2pgan.data.images._words import is_filler, is_id, is_part
 from p2pgan.data.images.decode import APART
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.sources import TEST_MIN
@@ -138,9 +138,13 @@ def _resolved(
         say("warning: training and test images come from the same single patient or volume")
     elif largest > 1:
         return "patient"
-    elif folder := next((n for f in found.files for n in f.others[:1] if n and not is_part(n)), ""):
+    elif folder := next((n for f in found.files for n in f.others[:1] if _may_be_patient(n)), ""):
         say(f"if folders such as `{folder}` are patients, set `site.together = folder`")
     return "none"
+
+
+def _may_be_patient(folder: str) -> bool:
+    return bool(folder) and not (is_part(folder) or (RULES.get().masks and is_filler(folder)))
 
 
 def _largest(names: Sequence[str]) -> int:
