@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 import torch
 
+from p2pgan.data._shapes import drawn_shapes
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._joint import md_gan_step
@@ -217,3 +218,20 @@ def test_the_images_of_a_lost_worker_are_not_forgotten(sites, monkeypatch):
         return (model.generator.apply(views, latents, training=False) - before).abs().mean()
 
     assert drift(patience=1) < 0.7 * drift(patience=100)
+
+
+@pytest.mark.parametrize("images", ["float32", "bytes"])
+def test_the_masks_that_fit_a_batch_arrive_with_its_feedback(tmp_path, images):
+    for seed in (0, 1):
+        pixels, masks = drawn_shapes(seed, 30, (1, 2), side=17)
+        np.savez(tmp_path / f"{seed}.npz", images=pixels, masks=masks, labels=[0] * 30)
+    plan = plan_of(f"sites:{tmp_path}", algorithm="md-gan", masks=True, md__images=images)
+    payloads, rng = JointPayloads.of(Parties(plan)), np.random.default_rng(0)
+    masks = torch.from_numpy(rng.choice([0, 1, 2, 255], (3, 17, 17)))
+    sent = answer_of(payloads, rng)._replace(masks_BHW=masks)
+    data = payloads.feedback(sent)
+    assert len(data) == payloads.feedback_bytes == communication(plan.config).worker_sends
+    torch.testing.assert_close(payloads.read_feedback(data, CPU)[1:], sent[1:], atol=0, rtol=0)
+    masks[0, 0, 0] = 3
+    with pytest.raises(RemoteProtocolError, match="unknown label"):
+        payloads.read_feedback(payloads.feedback(sent), CPU)

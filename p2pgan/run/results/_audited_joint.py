@@ -57,6 +57,8 @@ def learned_part(data: Dataset, sampler: Sampler) -> Dataset:
         images=data.images[own],
         labels=data.labels[own],
         patients=None if data.patients is None else data.patients[own],
+        masks=None if data.masks is None else data.masks[own],
+        test_masks=None if data.test_masks is None else data.test_masks[tests],
         test_images=data.test_images[tests],
         test_labels=data.test_labels[tests],
         test_patients=None if data.test_patients is None else data.test_patients[tests],

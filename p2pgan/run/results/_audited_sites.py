@@ -130,6 +130,8 @@ def _images_at(plan: Experiment, node: str) -> Dataset:
         images=data.images[shard],
         labels=data.labels[shard],
         patients=None if data.patients is None else data.patients[shard],
+        masks=None if data.masks is None else data.masks[shard],
+        test_masks=None if data.test_masks is None else data.test_masks[tests],
         test_images=data.test_images[tests],
         test_labels=data.test_labels[tests],
         test_patients=None if data.test_patients is None else data.test_patients[tests],

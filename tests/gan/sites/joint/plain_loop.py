@@ -1,8 +1,8 @@
 """The training of one `joint-` site as a plain loop, which `docs/methods/generator.md` describes.
 
 It shares with the product only pieces that have tests of their own: the networks, the clusters, the
-frozen features, the distances and Shampoo. Every constant is written out again on purpose. Random
-numbers are drawn in the product's order, so that both make the same batches.
+frozen features, the distances, the losses on masks and Shampoo. Every constant is written out again
+on purpose. Random numbers are drawn in the product's order, so that both make the same batches.
 """
 
 import math
@@ -14,15 +14,16 @@ import torch
 from torch.nn.functional import relu
 
 from p2pgan.gan.sites._joint.losses import distances, feature_distances, pixel_distance
+from p2pgan.gan.sites._joint.masks import fitting_masks, misfit, segmenting_loss
 from p2pgan.gan.sites._shared.distances import relative_errors
 from p2pgan.gan.sites._shared.shampoo import Shampoo
 
 RATE = 0.002
 WEIGHTS = {"fooling": 3, "pixels": 20, "layout": 10, "features": 10, "content": 5, "variety": 20}
-WEIGHTS |= {"spread": 10, "roughness": 5, "spectrum": 5, "replay": 20, "prior": 1}
+WEIGHTS |= {"spread": 10, "roughness": 5, "spectrum": 5, "replay": 20, "prior": 1, "masks": 10}
 
 NUDGE = 0.01
-"""Tests add this to replayed images, in the product too. At the start of a round these equal their
+"""This is added to replayed images, in the product too. At the start of a round these equal their
 teacher's but for rounding, which would otherwise decide the sign of their gradient."""
 
 
@@ -137,7 +138,7 @@ class Site:
         for first in range(0, 16 * count, 16):
             shown = [row for row in (first, first + 1) if is_foreign[row] or not only_foreign]
             inputs = noise[shown], asked[shown], labels[shown]
-            images = net.decode(teacher, *inputs) if shown else None
+            images = net.decode(teacher, *inputs, with_masks=True) if shown else None
             planned.append(([one[first : first + 16] for one in flow], inputs, images))
         return planned
 
@@ -145,7 +146,7 @@ class Site:
         """Returns the loss of the heads with its gradients, and then those of the generator."""
         net, weights, examples = self.generator, self.weights, self.examples
         batch, losses = self.config.batch_size, {}
-        real, noise = examples.batch(rng, batch), normal(rng, batch, 64)
+        (real, masks), noise = examples.batch_with_masks(rng, batch), normal(rng, batch, 64)
         view = torch.tensor(rng.random((6, 1, 1), "f"))
         view[0] = relu(2 * view[0] - 1)  # half of the batches are not zoomed
 
@@ -167,14 +168,16 @@ class Site:
             means, draws = examples.clusters.nearby(rng, asked[paired:], real.labels_B[paired:])
             shown[paired:] = means
             asked[paired:, net.channels + 1 : -1] = draws[:, net.channels + 1 : -1]
-        fake = real._replace(images=net.decode(weights, noise, asked, real.labels_B))
+        painted = net.decode(weights, noise, asked, real.labels_B, with_masks=True)
+        fake, logits = real._replace(images=painted[:, :1]), painted[:, 1:]
         orientation = rng.choice([0, 0, 0, 1, 2, 3, 4, 5, 6, 7])
 
         if replay and replay[2] is not None:
-            _, inputs, images = replay
-            errors = (net.decode(weights, *inputs) + NUDGE - images).abs()
-            errors = errors * 0.45 / net.tone(inputs[1])[1]
-            losses["replay"] = errors.mean((1, 2, 3)).sum() / 2
+            _, inputs, wanted = replay
+            made = nudged(net.decode(weights, *inputs, with_masks=True))
+            errors = (made[:, :1] - wanted[:, :1]).abs() * 0.45 / net.tone(inputs[1])[1]
+            moved = (made[:, 1:].softmax(1) - wanted[:, 1:].softmax(1)).abs().sum(1, True) / 2
+            losses["replay"] = (errors + moved).mean((1, 2, 3)).sum() / 2
 
         loss_d, of_heads = torch.zeros(()), ()
         if self.age < 64:
@@ -192,7 +195,12 @@ class Site:
             loss_d = sum(relu(1 - one).mean() for one in on_real)
             loss_d = loss_d + sum(relu(1 + one).mean() for one in on_fake)
             losses["fooling"] = -sum(one.mean() for one in on_fake)
-            of_heads = torch.autograd.grad(loss_d, [*self.heads.parameters()], retain_graph=True)
+            loss = loss_d
+            if masks is not None:  # real masks teach the segmenters, and these teach the generator
+                sights = [examples.sight(one, iter(view), orientation) for one in (real, fake)]
+                loss = loss + segmenting_loss(self.heads, sights[0], masks)
+                losses["masks"] = misfit(logits, fitting_masks(self.heads, sights[1], net.side))
+            of_heads = torch.autograd.grad(loss, [*self.heads.parameters()], retain_graph=True)
         loss_g = sum(WEIGHTS[name] * loss for name, loss in losses.items())
         of_generator = torch.autograd.grad(loss_g, [*weights.values()], materialize_grads=True)
         return loss_d.item(), of_heads, loss_g.item(), of_generator
@@ -232,6 +240,10 @@ class Site:
             weight += change
             self.drift[name] += change
             self.average[name] = decay * self.average[name] + (1 - decay) * weight
+
+
+def nudged(made):
+    return made + NUDGE * (1 + torch.arange(made.shape[1]))[:, None, None]
 
 
 def normal(rng, *shape):

@@ -1,11 +1,16 @@
 """The step follows the variety of a site's images, and the length of its rounds."""
 
+from dataclasses import replace
+
+import numpy as np
 import pytest
 import torch
 
+from p2pgan.data._shapes import drawn_shapes
 from p2pgan.gan.sites._joint import rates
 from p2pgan.gan.sites._joint.networks import new_joint
-from tests.gan.sites.stand_ins import DESCRIBED, blank_generator
+from tests.gan.sites.stand_ins import DESCRIBED, blank_generator, examples_of
+from tools.studies import rigid
 
 
 def test_only_the_warp_slows_down_on_rigid_images():
@@ -40,3 +45,25 @@ def test_softness_depends_on_the_spread_of_the_shape_alone():
     variances = torch.full([DESCRIBED], 9.0)
     variances[2:30] = torch.tensor([0, 2 * 0.26**2]).repeat(14)
     assert rates.softness_of(blank_generator(), variances) == pytest.approx(0.5)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_stained_rigid_parts_are_told_from_shapes_that_move(seed):
+    rng = np.random.default_rng(seed)
+    parts = np.stack([rigid.photograph(n % 3, rng, is_stained=True) for n in range(24)])
+    shapes, _ = drawn_shapes(seed, 24)
+    shapes[1:4] = shapes[0]  # a few copies do not count
+    found = [rates.looseness_of(torch.tensor(one / 255).movedim(3, 1)) for one in (parts, shapes)]
+    assert found == [0, 1]
+
+
+def test_the_warp_rests_where_edges_of_many_patients_stay_in_place():
+    def softness(patients, **given):
+        site = examples_of([40], patients, least=2, **given)
+        alike = site.images[:1] // 2 + site.images.mean((2, 3), keepdims=True).astype("u1") // 2
+        site, clusters = replace(site, images=alike), site.clusters
+        site.clusters = clusters
+        return site.softness
+
+    assert softness(range(40), heeds_edges=True) == 0 < softness(range(40))
+    assert softness([0, 1] * 20, heeds_edges=True) > 0

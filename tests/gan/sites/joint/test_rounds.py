@@ -2,12 +2,15 @@
 
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import msgspec
+import numpy as np
 import pytest
 import torch
 from torch.nn import functional
 
+from p2pgan.data._shapes import drawn_shapes
 from p2pgan.gan.checkpoint import to_bytes
 from p2pgan.gan.sites._joint import family
 from p2pgan.gan.sites._joint.replay import ReplayBatch
@@ -15,7 +18,7 @@ from p2pgan.gan.sites._shared.ages import AGE_UNIT
 from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.gan.sites.groups import SIZE_UNIT
 from p2pgan.run.defaults import with_settings
-from tests.gan.sites.joint.plain_loop import NUDGE, Row, Site
+from tests.gan.sites.joint.plain_loop import Row, Site, nudged
 from tests.gan.sites.plans import plan_of
 from tests.sites import write_shaded
 
@@ -54,13 +57,13 @@ CASES = {
 }
 
 
-def cheap_features(_network):
+def cheap_features(_network, sizes=(8, 16, 16)):
     """Stands in for the frozen network, with maps of the same widths."""
     rng = torch.Generator().manual_seed(0)
     kernels = [torch.randn(width, 1, 2, 2, generator=rng) for width in (64, 128, 256)]
     return lambda view: [
         functional.conv2d(functional.avg_pool2d(view, size), kernel, stride=2).sigmoid()
-        for size, kernel in zip((8, 16, 16), kernels, strict=True)
+        for size, kernel in zip(sizes, kernels, strict=True)
     ]
 
 
@@ -77,10 +80,24 @@ def usual_plan(tmp_path_factory):
         yield plan_of(f"sites:{root}", model="joint-8-gray", train__precision="float32")
 
 
+@pytest.fixture(scope="module")
+def plan_with_masks(tmp_path_factory):
+    root = tmp_path_factory.mktemp("sites")
+    for site, classes in {"a": [0] * 13, "b": [0] * 13 + [1] * 21}.items():
+        images, masks = drawn_shapes(len(classes), len(classes), (1, 2), side=8)
+        np.savez(root / f"{site}.npz", images=images[..., 0], masks=masks, labels=classes)
+    given = {"train__precision": "float32", "train__conditional": True, "site__min_patients": 4}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(family, "frozen_network", lambda *_: None)
+        patch.setattr(family, "Features", partial(cheap_features, sizes=(2, 4, 8)))
+        plan = plan_of(f"sites:{root}", model="joint-8-gray", masks=True, **given)
+        return plan, plan.cohort(plan.nodes)
+
+
 @pytest.fixture(autouse=True)
 def nudged_replay(monkeypatch):
     loss = ReplayBatch.loss
-    monkeypatch.setattr(ReplayBatch, "loss", lambda own, net, made: loss(own, net, made + NUDGE))
+    monkeypatch.setattr(ReplayBatch, "loss", lambda own, net, made: loss(own, net, nudged(made)))
 
 
 def plain_site(plan, cohort, node, case):
@@ -151,7 +168,14 @@ def merge(plan, cohort, twins):
 def test_rounds_change_every_tensor_as_the_plain_loop_does(usual_plan, name):
     case = CASES[name]
     plan = replace(usual_plan, config=with_settings(usual_plan.config, case.settings))
-    cohort = plan.cohort(plan.nodes, threads=case.lanes)
+    compare_rounds(plan, plan.cohort(plan.nodes, threads=case.lanes), case)
+
+
+def test_rounds_with_masks_change_every_tensor_as_the_plain_loop_does(plan_with_masks):
+    compare_rounds(*plan_with_masks, Case([(2, 1), (1, 2)], tolerance=0.05))
+
+
+def compare_rounds(plan, cohort, case):
     twins = [plain_site(plan, cohort, node, case) for node in (0, 1)]
     for number, lengths in enumerate(case.rounds):
         for node, site in enumerate(twins):

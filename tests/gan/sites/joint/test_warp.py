@@ -49,7 +49,14 @@ def test_the_pose_moves_all_stages_of_an_image_alike(side):
     weights = dict(generator.weights.items())
     weights["out0"].normal_()
     given = torch.randn(2, generator.NOISE), torch.randn(2, generator.STYLE)
-    before = generator.pattern(weights, *given)
+    before, _ = generator.pattern(weights, *given)
     weights["pose_bias"][2] = 2 * 4 / side
-    after = generator.pattern(weights, *given)
+    after, _ = generator.pattern(weights, *given)
     torch.testing.assert_close(after[..., 2:-6], before[..., 6:-2], atol=1e-3, rtol=0)
+
+
+def test_a_model_with_masks_mirrors_nothing_at_the_border():
+    ramp = torch.arange(8.0).expand(1, 1, 8, 8)
+    pose = torch.tensor([[[0.0, 0, 0.75], [0, 0, 0]]])
+    shifted = new_joint(1, 16, 0, mask_labels=1).warped(ramp, pose, [])
+    assert shifted[0, 0, 0].tolist() == pytest.approx([3, 4, 5, 6, 7, 7, 7, 7])
