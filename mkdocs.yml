@@ -71,6 +71,9 @@ nav:
       - reference/models.md
       - reference/older.md
       - reference/scores.md
+      - reference/comparisons.md
+      - reference/overlays.md
+      - reference/logs.md
       - reference/records.md
       - reference/limits.md
       - reference/states.md

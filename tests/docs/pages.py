@@ -1,5 +1,6 @@
 """Reads code blocks, commands and links from the manual."""
 
+import hashlib
 import re
 import shlex
 from pathlib import Path
@@ -12,6 +13,11 @@ FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 INDENTED = re.compile(r"(?:^ {4}\S.*\n?)+", re.MULTILINE)
 PROMPT = re.compile(r"^([a-z]?)\$ (.+?)(?: +# .*)?\n((?:(?![a-z]?\$ ).*\n)*)", re.MULTILINE)
 FILE_NAME = re.compile(r"# (\w+\.\w+)\n")
+RECORDED = re.compile(
+    r"^<!-- recorded (?P<streams>output|stdout) ?(?P<seal>\w*) -->\n```text\n(?P<text>.*?)^```",
+    re.MULTILINE | re.DOTALL,
+)
+"""What the last command above has printed. `tools/make_output.py` writes the text and its seal."""
 
 
 def blocks(guide):
@@ -28,6 +34,17 @@ def files(guide):
 def prompts(block):
     """Machine, command and shown output of each prompt."""
     return PROMPT.findall(re.sub(r"\\\n *", "", block))
+
+
+def typed(text):
+    """Machine and command of each prompt in the text of a page."""
+    return [(on, line) for _, block in FENCE.findall(text) for on, line, _ in prompts(block)]
+
+
+def seal(above, output):
+    """A checksum that ties recorded output to the commands and files in the text above it."""
+    written = [block for _, block in FENCE.findall(above) if FILE_NAME.match(block)]
+    return hashlib.sha256(repr((written, typed(above), output)).encode()).hexdigest()[:8]
 
 
 def commands(text):

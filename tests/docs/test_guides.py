@@ -74,7 +74,7 @@ CHECKS = {
 @pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_site_models")
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The hospitals need several machines: see `test_three_hospitals.py`."""
-    if guide in ("README", "own-images", "release"):
+    if guide in ("README", "release"):
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)
     if guide == "comparing":
