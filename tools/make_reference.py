@@ -80,16 +80,17 @@ Every command has `--help` with an example, and `p2pgan --version` prints the ve
 `RUN` or write `latest`, a command takes the last run that `p2pgan runs` lists. Results go to
 stdout, while progress and warnings go to stderr. `topology` is an older name for `overlay`.
 
-A command exits with one of these statuses:
+A command exits with one of these statuses. For the commands that train, a table gives
+[the status in each situation](outcome.md#statuses-by-command).
 
 - 0: It succeeded, or `node start` saved and left after SIGTERM or Ctrl-C.
 - 1: A value was bad or the command failed, and stderr says why. This includes a run whose
-  [outcome](outcome.md) is `failed`, as when its generator has diverged.
+  [outcome](outcome.md) is `failed`, as when its generator has diverged or its last step has failed.
 - 2: A command, option or argument is unknown or missing.
 - 3: A run is `incomplete`: a node never met a neighbor, or the result lacks a site's own images.
   `audit --fail-on` exits with 3 on that verdict.
-- 130: `train`, `simulate`, `compare` or `up` saved and stopped after SIGTERM or Ctrl-C, or a second
-  Ctrl-C ended `node start` without saving.
+- 130: `train`, `simulate`, `compare`, `up` or a study saved and stopped after SIGTERM or Ctrl-C,
+  or a second Ctrl-C ended `node start` without saving.
 """
 
 COMPATIBILITY_HEAD = """\
