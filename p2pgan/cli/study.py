@@ -42,7 +42,7 @@ Scores = Annotated[
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"seed", "device", "start_from", "model", "labels"})
+@with_sources(*RUN_OPTIONS.keys() - {"seed", "device", "start_from", "model", "labels", "masks"})
 def new(
     sources: Sources,
     path: Folder,
@@ -145,7 +145,7 @@ def invite(
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"device", "start_from", "model", "labels"})
+@with_sources(*RUN_OPTIONS.keys() - {"device", "start_from", "model", "labels", "masks"})
 def join(
     sources: Sources,
     path: Folder,

@@ -280,10 +280,8 @@ def test_a_mask_is_cropped_to_the_region_of_its_scan(rng):
     for n in range(6):
         image, mask = drawn(rng, (64, 64))
         save(f"a/masks/{n}.png", mask)
-        Path(f"a/{n}.dcm").write_bytes(
-            dicom(image, Modality="US", SequenceOfUltrasoundRegions=[region])
-        )
-    _, images, masks = read("a")
+        dicom(Path(f"a/{n}.dcm"), np.uint16(image), "US", SequenceOfUltrasoundRegions=[region])
+    _, images, masks = read("a", **{"site.window": "0..255"})
     assert (masks.shape, misplaced(images, masks)) == ((6, 48, 48), 0)
 
 
