@@ -140,7 +140,7 @@ def _classes(sites: Mapping[str, OwnImages], are_used: bool, least: int) -> tupl
 
 
 def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
-    """Returns the plan's line on masks, and a warning if two sites have no label in common.
+    """Returns the plan's line on masks, and warnings about values that may be misread.
 
     Raises:
         DataError: if the sites name a value differently.
@@ -169,7 +169,18 @@ def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
         "the same, say so with a bar, as in `--set 'mask_labels=1|2'`"
         for pair in islice(apart, 1)
     ]
+    doubts += [
+        f"warning: a label fills the corners of nearly all masks{at_site(site)}; if it is meant as "
+        "the background, give it the value 0"
+        for site, own in sites.items()
+        if own.dataset.masks is not None and _fills_corners(own.dataset.masks)
+    ][:1]
     return [f"{line} (`mask_labels`, `site.missing_masks`)"], doubts
+
+
+def _fills_corners(masks_MHW: np.ndarray) -> bool:
+    corners_M4 = masks_MHW[:, [0, 0, -1, -1], [0, -1, 0, -1]]
+    return bool(((corners_M4 > 0) & (corners_M4 == corners_M4[:, :1])).all(axis=1).mean() > 0.8)
 
 
 def _class_counts(own: OwnImages) -> Counter[str]:

@@ -28,7 +28,7 @@ def drawn_shapes(
         np.empty((count, side, side, 3), np.uint8),
         np.zeros((count, side, side), np.uint8),
     )
-    places_HW2 = (np.stack(np.mgrid[:side, :side], axis=2) + 0.5) / side
+    places_HW2 = (np.moveaxis(np.mgrid[:side, :side], 0, 2) + 0.5) / side
     for image, mask in zip(images, masks, strict=True):
         light_HW1 = 1 + (places_HW2 - 0.5) @ rng.uniform(-0.3, 0.3, (2, 1))
         colors_HW3 = np.full(image.shape, rng.uniform(90, 170) + rng.uniform(-12, 12, 3))

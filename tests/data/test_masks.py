@@ -20,7 +20,7 @@ from p2pgan.library.data import settings_of
 from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import own_images
-from tests.data.formats import dicom
+from tests.data.formats import dicom, volume
 
 GRAYS = np.array([40, 110, 170, 230])
 """The gray of each label in the images, by which a test sees where a mask should lie."""
@@ -250,6 +250,38 @@ def volumes(rng, name, names, mask_affine=None):
         nibabel.save(nibabel.Nifti1Image(mask, own), f"{name}/labelsTr/c_{n}.nii.gz")
     labels = {"background": 0} | {one: n for n, one in enumerate(names, 1)}
     Path(name, "dataset.json").write_text(json.dumps({"labels": labels}))
+
+
+@pytest.mark.parametrize(
+    ("images", "mask"),
+    [
+        (["B_{n}/B_{n}_t1", "B_{n}/B_{n}_t1ce", "B_{n}/B_{n}_flair"], "B_{n}/B_{n}_seg"),
+        (["imagesTr/c_{n}_0000", "imagesTr/c_{n}_0001"], "labelsTr/c_{n}"),
+        (["case_{n}/imaging"], "case_{n}/segmentation"),
+        (["volume-{n}"], "segmentation-{n}"),
+    ],
+)
+def test_the_channels_of_a_scan_share_its_mask(rng, images, mask):
+    for n in range(4):
+        pixels, labels = map(np.stack, zip(drawn(rng), drawn(rng), strict=True))
+        volume(Path("a", mask.format(n=n) + ".nii"), labels)
+        for shade, name in enumerate(images):
+            volume(Path("a", name.format(n=n) + ".nii"), pixels + shade)
+    _, fitted, masks = read("a", **{"site.window": "0..255"})
+    assert (len(masks), misplaced(fitted, masks)) == (8 * len(images), 0)
+
+
+@pytest.mark.parametrize(
+    ("values", "warning"),
+    [(lambda mask: 1 - mask, "fills the corners"), (lambda mask: 2 * mask, "no label in common")],
+)
+def test_values_that_may_be_misread_get_a_warning(rng, values, warning):
+    site(rng, "a", labels=1)
+    read("a", said=(said := []))
+    assert warning not in "".join(said)
+    site(rng, "b", labels=1, values=values)
+    read("a", "b", said=said)
+    assert warning in "".join(said)
 
 
 MIRRORED = np.array([[1.0, 0, 0, -29], [0, -1.5, 0, 0], [0, 0, 4, 0], [0, 0, 0, 1]])

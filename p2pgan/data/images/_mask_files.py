@@ -14,7 +14,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from p2pgan.data.images._rules import RULES, ChoiceError
-from p2pgan.data.images._sequences import sequence_in
+from p2pgan.data.images._sequences import sequence_in, without_sequence
 from p2pgan.data.images._words import common_folders, is_filler, side_of, words_of
 from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
 from p2pgan.errors import DataError
@@ -193,6 +193,7 @@ class _Matcher:
         yield "words", *_with_gaps(_words(stem))
         yield "core", *_core(_words(stem))
         yield "shared", *self._shared(_words(stem))
+        yield "shared", *self._shared(_words(without_sequence(stem)))
         yield "start", *self._shared(_words(_CHANNEL.sub("", stem)))
         yield "start", *self._shared(_words(stem)[: -self._ending or None])
 

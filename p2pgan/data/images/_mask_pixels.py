@@ -53,7 +53,8 @@ def value_of(text: str) -> int:
 def packed(colors_3: npt.NDArray[Any]) -> Values:
     """Returns the values of colors whose last axis is red, green and blue."""
     red, green, blue = np.moveaxis(colors_3.astype(np.int32), -1, 0)
-    return np.where((red == green) & (red == blue), red, COLOR | red << 16 | green << 8 | blue)
+    is_gray = (red == green) & (red == blue)
+    return np.asarray(np.where(is_gray, red, COLOR | red << 16 | green << 8 | blue), np.int32)
 
 
 def unpacked(values: npt.ArrayLike) -> npt.NDArray[np.int32]:

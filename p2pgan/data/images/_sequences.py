@@ -30,6 +30,11 @@ def sequence_in(text: str) -> str:
     return found[-1].upper() if found else ""
 
 
+def without_sequence(name: str) -> str:
+    """Returns a name without the sequences in it, which the files of one scan then share."""
+    return _SEQUENCE.sub("", name.lower()) if sequence_in(name) else name
+
+
 def channel_names(tables: Sequence[tuple[tuple[str, ...], bytes]]) -> dict[int, str]:
     """Returns the names that the `dataset.json` of nnU-Net gives its channels, by number."""
     for _, content in tables:
