@@ -56,7 +56,9 @@ def _one_hot(masks_BHW: Tensor, count: int) -> Tensor:
 def _logits(judge: nn.Module, sight: Sight) -> list[Tensor]:
     segmenters = judge.get_submodule("segmenters").children()
     inputs = zip(segmenters, sight.pixels(), sight.upright_stages(), strict=True)
-    return [segmenter(pixels, stages) for segmenter, pixels, stages in inputs]
+    color, contrast = sight.tone
+    tone = torch.cat([3 * color, 1 + contrast.log() / 2], 1).flatten(1)
+    return [segmenter(pixels, stages, tone) for segmenter, pixels, stages in inputs]
 
 
 def _views(maps: Tensor, sight: Sight) -> Sequence[Tensor]:

@@ -58,7 +58,8 @@ class JointGenerator(nn.Module):
     SHARE, POOL_SIZE = -0.1, 0.0016
     """The entry in the table of image counts for a pooled group that has just enough patients, and
     the count that it stands for. The prior knows all pooled groups by the slot after the last."""
-    MASK_WIDTH = 32
+    MASK_WIDTH, SHIFT_MAX = 32, 0.3
+    """The width of the layers that paint masks, and the largest shift in such a model's warp."""
 
     def __init__(self, channels: int, side: int, classes: int, mask_labels: int = 0) -> None:
         super().__init__()
@@ -414,12 +415,15 @@ class JointGenerator(nn.Module):
         places = pose[:, :, 0] * line + (pose[:, :, 1] * line[:, None] + pose[:, :, 2])
         for bend in bends:
             places = places + self.enlarged(bend, side)
+        if self.mask_labels:
+            # Shifts fade out toward the border, so that no object is mirrored or smeared there.
+            home = torch.stack([line.expand(side, side), line[:, None].expand(side, side)])
+            shifts = self.SHIFT_MAX * torch.tanh((places - home) / self.SHIFT_MAX)
+            places = home + shifts * (1 - home * home)
         # Places become indices, so they must stay in range even if the weights have diverged.
         places = places.nan_to_num().clamp(-3.0, 3.0).permute(0, 2, 3, 1)
-        # A mirror would double the objects at the border, which a mask would then show twice.
-        beyond = "border" if self.mask_labels else "reflection"
         return functional.grid_sample(
-            maps.float(), places, padding_mode=beyond, align_corners=False
+            maps.float(), places, padding_mode="reflection", align_corners=False
         )
 
     def grain(self, noise: Tensor, stage: int) -> Tensor:

@@ -25,7 +25,7 @@ class Reader(nn.Module):
         super().__init__()
         self.reads_features = reads_features
 
-    def forward(self, pixels, stages):
+    def forward(self, pixels, stages, _tone):
         gray = pixels[:, :1]
         if self.reads_features:  # they lack the tone, which the two kinds of pixels tell
             (color, gain), plain = self.tone, stages[0]

@@ -55,8 +55,10 @@ def test_the_pose_moves_all_stages_of_an_image_alike(side):
     torch.testing.assert_close(after[..., 2:-6], before[..., 6:-2], atol=1e-3, rtol=0)
 
 
-def test_a_model_with_masks_mirrors_nothing_at_the_border():
-    ramp = torch.arange(8.0).expand(1, 1, 8, 8)
-    pose = torch.tensor([[[0.0, 0, 0.75], [0, 0, 0]]])
-    shifted = new_joint(1, 16, 0, mask_labels=1).warped(ramp, pose, [])
-    assert shifted[0, 0, 0].tolist() == pytest.approx([3, 4, 5, 6, 7, 7, 7, 7])
+@pytest.mark.parametrize("shift", [-9, -0.2, 0.2, 9])
+def test_a_model_with_masks_neither_mirrors_nor_smears_at_the_border(shift):
+    ramp = torch.arange(32.0).expand(1, 1, 32, 32)
+    pose = torch.tensor([[[0.0, 0, shift], [0, 0, 0]]])
+    row = new_joint(1, 64, 0, mask_labels=1).warped(ramp, pose, [])[0, 0, 0]
+    assert row.diff().min() > 0.2
+    assert 2 < (row[16] - 16) * (1 if shift > 0 else -1) < 5
