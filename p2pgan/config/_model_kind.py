@@ -55,6 +55,7 @@ class _Traits(NamedTuple):
     """Whether nodes pass on every site's row of the table whole, with its clock if they trust."""
     is_paced: bool = False
     """Whether rounds and transfers adapt to the speed of the links."""
+    makes_masks: bool = False
 
 
 _ALONE: Final = ("centralised", "standalone")
@@ -72,6 +73,7 @@ TRAITS: Final[dict[Family, _Traits]] = {
         has_outer_momentum=True,
         relays_rows=True,
         is_paced=True,
+        makes_masks=True,
     ),
     "parts": _Traits(
         8,
@@ -198,7 +200,7 @@ def model_kind(name: str | None) -> ModelKind:
         side, slots, traits = int(match["side"]), int(match["slots"] or 0), TRAITS[family]
         has_its_slots = 0 < slots <= traits.slots_max if traits.slots_max else not slots
         is_named_well = has_its_slots and (family == "parts" or not match["deep"])
-        labels, labels_max = int(match["labels"] or 0), LABELS_MAX if family == "joint" else 0
+        labels, labels_max = int(match["labels"] or 0), LABELS_MAX * traits.makes_masks
         if is_named_well and labels <= labels_max and traits.side_min <= side <= SIDE_MAX:
             return ModelKind(family, side, bool(match["gray"]), bool(match["deep"]), slots, labels)
     return ModelKind("convolutional" if name.startswith(("cnn-", "res-")) else "dense")

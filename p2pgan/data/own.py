@@ -488,6 +488,13 @@ def _fitted_parts(
         survey = _mask_survey.of_arrays(values, str(path))
         found = with_array_masks(found, values, _mask_reader(survey, say), str(path))
         return replace(found, mask_marks=survey.marks)
+    if any(part.needs_masks for part in parts):
+        raise DataError(
+            expected="labels that are names or whole numbers, one for each image",
+            got="a picture for each image",
+            at=str(path),
+            hint="if they are masks, pass `masks=True`",
+        )
     if any(part.masks is not None for part in parts):
         say("passed over: the array of masks (`--masks` generates masks too)")
     return found

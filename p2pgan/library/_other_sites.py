@@ -131,8 +131,8 @@ def _introduction(
             say("telling the other nodes which values this node's masks have, and their names")
             # Empty masks fit whatever labels the others have.
             own = [own[0]._replace(mask_marks=own[0].mask_marks or frozenset({ANY}))]
-            if not config.mask_labels and (kind := model_kind(config.model)).mask_labels:
-                config = replace(config, masks=True, model=kind.in_family("joint").name)
+            if not config.mask_labels and config.model:  # it may lack some of the model's labels
+                config = replace(config, masks=True, model=config.model.partition("-masks")[0])
         run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
         with reading_progress(say):
             alone = resolve(run, resnet.fetched).config

@@ -40,6 +40,7 @@ class Stack(NamedTuple):
     classes: tuple[str, ...] = ()
     """Names by label, if a data set has them."""
     masks: npt.NDArray[Any] | None = None
+    needs_masks: bool = False
 
 
 def stack_of(value: object, at: str) -> Stack:
@@ -263,7 +264,7 @@ def _stack(value: object, node: str) -> Stack:
         stack = stack_of(value, at)
     # Masks and labels may come in either order, since only masks have rows and columns.
     if stack.labels is not None and stack.labels.ndim > 2:
-        stack = stack._replace(labels=stack.masks, masks=stack.labels)
+        stack = stack._replace(labels=stack.masks, masks=stack.labels, needs_masks=True)
     shape = stack.images.shape
     is_single = len(shape) == 3 and bool({shape[0], shape[2]} & {*arrays.CHANNELS})
     if is_single or (node and len(shape) < 3):
@@ -321,7 +322,8 @@ def _range(images: npt.NDArray[Any], ends: tuple[float, float], at: str) -> tupl
 def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
     # The user may change that array later.
     part = scaled_part(stack.images.copy(), ends, at)
-    part = replace(part, masks=None if stack.masks is None else stack.masks.copy())
+    if stack.masks is not None:
+        part = replace(part, masks=stack.masks.copy(), needs_masks=stack.needs_masks)
     pixels = part.images
     _warn_of_dark(int(pixels.max()), at)
     if stack.labels is None:

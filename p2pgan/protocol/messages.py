@@ -465,7 +465,7 @@ class Confirm(_Message, frozen=True, kw_only=True, tag="confirm"):
 
 _ClassName = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_CHARS)]
 _Units = Annotated[str, msgspec.Meta(max_length=48)]
-_MaskMark = Annotated[str, msgspec.Meta(pattern=r"\A[ -~]{1,20}\Z")]
+_MaskMark = Annotated[str, msgspec.Meta(max_length=20, pattern=r"\A[ -~]+\Z")]
 
 MAX_MASK_MARKS: Final = 56
 """More marks than any masks with 16 labels have."""

@@ -21,7 +21,7 @@ def with_masks(config: RunConfig) -> RunConfig:
     if not config.mask_labels:
         return config
     kind, name = model_kind(config.model), config.model
-    if kind.is_joint and not kind.mask_labels:
+    if kind.traits.makes_masks and not kind.mask_labels:
         name = replace(kind, mask_labels=len(config.mask_labels)).name
     return msgspec.structs.replace(config, masks=True, model=name)
 
@@ -37,7 +37,7 @@ def check_possible(config: RunConfig) -> None:
         why, hint = f"`revision={config.revision}` has none", "leave out `revision`"
     elif config.site.keep_masks:
         why, hint = "`site.keep_masks` takes them for images", "leave out one of the two"
-    elif config.model and not model_kind(config.model).is_joint:
+    elif config.model and not model_kind(config.model).traits.makes_masks:
         why = f"only a `joint-` model makes them, and this run has `{config.model}`"
         hint = "name a model such as `joint-64`, or leave the choice to the defaults"
     else:

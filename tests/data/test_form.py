@@ -50,13 +50,13 @@ def test_samples_get_the_exact_size_of_images_that_the_model_fits(rng):
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_images_of_mixed_shapes_stay_whole_and_undistorted(tmp_path, seed):
+def test_padded_images_of_mixed_shapes_stay_whole_and_undistorted(tmp_path, seed):
     rng = np.random.default_rng(seed)
     for number, (height, width) in enumerate(rng.integers(60, 140, (9, 2))):
         pixels = rng.integers(0, 20, (height, width), "u1")
         pixels[:24, :24] = 255  # any crop would cut this square
         picture(tmp_path / "scans" / f"{number}.png", pixels)
-    for (bright,) in ideal_samples(new_run(tmp_path / "scans"), 96) > 0:
+    for (bright,) in ideal_samples(new_run(tmp_path / "scans", **{"site.fit": "pad"}), 96) > 0:
         assert bright.any(0).sum() == pytest.approx(bright.any(1).sum(), abs=3)
 
 

@@ -359,6 +359,13 @@ def test_the_items_of_a_data_set_may_have_masks(rng):
         assert (masks.max(), misplaced(images, masks)) == (3, 0)
 
 
+def test_masks_in_the_place_of_labels_are_refused_without_the_option(rng):
+    data = tuple(map(np.stack, zip(*(drawn(rng) for _ in range(8)), strict=True)))
+    settings, _held = settings_of([data], is_own=False)
+    with pytest.raises(DataError, match=r"one for each image.*`masks=True`"):
+        read(**settings, masks=False)
+
+
 def polygons(ending):
     shutil.rmtree("a/masks")
     Path(f"a/annotations{ending}").write_text("{}")

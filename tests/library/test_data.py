@@ -52,7 +52,7 @@ def test_ranges_and_layouts_give_the_same_images_and_name(data):
         (X[0], "several images"),
         (list(T), "torch.stack"),
         ([X, Y], "images, labels"),
-        ((X, X), "one for each image"),
+        ((X, X[:, 0, 0].reshape(len(X), -1).repeat(2, axis=1)), "one for each image"),
         ((X, Y[1:]), "one for each image"),
         ((X, Y - 1), "from 0"),
         ([X / 255, X * 1.0], r"as in data\[0\]"),

@@ -1,6 +1,6 @@
 """A run gets its masks' labels and model or a clear error, and small labels stay at their site."""
 
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import msgspec
@@ -163,7 +163,7 @@ def test_the_findings_stay_bounded_and_have_no_field_without_masks():
 
 
 @pytest.mark.usefixtures("no_forecasts")
-@pytest.mark.parametrize("named", [[], ["model=joint-16"]])
+@pytest.mark.parametrize("named", [[], ["model=joint-16"], ["model=joint-16-masks3"]])
 def test_daemons_agree_on_the_labels_whether_they_meet_come_late_or_join(monkeypatch, named):
     words, charters, starts = {}, [], []
 
@@ -193,7 +193,9 @@ def test_daemons_agree_on_the_labels_whether_they_meet_come_late_or_join(monkeyp
     Path("two.json").write_bytes(overlay)
     monkeypatch.setattr("p2pgan.library._other_sites.held", held)
     monkeypatch.setattr("p2pgan.daemon.joining.ask", lambda *_, **__: charters[0])
-    _, *met = (start(node, "masks=true") for node in "010")
+    with suppress(ConfigError):  # alone, it lacks a label of the named model
+        start("0", "masks=true")
+    met = [start(node, "masks=true") for node in "10"]
     told = told_settings(met[1])
     charters.append(Charter(run="run", config=told, overlay=overlay.decode(), members=()))
     for config in (*met, start("1", "masks=true"), start("1", member=PLACES["0"])):

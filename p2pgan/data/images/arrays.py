@@ -61,6 +61,8 @@ class ArrayPart:
     """The measure of each image in `source`."""
     masks: npt.NDArray[Any] | None = None
     """The images' masks as they were given; only a run with masks looks at them."""
+    needs_masks: bool = False
+    """Whether a program gave `masks` in the place of labels, which no other run may ignore."""
 
 
 @dataclass(frozen=True)
