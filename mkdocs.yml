@@ -22,6 +22,7 @@ nav:
   - glossary.md
   - Your own images:
       - guides/own-images.md
+      - guides/masks.md
       - guides/images.md
       - guides/generators.md
       - guides/dashboard.md

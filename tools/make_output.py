@@ -5,7 +5,7 @@
 A page asks for output with the line `<!-- recorded output -->` and a `text` block right below it.
 The block gets all that the last command above it prints, or only its results with
 `<!-- recorded stdout -->`. The commands of a page run in an empty folder, from the first one to the
-last that is recorded. All guides take seven minutes on one core, of which `own-images` takes four.
+last that is recorded. All guides take 20 minutes on one core, most of them in `masks`.
 """
 
 import argparse

@@ -59,7 +59,15 @@ def check_readme(printed):
     assert all(name in table for name in ("gossip", "fl-gan", "md-gan"))
 
 
+def check_masks(printed):
+    images, masks = ({path.name for path in Path("samples", kind).iterdir()} for kind in KINDS)
+    assert len(images & masks) == 100
+
+
+KINDS = "images", "masks"
+
 CHECKS = {
+    "masks": check_masks,
     "README": check_readme,
     "generators": check_generators,
     "own-code": check_own_code,
@@ -80,10 +88,10 @@ def test_a_guide_works_as_written(guide, monkeypatch):
     if guide == "comparing":
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade, side=8)
-    if guide in ("README", "own-images"):
+    if guide in ("README", "own-images", "masks"):
         monkeypatch.setenv("P2PGAN_BATCH_SIZE", "2")
         monkeypatch.setitem(VARIABLES, "P2PGAN_ITERATIONS", "4")
-    if guide in ("README", "comparing"):  # `own-images` has the default scorer
+    if guide in ("README", "comparing", "masks"):  # `own-images` has the default scorer
         monkeypatch.setitem(VARIABLES, "P2PGAN_SCORE__SCORER", "random")
     printed = follow(guide)
     if guide in CHECKS:

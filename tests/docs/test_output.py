@@ -6,6 +6,7 @@ from tests.docs.pages import GUIDES, RECORDED, seal, typed
 
 SHOWN = {
     "own-images": "p2pgan train ",
+    "masks": "p2pgan score run --utility",
     "inspecting": "p2pgan logs summary",
     "comparing": "p2pgan compare ",
     "overlays": "p2pgan overlay stats ",

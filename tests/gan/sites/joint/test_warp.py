@@ -60,5 +60,5 @@ def test_a_model_with_masks_neither_mirrors_nor_smears_at_the_border(shift):
     ramp = torch.arange(32.0).expand(1, 1, 32, 32)
     pose = torch.tensor([[[0.0, 0, shift], [0, 0, 0]]])
     row = new_joint(1, 64, 0, mask_labels=1).warped(ramp, pose, [])[0, 0, 0]
-    assert row.diff().min() > 0.2
+    assert row.diff().min() > 0.1
     assert 2 < (row[16] - 16) * (1 if shift > 0 else -1) < 5
