@@ -167,10 +167,11 @@ def sample(
     import numpy as np
 
     from p2pgan.data.images._units import in_units
-    from p2pgan.gan._masked import side_by_side, with_masks
+    from p2pgan.gan._masked import with_masks
     from p2pgan.inspect.pictures import image_grid
     from p2pgan.library import generators
     from p2pgan.library.generators import label_of
+    from p2pgan.run.results.sheets import side_by_side
 
     kind = "" if out.is_dir() else out.suffix
     is_animated = kind == ".gif" or interpolate is not None or frames is not None

@@ -1,11 +1,13 @@
-"""Draws masks over their images, for previews and for `data check`.
+"""Draws masks over their images, for previews and for `data check`, and encodes them as files.
 
 K: images, C: channels, H: height, W: width.
 """
 
+import io
 from typing import Final
 
 import numpy as np
+from PIL import Image
 
 COLORS: Final = {
     "red": "e6194b",
@@ -46,3 +48,10 @@ def overlaid(images_KCHW: np.ndarray, masks_KHW: np.ndarray) -> np.ndarray:
     opacity_K1HW = (np.where(is_outline_KHW, 1.0, _FILL) * (masks_KHW > 0))[:, None]
     mixed_KCHW = (1 - opacity_K1HW) * np.asarray(images_KCHW) + opacity_K1HW * colors_KCHW
     return np.asarray(mixed_KCHW, dtype=np.float32)
+
+
+def mask_file(mask: np.ndarray) -> tuple[str, bytes]:
+    """Returns the suffix and content of a mask's file: PNG, or TIFF for more than 16 bits."""
+    file, is_png = io.BytesIO(), mask.itemsize <= 2
+    Image.fromarray(mask).save(file, "PNG" if is_png else "TIFF")
+    return ".png" if is_png else ".tif", file.getvalue()

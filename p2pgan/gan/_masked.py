@@ -14,7 +14,6 @@ import torch
 from torch import Tensor, nn
 
 from p2pgan.config._mask_labels import written_values
-from p2pgan.data._mask_pictures import overlaid
 from p2pgan.gan.sampler import Sampler, Shares
 from p2pgan.pixels import Floats, ImagesU8, to_uint8
 
@@ -60,12 +59,3 @@ def masked_set(sampler: Sampler, count: int) -> tuple[ImagesU8, ImagesU8]:
     parts = [(to_uint8(images), masks) for _, images, masks in pairs(sampler, {None: count})]
     images_KCHW, masks_KHW = map(np.concatenate, zip(*parts, strict=True))
     return images_KCHW, masks_KHW
-
-
-def side_by_side(samples_KCHW: Floats, channels: int) -> Floats:
-    """Returns pictures of some samples: each image, and beside it any mask drawn over it."""
-    images_KCHW, masks_KHW = separated(samples_KCHW, channels)
-    if masks_KHW is None:
-        return images_KCHW
-    drawn_KCHW = overlaid(images_KCHW, masks_KHW)
-    return np.concatenate([np.broadcast_to(images_KCHW, drawn_KCHW.shape), drawn_KCHW], 3)

@@ -12,12 +12,12 @@ from urllib.parse import quote
 
 import msgspec
 import numpy as np
-from PIL import Image
 
 from p2pgan import __version__
 from p2pgan.config._mask_labels import written_values
 from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config.scorers import worded
+from p2pgan.data._mask_pictures import mask_file
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images._units import encoded, in_units
 from p2pgan.data.sheets import png_sheet
@@ -123,8 +123,8 @@ def _write(units: Units | None, path: Path, image_CHW: np.ndarray) -> None:
 
 
 def _write_mask(path: Path, mask: np.ndarray) -> None:
-    """Writes a PNG file, or a TIFF file for values of more than 16 bits."""
-    Image.fromarray(mask).save(path if mask.itemsize <= 2 else path.with_suffix(".tif"))
+    suffix, content = mask_file(mask)
+    path.with_suffix(suffix).write_bytes(content)
 
 
 @contextmanager

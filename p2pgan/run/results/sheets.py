@@ -1,4 +1,4 @@
-"""The pictures of `p2pgan train`: samples during the run, and real beside generated images."""
+"""Pictures of samples: previews during a run, real beside generated images, and masks."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -80,6 +80,15 @@ def _draw(plan: Experiment, rows: Mapping[str, Floats], path: Path) -> None:
         if masks_KHW is not None:
             shown[f"{name}, masks"] = overlaid(shown[name], masks_KHW)
     image_rows(shown, path)
+
+
+def side_by_side(samples_KCHW: Floats, channels: int) -> Floats:
+    """Returns pictures of some samples: each image, and beside it any mask drawn over it."""
+    images_KCHW, masks_KHW = separated(samples_KCHW, channels)
+    if masks_KHW is None:
+        return images_KCHW
+    drawn_KCHW = overlaid(images_KCHW, masks_KHW)
+    return np.concatenate([np.broadcast_to(images_KCHW, drawn_KCHW.shape), drawn_KCHW], 3)
 
 
 def _columns(plan: Experiment) -> int:

@@ -170,9 +170,14 @@ class JointGenerator(nn.Module):
         with_masks: bool,
     ) -> Tensor:
         """Generates samples as `forward` returns them, or only their images."""
-        made = self.decode(weights, noise, descriptions, labels, with_masks=with_masks)
+        made = self.decode(weights, noise, descriptions, labels, with_masks=True)
         images = self.flattened(made[:, : self.channels], descriptions)
-        return torch.cat([images, made[:, self.channels :].softmax(1)], 1) if with_masks else images
+        if not self.mask_labels:
+            return images
+        # A faint object would vanish in a flat background, and leave its mask behind.
+        chances = made[:, self.channels :].softmax(1)
+        images = torch.where(chances.argmax(1, keepdim=True) > 0, made[:, : self.channels], images)
+        return torch.cat([images, chances], 1) if with_masks else images
 
     def planned(self, weights: dict[str, Tensor], latents: Tensor) -> tuple[Tensor, Tensor, Tensor]:
         """Returns the noise, the description and the class of each latent's image."""

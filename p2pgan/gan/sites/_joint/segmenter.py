@@ -33,7 +33,7 @@ class Segmenter(nn.Module):
         self.of_stages = nn.ModuleList(nn.Conv2d(width, _WIDTH, 1) for width in stages)
         self.blocks = nn.ModuleList(_block() for _ in range(1 + len(stages)))
         self.film = nn.Linear(channels + 1, len(self.blocks) * 2 * _WIDTH)
-        """Lets color and contrast steer each block, so that unlike sites disturb each other less."""
+        """Lets color and contrast steer each block, so that unlike sites conflict less."""
         for tensor in self.film.parameters():
             nn.init.zeros_(tensor)
         self.out = nn.Conv2d(_WIDTH, 4 * (1 + mask_labels), 3, 1, 1)

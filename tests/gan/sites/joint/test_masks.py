@@ -119,3 +119,11 @@ def test_a_site_that_does_not_pool_tells_only_of_labels_with_enough_patients():
     shares = generator.sizes[0, :, 1:]
     SmallGroups(replace(site, masks=drawn, generator=generator), 7).announce_labels(shares)
     assert (shares[7] / generator.SHARE).tolist() == [1, 0]
+
+
+def test_a_flat_background_does_not_swallow_a_faint_object():
+    generator, made = new_joint(1, 16, 0, mask_labels=1), torch.zeros(1, 3, 16, 16)
+    made[:, 0, :2], made[:, 1], made[:, 2, 0] = 0.02, 1, 2
+    generator.decode = lambda *_, **__: made
+    images = generator.finished({}, None, torch.full((1, 1), 2.0), None, False)
+    assert images[0, 0, :3, 0].tolist() == pytest.approx([0.02, 0, 0])
