@@ -120,17 +120,22 @@ class JointAuditor:
         """The training images and the held-out ones, with their descriptions."""
         data = self._data
         return (
-            self._described(data.images[self._members], data.labels[self._members]),
-            self._described(data.test_images[self._tests], data.test_labels[self._tests]),
+            self._described(data.images, data.labels, data.masks, self._members),
+            self._described(data.test_images, data.test_labels, data.test_masks, self._tests),
         )
 
-    def _described(self, images: ImagesU8, labels: np.ndarray) -> Described:
-        pieces = np.split(images, range(_AT_ONCE, len(images), _AT_ONCE))
-        descriptions = [self._examples.describe(piece) for piece in pieces if len(piece)]
+    def _described(
+        self, images: ImagesU8, labels: np.ndarray, masks: ImagesU8 | None, places: np.ndarray
+    ) -> Described:
+        descriptions = [
+            self._examples.describe(images[piece], None if masks is None else masks[piece])
+            for piece in np.split(places, range(_AT_ONCE, len(places), _AT_ONCE))
+            if len(piece)
+        ]
         return Described(
-            torch.from_numpy(to_float(images)),
+            torch.from_numpy(to_float(images[places])),
             torch.cat([torch.zeros(0, self._examples.generator.described), *descriptions]),
-            torch.from_numpy(labels).long() * bool(self._model.classes),
+            torch.from_numpy(labels[places]).long() * bool(self._model.classes),
         )
 
     def attack_on_prior(self) -> tuple[Attack, Attack]:

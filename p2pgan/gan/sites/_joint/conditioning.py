@@ -8,12 +8,13 @@ A description holds, in this order:
 | 1 | the logarithm of the contrast |
 | 28 | the shape: the lowest frequencies of the cosine transform |
 | 32 | the texture: a random projection of the frozen network's mean features |
+| 5 L | with masks, each label's presence, size, coordinates of its center, and scatter |
 | 1 | the margin of a flat background, or 0 if there is none |
 
 Nothing in it is fitted to data, so sites need not agree on anything, and can join at any time.
 No real image's description leaves its site.
 
-Shape letters: B batch, C H W image, D description.
+Shape letters: B batch, C H W image, D description, L mask labels.
 """
 
 import math
@@ -74,8 +75,8 @@ class Describer:
         self._projection = _TEXTURE_GAIN * projection.to(device)
 
     @torch.no_grad()
-    def __call__(self, pixels: np.ndarray) -> Tensor:
-        """Returns the descriptions `(B, D)` of uint8 images."""
+    def __call__(self, pixels: np.ndarray, masks: np.ndarray | None = None) -> Tensor:
+        """Returns the descriptions `(B, D)` of uint8 images. Missing masks count as empty."""
         generator, images = self._generator, to_device(to_float(pixels), self._device)
         color, contrast = tone = _tone_of(images)
         plain = standardized(images, tone)
@@ -90,6 +91,10 @@ class Describer:
             (self._features(plain) - self._neutral) @ self._projection,
             to_device(np.array(margins, np.float32), self._device)[:, None] / 2,
         ]
+        if generator.mask_labels:
+            masks = np.zeros_like(pixels[:, 0]) if masks is None else masks
+            objects = np.stack([_objects(generator, mask).ravel() for mask in masks])
+            pieces.insert(-1, to_device(objects, self._device))
         return torch.cat(pieces, 1)
 
     @torch.no_grad()
@@ -97,6 +102,23 @@ class Describer:
         view = functional.interpolate(plain, VIEW, mode="bilinear", antialias=True)
         means = [maps.float().mean((2, 3)) for maps in self._stages([view])]
         return torch.cat([(one + 0.01).sqrt() / math.sqrt(one.shape[1]) for one in means], 1)
+
+
+def _objects(generator: JointGenerator, mask_HW: np.ndarray) -> np.ndarray:
+    """Returns the presence, size, center and scatter of each label in a mask, `(5, L)`.
+
+    The scatter is the logarithm of how much further its pixels extend than those of a disc would.
+    A label that the mask lacks has the presence -1, and zeros otherwise.
+    """
+    values = np.zeros((5, generator.mask_labels), np.float32)
+    values[0] = -1
+    for label in range(generator.mask_labels):
+        places = (2 * np.argwhere(mask_HW == label + 1) + 1) / len(mask_HW) - 1
+        if area := len(places) / mask_HW.size:
+            down, across = generator.PLACE_GAIN * places.mean(0)
+            scatter = math.log(max(1, places.var(0).sum() * math.pi / (2 * area))) / 2
+            values[:, label] = 1, generator.SIZE_GAIN * math.sqrt(area), across, down, scatter
+    return values
 
 
 def _fixed_normal(generator: JointGenerator, *shape: int) -> Tensor:

@@ -146,8 +146,13 @@ class Examples:
         """The descriptions so far, by index into `images`. At first they are the clustered ones."""
         indices = self.shard[np.concatenate(self._clustered)]
         pieces = np.split(indices, range(_AT_ONCE, len(indices), _AT_ONCE))
-        values = torch.cat([self.describe(self.images[piece]) for piece in pieces])
+        values = torch.cat([self._describe(piece) for piece in pieces])
         return dict(zip(indices.tolist(), values, strict=True))
+
+    def _describe(self, indices: np.ndarray) -> Tensor:
+        if self.masks is None:
+            return self.describe(self.images[indices])
+        return self.describe(self.images[indices], self.masks[indices])
 
     @cached_property
     def clusters(self) -> Clusters:
@@ -231,7 +236,7 @@ class Examples:
         known = self._descriptions
         for index in {*indices.tolist()} - known.keys():
             # One at a time, so that the rounding is the same in a resumed run.
-            known[index] = self.describe(self.images[index : index + 1])[0]
+            known[index] = self._describe(np.array([index]))[0]
         return Described(
             to_device(to_float(self.images[indices]), self.device),
             torch.stack([known[index] for index in indices.tolist()]),

@@ -48,7 +48,7 @@ class JointFamily(NamedFamily):
 
     @staticmethod
     def build(kind: ModelKind, classes: int) -> Model:
-        described = JointGenerator(kind.channels, kind.side, classes).described
+        described = JointGenerator(kind.channels, kind.side, classes, kind.mask_labels).described
         views, code = views_of(kind.side), described + JointGenerator.CODE
         heads = partial(JointDiscriminator, views, code, kind.channels, kind.mask_labels)
         latent = JointGenerator.CHOOSERS + JointGenerator.NOISE + described + classes

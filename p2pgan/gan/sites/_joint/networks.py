@@ -60,6 +60,8 @@ class JointGenerator(nn.Module):
     the count that it stands for. The prior knows all pooled groups by the slot after the last."""
     MASK_WIDTH, SHIFT_MAX = 32, 0.3
     """The width of the layers that paint masks, and the largest shift in such a model's warp."""
+    SIZE_GAIN, PLACE_GAIN = 6.0, 3.0
+    """What gives the root of a label's area, and its center, a spread of about 1."""
 
     def __init__(self, channels: int, side: int, classes: int, mask_labels: int = 0) -> None:
         super().__init__()
@@ -68,8 +70,8 @@ class JointGenerator(nn.Module):
         doublings = max(2, round(math.log2(side / 4)))
         self.start = math.ceil(side / 2**doublings)
         self.widths = [96, 96, 48, 24, 16, 8][:doublings]
-        self.described = channels + 1 + self.WAVES + self.TEXTURES + 1
-        """The size of a description: mean color, contrast, shape, texture and background margin."""
+        self.described = channels + 1 + self.WAVES + self.TEXTURES + 5 * mask_labels + 1
+        """The size of a description: color, contrast, shape, texture, any objects, and margin."""
         self.waves = self.lowest_waves()
         shapes = self.decoder_shapes() | self.prior_shapes() | self.mask_shapes()
         self.weights = nn.ParameterDict({name: torch.zeros(one) for name, one in shapes.items()})
@@ -140,7 +142,7 @@ class JointGenerator(nn.Module):
         return layers | biases | {"prior_center": (size, 2 * self.CODE)}
 
     def mask_shapes(self) -> dict[str, tuple[int, ...]]:
-        """Returns the shapes of the tensors that paint the masks, if there are any."""
+        """Returns the shapes of the tensors that only a model with masks has."""
         inputs, outputs = self.widths[-1] + 4 * self.channels, 4 * (1 + self.mask_labels)
         shapes: dict[str, tuple[int, ...]] = {
             "mask_in": (self.MASK_WIDTH, 3, 3, inputs),
@@ -152,6 +154,8 @@ class JointGenerator(nn.Module):
             "mask_out": (outputs, 3, 3, self.MASK_WIDTH),
             "mask_out_bias": (outputs,),
         }
+        for stage, width in enumerate(self.widths):
+            shapes[f"objects{stage}"] = (width, self.mask_labels)
         return shapes if self.mask_labels else {}
 
     def forward(self, latents: Tensor) -> Tensor:
@@ -303,7 +307,7 @@ class JointGenerator(nn.Module):
         """
         given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
         style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
-        pattern, maps = self.pattern(weights, noise, style)
+        pattern, maps = self.pattern(weights, noise, style, descriptions)
         pattern = pattern[..., : self.side, : self.side]
         shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
         pattern = self.rgb(pattern + self.blurred(shape * weights["sketch"]))
@@ -328,6 +332,7 @@ class JointGenerator(nn.Module):
         lacking = 2 * maps.shape[3] - self.side
         pixels = functional.pixel_unshuffle(functional.pad(pattern, (0, lacking, 0, lacking)), 2)
         inner, outer = (weights[name].permute(0, 3, 1, 2) for name in ("mask_in", "mask_out"))
+        maps = maps.lerp(maps.detach(), 0.75)  # the images matter more to these maps
         hidden = torch.cat([maps, 2 * pixels], 1).contiguous(memory_format=torch.channels_last)
         hidden = functional.conv2d(hidden, inner, weights["mask_in_bias"], 1, 1).permute(0, 2, 3, 1)
         film = self.dense(weights, "mask_film", 2 * descriptions[:, : self.channels + 1])
@@ -367,7 +372,7 @@ class JointGenerator(nn.Module):
         return ((shape / gains)[:, None, None] * channels[:, None] * rows) @ columns.T
 
     def pattern(
-        self, weights: dict[str, Tensor], noise: Tensor, style: Tensor
+        self, weights: dict[str, Tensor], noise: Tensor, style: Tensor, descriptions: Tensor
     ) -> tuple[Tensor, Tensor]:
         """Returns standardized images in opponent colors, and the maps of the last stage.
 
@@ -386,6 +391,9 @@ class JointGenerator(nn.Module):
             maps = functional.layer_norm(maps, maps.shape[3:])
             maps = maps + 3 * weights[f"place{stage}_bias"]
             maps = maps + functional.linear(self.grain(noise, stage), weights[f"grain{stage}"])
+            if self.mask_labels:
+                discs = self.discs(descriptions, stage)
+                maps = maps + functional.linear(discs, weights[f"objects{stage}"])
             # Flattening gives the gradient the memory layout of the maps, which is much faster.
             maps = functional.silu(torch.addcmul(shift, maps, 1 + scale).flatten(1)).view_as(maps)
             if stage < len(self.BENDS):
@@ -404,6 +412,26 @@ class JointGenerator(nn.Module):
             up, bias = weights[f"up{stage}"].permute(0, 3, 1, 2), weights[f"up{stage}_bias"]
             maps = functional.conv_transpose2d(maps, up, bias, 2, 1).permute(0, 2, 3, 1)
         return images, maps
+
+    def discs(self, descriptions: Tensor, stage: int) -> Tensor:
+        """Draws each label of the descriptions as a disc on a stage's maps, `(B, H, W, L)`.
+
+        A disc has the center of the label's pixels and their extent. It is faint if they are
+        scattered. A decoder that had to infer places from a description would learn only a few.
+        """
+        side = self.start * 2**stage
+        reach = self.start * 2 ** len(self.widths) / self.side  # maps may overhang the image
+        line = reach * (2 * torch.arange(side, device=descriptions.device) + 1) / side - 1
+        objects = descriptions[:, None, None, -1 - 5 * self.mask_labels : -1]
+        presence, size, across, down, scatter = objects.chunk(5, 3)
+        # A drawn description blends images with and without the label, which this undoes.
+        size = 2 * size / (1 + presence.clamp(min=0))
+        across = line[:, None] - across / self.PLACE_GAIN
+        down = line[:, None, None] - down / self.PLACE_GAIN
+        widening = scatter.clamp(0, 3).exp()
+        radius = widening * size * (2 / math.sqrt(math.pi) / self.SIZE_GAIN)
+        is_inside = torch.sigmoid(side * (radius - (across * across + down * down).sqrt()))
+        return is_inside * (8 * presence).clamp(0, 1) / widening
 
     def enlarged(self, maps: Tensor, side: int) -> Tensor:
         return functional.interpolate(maps, (side, side), mode="bilinear")
@@ -501,6 +529,8 @@ def new_joint(channels: int, side: int, classes: int, mask_labels: int = 0) -> J
         for name in ("mask_in", "mask_mix"):
             weights[name].normal_(std=1 / math.sqrt(weights[name][0].numel()))
         weights["mask_out_bias"][:4] = 2  # the first masks are empty
+        for stage in range(len(generator.widths)):
+            weights[f"objects{stage}"].normal_()
     return generator
 
 
