@@ -152,6 +152,10 @@ FEATURES = {
 """The columns of the first table."""
 
 
+def _runs_in_daemons(name: str) -> bool:
+    return not compatibility.conflicts(RunConfig(algorithm=name), "daemons", ALGORITHMS[name])
+
+
 def built_in_json() -> str:
     """What help, lists and completion show without importing PyTorch."""
     ready = {name: files.read(path).description for name, path in files.ready().items()}
@@ -161,6 +165,7 @@ def built_in_json() -> str:
     ]
     values = {
         "algorithm": [*ALGORITHMS],
+        "daemon algorithm": [name for name in ALGORITHMS if _runs_in_daemons(name)],
         "dataset": [*DATASETS],
         "model": [*MODELS_BUILT_IN],
         "overlay": [*generate.names(), *ready],

@@ -48,8 +48,18 @@ _PACKAGE = Path(__file__).parents[1]
 _MANUAL = (_PACKAGE if (_PACKAGE / "docs").is_dir() else _PACKAGE.parent) / "docs"
 """The manual's folder: inside the package in a wheel, and beside it in a checkout."""
 
+_USES = """\b
+1. Run daemons, on this machine or on a server at each site:
+     p2pgan up --nodes 3
+     p2pgan node start --overlay group.json --data PATH
+2. Simulate an overlay, with its machines, links and faults:
+     p2pgan simulate --clock virtual --overlay two-clusters-10
+3. Inspect the log of either:
+     p2pgan logs report RUN"""
+
 app = group(
-    "Train one image generator (a GAN) on the images of many sites, by gossip between peers.",
+    "Train one image generator (a GAN) on the images of many sites, by gossip between peers.\n\n"
+    + _USES,
     name="p2pgan",
     epilog="\b\nA first run: p2pgan simulate quickstart\nYour own images: p2pgan train PATH\n"
     f"The manual: {_MANUAL}",

@@ -45,6 +45,9 @@ def config(
     ] = False,
     as_json: JsonOption = False,
     *,
+    meanings: Annotated[
+        bool, typer.Option("--meanings", help="List every setting with its meaning.")
+    ] = False,
     data: DataOption = None,
     dataset: Annotated[str | None, typer.Option(help="The data set, as in `simulate`.")] = None,
     algorithm: Annotated[str | None, typer.Option(help="The algorithm, as in `simulate`.")] = None,
@@ -68,8 +71,9 @@ def config(
 
     Example: p2pgan config train --data ./north --data ./south
     """
-    if toml and as_json:
-        raise ConfigError(message="`--toml` and `--json` cannot be combined", at="p2pgan config")
+    forms = {"`--toml`": toml, "`--json`": as_json, "`--meanings`": meanings}
+    if len(chosen := [form for form, is_chosen in forms.items() if is_chosen]) > 1:
+        raise ConfigError(message=f"{' and '.join(chosen)} cannot be combined", at="p2pgan config")
     shown = described_settings() if word is None else _matching(word)
     options = {"dataset": dataset, "algorithm": algorithm, "model": model}
     sources = Sources(options, file, assignments or (), os.environ)
@@ -82,6 +86,8 @@ def config(
         print_json(shown)
     elif toml:
         typer.echo("\n\n".join(_as_toml(shown)).encode())  # TOML is always UTF-8
+    elif word is None and meanings:
+        typer.echo("\n\n".join(_by_table(shown)))
     elif word is None:
         rows = [
             (
@@ -95,7 +101,10 @@ def config(
         print_columns([("key", "new run", "plain", "type"), *rows])
         if data:
             say(f"`model={changed['model']}`: {reasons['model']}")
-        say("`p2pgan config KEY` explains a key or a table; `--set KEY=VALUE` sets a key in a run")
+        say(
+            "`p2pgan config KEY` explains a key or a table, and `--meanings` all of them; "
+            "`--set KEY=VALUE` sets a key in a run"
+        )
     else:
         table = [_wrapped(table_meanings()[word], "")] if word in table_meanings() else []
         typer.echo("\n\n".join([*table, *map(_explained, shown)]))
@@ -148,6 +157,14 @@ def _explained(setting: Setting) -> str:
     head = _wrapped(f"{setting.key}{default}  ({setting.type})", "    ").lstrip()
     reason = setting.reason and f"\n{_wrapped(f'Why this value: {setting.reason}.', '    ')}"
     return f"{head}\n{_wrapped(setting.meaning, '    ')}{reason}"
+
+
+def _by_table(found: Sequence[Setting]) -> Iterator[str]:
+    """Yields the explanation of each table, followed by those of its settings."""
+    for table, group in groupby(found, lambda setting: setting.table):
+        if table:
+            yield f"[{table}]\n{_wrapped(table_meanings()[table], '')}"
+        yield from map(_explained, group)
 
 
 def _as_toml(found: Sequence[Setting]) -> Iterator[str]:

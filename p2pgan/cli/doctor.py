@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Iterator
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -31,7 +31,9 @@ def doctor(
         str | None,
         typer.Option(help="Overlay file; also test the addresses of the node `--id` in it."),
     ] = None,
-    id: Annotated[str | None, typer.Option("--id", help="Which node of the overlay.")] = None,
+    id: Annotated[
+        str | None, typer.Option("--id", help="Which node of the overlay.  [default: by its key]")
+    ] = None,
     listen: Annotated[
         float,
         typer.Option(
@@ -57,7 +59,7 @@ def doctor(
     Exits with status 1 if a check fails. A neighbor that does not respond is only a warning. To
     test a connection in both directions, run this on both machines at once with --listen.
 
-    Example: p2pgan doctor --overlay two.json --id 0 --listen 60
+    Example: p2pgan doctor --overlay group.json --listen 60
     """
     from p2pgan.daemon import doctor as findings_of
 
@@ -107,19 +109,31 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | N
     Returns `None` if none of the three options was given.
 
     Raises:
-        ConfigError: if only one of `overlay` and `id` is given, or the node's key is missing.
+        ConfigError: if the overlay is missing, nothing tells the id, or the node's key is missing.
         OverlayError: if there is no such file, or no such node in it.
     """
     if overlay is None and id is None and keys is None:
         return None
-    if overlay is None or id is None:
+    from p2pgan.daemon.doctor import Place
+    from p2pgan.daemon.network._identity import KEYS_FOLDER, check_member, id_by_key
+    from p2pgan.library._servers import behind_router
+    from p2pgan.overlay import files
+    from p2pgan.overlay._group import is_group
+
+    graph = None if overlay is None else files.read(overlay)
+    if graph is not None and is_group(graph) and graph.public_keys:
+        keys = keys or Path(KEYS_FOLDER)
+    if graph is not None and keys is not None:
+        id = id or id_by_key(keys, graph)
+        check_member(keys, graph, id, str(overlay))
+    if graph is None or id is None:
         raise ConfigError(
             message="testing a node needs `--overlay FILE` and `--id NODE` together", at="doctor"
         )
-    from p2pgan.daemon.doctor import Place
-    from p2pgan.overlay import files
-
-    return Place.of(files.read(overlay), id, keys, say)
+    place = Place.of(graph, id, keys, say)
+    if is_group(graph) and place.keys and place.address:
+        return replace(place, address=behind_router(place.address) or place.address)
+    return place
 
 
 def _ports(place: "Place", listen_s: float) -> Iterator["Finding"]:

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 import typer
-from typer.core import TyperGroup
+from typer.core import TyperCommand, TyperGroup
 
 from p2pgan.cli._advice import for_command
 from p2pgan.errors import ConfigError, nearest
@@ -23,9 +23,32 @@ _MISTAKEN = {
 
 def group(help: str, **settings: Any) -> typer.Typer:
     """Returns a new Typer group of subcommands, whose help is printed as plain text."""
-    return typer.Typer(
+    return _Commands(
         cls=CommandGroup, help=help, no_args_is_help=True, rich_markup_mode=None, **settings
     )
+
+
+class _Commands(typer.Typer):
+    """A Typer group whose commands list their options in sections."""
+
+    def command(self, *names: Any, **settings: Any) -> Any:
+        return super().command(*names, **{"cls": _Command} | settings)
+
+
+class _Command(TyperCommand):
+    """A command whose help has its own options first, and then a section for each other heading."""
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        sections: dict[str, list[tuple[str, str]]] = {"Arguments": [], "Options": []}
+        for parameter in self.get_params(ctx):
+            if (row := parameter.get_help_record(ctx)) is not None:
+                usual = "Arguments" if parameter.param_type_name == "argument" else "Options"
+                title = getattr(parameter, "rich_help_panel", None) or usual
+                sections.setdefault(title, []).append(row)
+        for title, rows in sections.items():
+            if rows:
+                with formatter.section(title):
+                    formatter.write_dl(rows)
 
 
 class CommandGroup(TyperGroup):

@@ -8,6 +8,7 @@ import typer
 from p2pgan.cli.group import group
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.terminal import print_json, say
+from p2pgan.errors import ConfigError
 from p2pgan.text.escaping import shell_word
 
 app = group("Make the keys with which daemons encrypt and authenticate.")
@@ -26,18 +27,32 @@ def new(
     ] = None,
     out: Annotated[Path, typer.Option(help="Key folder, new or existing.")] = Path("keys"),
     json: JsonOption = False,
+    *,
+    host: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST[:PORT]",
+            help="Where the other sites reach this machine: print this site's line for "
+            "`overlay new --sites`. An existing key is kept.  [port: 5550]",
+        ),
+    ] = None,
 ) -> None:
     """Make a CURVE key pair for each node.
 
     The keys encrypt and authenticate the nodes' ZeroMQ connections. Secret keys stay in the --out
-    folder, readable only by you. Give the public keys in its `authorized_keys` to the other nodes:
-    a node accepts only peers whose public keys it has.
+    folder, readable only by you. A node accepts only peers whose public keys it has, from a group
+    file or from the folder `authorized_keys`.
+
+    Example: p2pgan keys new north --host north.example.org
 
     Example: p2pgan keys new 0 1 --out keys
     """
     from p2pgan.daemon.joining import any_name
     from p2pgan.daemon.network.keys import AUTHORIZED, check_new, create
 
+    if host is not None:
+        _introduce(nodes or [], host, out, as_json=json)
+        return
     wanted = dict.fromkeys(nodes or [any_name()])
     for node in wanted:  # all of them first: a refusal leaves nothing behind
         check_new(out, node)
@@ -49,5 +64,32 @@ def new(
         typer.echo(f"{node}  {public}")
     say(
         f"copy the contents of {out / AUTHORIZED} to all other nodes, and start this one with "
-        f"`p2pgan node start --keys {shell_word(out)}`"
+        f"`p2pgan node start --keys {shell_word(out)}`; for a group file, repeat this command with "
+        "`--host HOST` instead"
     )
+
+
+def _introduce(nodes: list[str], host: str, out: Path, *, as_json: bool) -> None:
+    """Prints the line of one site, and makes its key pair unless it has one."""
+    from p2pgan.daemon.joining import any_name
+    from p2pgan.daemon.network._site_lines import site_address, site_line
+    from p2pgan.daemon.network.keys import SECRET, create, only_owner, own_pair
+
+    if nodes[1:]:
+        raise ConfigError(
+            message=f"`--host` belongs to one site, but {len(nodes)} ids were given",
+            at="--host",
+            hint="let each site run this command on its own machine",
+        )
+    address = site_address(host, "--host")
+    node = nodes[0] if nodes else only_owner(out) or any_name()
+    secret = out / f"{node}{SECRET}"
+    is_kept = secret.exists()
+    public = (own_pair if is_kept else create)(out, node).public
+    line = site_line(node, address, public)
+    if as_json:
+        print_json({"folder": str(out), "public_keys": {node: public}, "line": line})
+        return
+    typer.echo(line)
+    state = "was there already, and stays" if is_kept else "stays"
+    say(f"send this line to the group's organizer; the secret key {secret} {state} on this machine")

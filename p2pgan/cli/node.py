@@ -2,11 +2,13 @@
 
 import os
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
+from p2pgan.cli.completion import values, values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.options import JsonOption, Sources, TrackOption, with_sources
@@ -36,27 +38,31 @@ HttpOption = Annotated[
 ]
 
 
+_NETWORK = "Network"
+"""The heading of the options that say where a node is reached."""
+
 AddressOption = Annotated[
     str | None,
-    typer.Option(help="Where to listen, such as tcp://0.0.0.0:5550.  [default: the overlay's]"),
+    typer.Option(
+        help="Where to listen, such as tcp://0.0.0.0:5550.  [default: the overlay's]",
+        rich_help_panel=_NETWORK,
+    ),
 ]
 
 
 @app.command()
-@with_sources()
+@with_sources("overlay", "keys", "algorithm")
 def start(
     sources: Sources,
     *,
-    id: Annotated[
+    overlay: Annotated[
         str | None,
         typer.Option(
-            "--id", help="This node's id in the overlay.  [default: from --role or --keys]"
+            metavar="FILE",
+            help="The group file, or another overlay with the nodes' addresses.",
+            autocompletion=values_of("overlay"),
         ),
     ] = None,
-    role: Annotated[
-        Role,
-        typer.Option(help="auto decides by the id: every node except the coordinator is a worker."),
-    ] = Role.auto,
     data: Annotated[
         str | None,
         typer.Option(
@@ -66,23 +72,23 @@ def start(
             "this machine.",
         ),
     ] = None,
-    http: HttpOption = None,
-    address: AddressOption = None,
-    advertise: Annotated[
+    id: Annotated[
         str | None,
-        typer.Option(help="Address at which others reach this node, if it differs from --address."),
+        typer.Option(
+            "--id", help="This node's id in the overlay.  [default: by its key or --role]"
+        ),
     ] = None,
-    join: Annotated[
+    keys: Annotated[
         str | None,
-        typer.Option(help="Join a run in progress, at the address of a member or its coordinator."),
-    ] = None,
-    run: Annotated[
-        str | None,
-        typer.Option(help="Name of the run.  [default: derived from settings and overlay]"),
+        typer.Option(
+            metavar="FOLDER",
+            help="The folder from `p2pgan keys new`, or none.  "
+            "[default: keys with a group file, else the run directory's]",
+        ),
     ] = None,
     out: Annotated[
         Path | None,
-        typer.Option(help="Run directory; nodes of one run can share it.  [default: runs/RUN]"),
+        typer.Option(help="Run directory; nodes of one run can share it.  [default: runs/NAME]"),
     ] = None,
     resume: Annotated[
         bool,
@@ -91,25 +97,69 @@ def start(
             help="Resume from the node's checkpoint, and append to its log.",
         ),
     ] = False,
+    run: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help="Name of the run, and not its directory.  [default: from settings and overlay]",
+        ),
+    ] = None,
+    algorithm: Annotated[
+        str | None,
+        typer.Option(
+            help=f"{', '.join(values('daemon algorithm'))}, or your own as FILE.py:NAME.  "
+            "[default: gossip]",
+            autocompletion=values_of("daemon algorithm"),
+        ),
+    ] = None,
+    role: Annotated[
+        Role,
+        typer.Option(
+            help="Only for an algorithm with a coordinator, such as fl-gan. With auto, the node "
+            "`coordinator` coordinates and the others work."
+        ),
+    ] = Role.auto,
+    track: TrackOption = None,
+    address: AddressOption = None,
+    advertise: Annotated[
+        str | None,
+        typer.Option(
+            help="Address at which others reach this node, if it differs from --address.",
+            rich_help_panel=_NETWORK,
+        ),
+    ] = None,
+    join: Annotated[
+        str | None,
+        typer.Option(
+            help="Join a run in progress, at the address of a member or its coordinator.",
+            rich_help_panel=_NETWORK,
+        ),
+    ] = None,
     insecure: Annotated[
         bool,
         typer.Option(
             "--insecure",
             help="Allow listening without --keys on an address that other machines can reach.",
+            rich_help_panel=_NETWORK,
         ),
     ] = False,
-    track: TrackOption = None,
+    http: HttpOption = None,
 ) -> None:
     """Run one node as a foreground process (a daemon).
 
+    A group file from `p2pgan overlay new --sites` has the addresses, keys and settings of all
+    sites. The node finds itself in it by its key, and waits for the others to start.
+
     Ctrl-C saves and stops; a second Ctrl-C aborts. With --join, the node enters a run in progress
     and gets its settings and model weights from the other nodes. With --resume, it uses its own
-    stored settings. If the --keys folder holds one key pair, that pair's name is the default --id.
+    stored settings.
 
-    Example: p2pgan node start --overlay three.json --keys keys --data ./scans
+    Example: p2pgan node start --overlay group.json --data ./scans
 
     Example: p2pgan node start --join tcp://10.0.0.3:5550 --keys keys --data ./scans
     """
+    own = {"overlay": overlay, "keys": keys, "algorithm": algorithm}
+    sources = replace(sources, options={**sources.options, **own})
     options = NodeOptions(id, role, address, advertise, run, out, resume, http, insecure, data)
     with ended_by_interrupt():  # until the node's loop takes over
         options.check_places(join)
@@ -135,7 +185,7 @@ def _say(line: str) -> None:
 RunOption = Annotated[
     Path | None,
     run_option(
-        "All daemons of this run.  [default for status, peers and scores: the latest]",
+        "All daemons in this run directory.  [default for status, peers and scores: the latest]",
         of_daemons=True,
     ),
 ]

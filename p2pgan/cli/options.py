@@ -26,23 +26,27 @@ from p2pgan.library.sources import Layer as Layer
 from p2pgan.library.sources import Sources as Sources
 from p2pgan.library.sources import toml_value as toml_value
 
+_NODES, _IMAGES, _TRAINING, _ANY = "Nodes and exchange", "Images", "Training", "Any other setting"
+"""The headings under which `--help` lists the shared options."""
 
-def _option(kind: Any, help: str, *names: str, default: str = "") -> Any:
+
+def _option(heading: str, kind: Any, help: str, *names: str, default: str = "") -> Any:
     """Returns the type annotation for a Typer option of type `kind` that defaults to `None`.
 
     `default` is only shown in the help text.
     """
     ending = f"  [default: {default}]" if default else ""
-    return Annotated[kind | None, typer.Option(*names, help=help + ending)]
+    return Annotated[kind | None, typer.Option(*names, help=help + ending, rich_help_panel=heading)]
 
 
-def _named(key: str, help: str, default: str) -> Any:
+def _named(heading: str, key: str, help: str, default: str) -> Any:
     """Returns the type annotation for a Typer option that sets `key`, with shell completion.
 
     A `{}` in `help` is replaced by the setting's possible values.
     """
     text = f"{help.format(', '.join(values(key)))}  [default: {default}]"
-    return Annotated[str | None, typer.Option(help=text, autocompletion=values_of(key))]
+    option = typer.Option(help=text, autocompletion=values_of(key), rich_help_panel=heading)
+    return Annotated[str | None, option]
 
 
 OVERLAY_HELP = "A family (ring, watts-strogatz:4,0.1) or name of `p2pgan overlay list`, or a file."
@@ -52,37 +56,51 @@ RESUME_HELP = (
 PARTITION_HELP = "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA."
 
 RUN_OPTIONS: dict[str, Any] = {
-    "algorithm": _named("algorithm", "{}, or your own as FILE.py:NAME.", "gossip"),
-    "nodes": _option(int, "Number of nodes.", "--nodes", "-n", default="by the overlay, or 10"),
-    "overlay": _named("overlay", OVERLAY_HELP, "complete"),
-    "allow_disconnected": _option(bool, "Accept a disconnected overlay.", "--allow-disconnected"),
-    "dataset": _named(
-        "dataset", "{}, folder:PATH (any images), or sites:PATH (a subfolder per node).", "digits"
+    "algorithm": _named(_NODES, "algorithm", "{}, or your own as FILE.py:NAME.", "gossip"),
+    "nodes": _option(
+        _NODES, int, "Number of nodes.", "--nodes", "-n", default="by the overlay, or 10"
     ),
-    "labels": _option(str, "A table of your images' classes and patients, such as a CSV file."),
-    "partition": _named("partition", PARTITION_HELP, "iid"),
+    "overlay": _named(_NODES, "overlay", OVERLAY_HELP, "complete"),
+    "allow_disconnected": _option(
+        _NODES, bool, "Accept a disconnected overlay.", "--allow-disconnected"
+    ),
+    "dataset": _named(
+        _IMAGES,
+        "dataset",
+        "{}, folder:PATH (any images), or sites:PATH (a subfolder per node).",
+        "digits",
+    ),
+    "labels": _option(
+        _IMAGES, str, "A table of your images' classes and patients, such as a CSV file."
+    ),
+    "partition": _named(_IMAGES, "partition", PARTITION_HELP, "iid"),
     "model": _named(
+        _TRAINING,
         "model",
         "joint-SIDE or joint-SIDE-gray for images of SIDE pixels, another model that "
         "`p2pgan config model` lists, or your own as FILE.py:NAME.",
         "by the data set; joint-… for your images",
     ),
-    "start_from": _option(str, "Start all nodes from this checkpoint.", "--from"),
-    "iterations": _option(int, "Generator steps per node.", "--iterations", "-i", default="3000"),
-    "minutes": _option(float, "Time to train for, instead of --iterations."),
-    "exchange_every": _option(
-        int, "Iterations between exchanges.", default="20, or by the model and algorithm"
+    "start_from": _option(_TRAINING, str, "Start all nodes from this checkpoint.", "--from"),
+    "iterations": _option(
+        _TRAINING, int, "Generator steps per node.", "--iterations", "-i", default="3000"
     ),
-    "exchange_epochs": _option(float, "Epochs between exchanges, instead of iterations."),
-    "batch_size": _option(int, "Images per step.", default="by the model"),
+    "minutes": _option(_TRAINING, float, "Time to train for, instead of --iterations."),
+    "exchange_every": _option(
+        _NODES, int, "Iterations between exchanges.", default="20, or by the model and algorithm"
+    ),
+    "exchange_epochs": _option(_NODES, float, "Epochs between exchanges, instead of iterations."),
+    "batch_size": _option(_TRAINING, int, "Images per step.", default="by the model"),
     "final": _option(
+        _NODES,
         Literal["none", "agree", "average"],
         "After training, all nodes adopt the best networks (agree) or average theirs.",
         default="average in most gossip runs",
     ),
-    "seed": _option(int, "Seed of all random draws.", default="0"),
-    "device": _named("device", "Where to train: {} or cuda:N.", "auto"),
+    "seed": _option(_TRAINING, int, "Seed of all random draws.", default="0"),
+    "device": _named(_TRAINING, "device", "Where to train: {} or cuda:N.", "auto"),
     "keys": _option(
+        _NODES,
         str,
         "Daemons' keys: a folder from `p2pgan keys new`, none, or auto (`up` makes them).",
         default="auto",
@@ -90,7 +108,7 @@ RUN_OPTIONS: dict[str, Any] = {
 }
 """The shared options, by configuration key. `labels` stands for `site.labels`."""
 
-CONFIG_OPTION = _option(Path, "A TOML file of settings.", "--config")
+CONFIG_OPTION = _option(_ANY, Path, "A TOML file of settings.", "--config")
 SET_OPTION = Annotated[
     list[str] | None,
     typer.Option(
@@ -98,6 +116,7 @@ SET_OPTION = Annotated[
         metavar="KEY=VALUE",
         help="Any setting of `p2pgan config`, such as train.loss=hinge; repeatable.",
         autocompletion=assignments,
+        rich_help_panel=_ANY,
     ),
 ]
 
@@ -172,7 +191,7 @@ def _with_sources(options: Mapping[str, Any], command: Callable[..., None]) -> C
     ]
     first = [p for p in own if p.kind is not inspect.Parameter.KEYWORD_ONLY]
     rest = [p for p in own if p.kind is inspect.Parameter.KEYWORD_ONLY]
-    parameters = [*first, *shared, *rest]
+    parameters = [*first, *rest, *shared]
     signature = inspect.Signature(parameters)
     wrapped.__signature__ = signature  # type: ignore[attr-defined]
     wrapped.__annotations__ = {p.name: p.annotation for p in parameters}

@@ -3,16 +3,17 @@
 import textwrap
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pgan.cli.completion import built_in, values_of
+from p2pgan.cli.completion import assignments, built_in, values_of
 from p2pgan.cli.group import group
-from p2pgan.cli.options import OVERLAY_HELP, ForceOption, JsonOption, check_free
-from p2pgan.cli.terminal import print_json
+from p2pgan.cli.options import OVERLAY_HELP, ForceOption, JsonOption, Sources, check_free
+from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import OverlayError
-from p2pgan.text.escaping import printable
+from p2pgan.text.escaping import printable, shell_word
+from p2pgan.types import COORDINATOR
 
 if TYPE_CHECKING:
     from p2pgan.overlay.graph import Overlay
@@ -24,6 +25,9 @@ WRAPPED_ROWS_MAX = 1000
 
 PADDING_MAX = 120
 """The maximum padded column width in long tables, so that a hub does not widen every row."""
+
+_GROUP = "A group of servers"
+"""The heading of the options that make a group file."""
 
 SpecArgument = Annotated[
     str,
@@ -102,8 +106,49 @@ def new(
             help="The machine of each node, such as 10.0.0.3,lab.example.org:6000.  [port: 5550]",
         ),
     ] = None,
+    *,
+    sites: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="A text file with each site's line from `p2pgan keys new NAME --host HOST`.",
+            rich_help_panel=_GROUP,
+        ),
+    ] = None,
+    minutes: Annotated[
+        float | None, typer.Option(help="The group's time to train for.", rich_help_panel=_GROUP)
+    ] = None,
+    iterations: Annotated[
+        int | None,
+        typer.Option(
+            "--iterations",
+            "-i",
+            help="Steps per site, instead of --minutes.",
+            rich_help_panel=_GROUP,
+        ),
+    ] = None,
+    config: Annotated[
+        Path | None,
+        typer.Option(help="A TOML file of settings for all sites.", rich_help_panel=_GROUP),
+    ] = None,
+    assigned: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set",
+            metavar="KEY=VALUE",
+            help="Any setting for all sites, such as size=64; repeatable.",
+            autocompletion=assignments,
+            rich_help_panel=_GROUP,
+        ),
+    ] = None,
 ) -> None:
     """Create an overlay: the graph of which nodes may talk to each other.
+
+    With --sites or any setting, the result is a group file: it has the addresses, public keys and
+    shared settings, and every site starts with `p2pgan node start --overlay FILE`. With --sites,
+    SPEC is `complete` unless you give another, and the sites take its places in order.
+
+    Example: p2pgan overlay new --sites sites.txt --minutes 30 --out group.json
 
     Example: p2pgan overlay new watts-strogatz:4,0.1 --nodes 20 --seed 7 --out my-overlay.json
 
@@ -112,16 +157,19 @@ def new(
     if listed:
         list_overlays(as_json)
         return
-    if not spec:
+    if not spec and sites is None:
         raise typer.BadParameter(
             "give a graph such as `ring`; --list shows all choices", param_hint="SPEC"
         )
     places = [] if hosts is None else _places(hosts, nodes, address_base)
     count = nodes if hosts is None else len(places) - hub
-    overlay = _resolve(spec, count, seed, allow_disconnected=allow_disconnected)
+    members = {}
+    if sites is not None:
+        members = _members(sites, hub=hub, others=(nodes, hosts, address_base))
+        hub = COORDINATOR in members
+        count = len(members) - hub
+    overlay = _resolve(spec or "complete", count, seed, allow_disconnected=allow_disconnected)
     if hub:
-        from p2pgan.types import COORDINATOR
-
         overlay = overlay.with_hub(COORDINATOR)
     if address_base is not None:
         from p2pgan.overlay.addresses import numbered_addresses
@@ -130,6 +178,11 @@ def new(
         overlay = overlay.with_addresses(addresses)
     if places:
         overlay = overlay.with_addresses(dict(zip(overlay.nodes, places, strict=True)))
+    sources = Sources({"minutes": minutes, "iterations": iterations}, config, assigned or ())
+    is_group = bool(members or config or sources.given())
+    if is_group:
+        _check_json(out, format)
+        overlay = _as_group(overlay, members, sources, allow_disconnected=allow_disconnected)
     if out is None:
         from p2pgan.overlay.files import render
 
@@ -137,6 +190,68 @@ def new(
         return
     _write(overlay, out, format, force=force)
     _tell_written(overlay, out, as_json=as_json)
+    if is_group and not as_json:
+        _echo_settings(overlay)
+        start = f"p2pgan node start --overlay {shell_word(out.name)}"
+        start += " --data PATH" if members and "dataset" not in sources.given() else ""
+        start += "" if members else " --keys FOLDER"
+        say(f"next: give this file to every site, which runs `{start}`")
+
+
+def _members(sites: Path, *, hub: bool, others: Iterable[object]) -> dict[str, dict[str, Any]]:
+    """Reads `--sites`, and returns each site's address and key by its name.
+
+    Raises:
+        OverlayError: if a line is wrong, or one of the `others` options names the nodes too.
+    """
+    from p2pgan.daemon.network._site_lines import read_sites
+    from p2pgan.library._servers import machine_of
+    from p2pgan.overlay._group import checked_sites
+    from p2pgan.text.wording import names_text
+
+    if any(option is not None for option in others):
+        raise OverlayError(
+            message="`--sites` cannot be combined with `--hosts`, `--nodes` or `--address-base`",
+            at="--sites",
+            hint="leave those out; the sites' lines have their addresses",
+        )
+    members = checked_sites(read_sites(sites), str(sites))
+    if hub and COORDINATOR not in members:
+        hint = f"its machine prints one with `p2pgan keys new {COORDINATOR} --host HOST`"
+        raise OverlayError(message="the coordinator has no line", at=str(sites), hint=hint)
+    local = [node for node, about in members.items() if not machine_of(about["address"])]
+    if 0 < len(local) < len(members):
+        say(f"warning: other machines cannot call the loopback address of {names_text(local)}")
+    return members
+
+
+def _check_json(out: Path | None, format: str | None) -> None:
+    from p2pgan.overlay.files import format_of
+
+    if (chosen := format or (format_of(out) if out else "json")) != "json":
+        raise OverlayError(
+            expected="JSON, the format that holds a group's settings",
+            got=f"`{chosen}`",
+            at="--format" if format else "--out",
+            hint="write the group file as `group.json`",
+        )
+
+
+def _as_group(
+    overlay: "Overlay",
+    members: dict[str, dict[str, Any]],
+    sources: Sources,
+    *,
+    allow_disconnected: bool,
+) -> "Overlay":
+    """Returns `overlay` with the sites in `members`, if any, and with the settings of `sources`."""
+    from p2pgan.library._group import new_settings
+    from p2pgan.overlay._group import as_group, with_sites
+
+    settings = new_settings(sources, has_sites=bool(members), has_hub=COORDINATOR in overlay.nodes)
+    if allow_disconnected:
+        settings["allow_disconnected"] = True
+    return as_group(with_sites(overlay, members) if members else overlay, settings)
 
 
 def _places(hosts: str, nodes: int | None, address_base: str | None) -> list[str]:
@@ -313,6 +428,14 @@ def _echo_overlay(overlay: "Overlay") -> None:
     typer.echo(f"{printable(overlay.name)}: {_size_text(overlay)}")
     if overlay.description:
         typer.echo(printable(overlay.description))
+    _echo_settings(overlay)
+
+
+def _echo_settings(overlay: "Overlay") -> None:
+    from p2pgan.overlay._group import is_group, settings_in, settings_text
+
+    if is_group(overlay):
+        typer.echo(f"settings: {settings_text(settings_in(overlay, overlay.name))}")
 
 
 def _labelled(overlay: "Overlay", node: str) -> str:

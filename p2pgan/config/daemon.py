@@ -17,6 +17,10 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
 
     wait_s: Annotated[float, _WAIT] = 30.0
     """Seconds to wait for all neighbors before training starts without the missing ones."""
+    start_wait_s: Annotated[float, _WAIT, LATER] = 0.0
+    """Seconds that the nodes of a new run wait until all of them are ready, so that they begin
+    together; 0: only `daemon.wait_s` applies. With a group file, or an overlay of several hosts, a
+    new daemon takes 4200, unless you set `daemon.wait_s`. It ends once any neighbor has begun."""
     drain_s: Annotated[float, _WAIT] = 5.0
     """Seconds that a stopping node waits for its transfers to finish."""
     final_wait_s: Annotated[float, AMOUNT] = 60.0
@@ -99,7 +103,8 @@ class MembershipConfig(Table, frozen=True, kw_only=True):
 
     preset: Literal["auto", "off", "local", "lan", "wan"] = "auto"
     """Timing for one machine (`local`), one site (`lan`) or several (`wan`). `auto`: `local` under
-    `p2pgan up`, `lan` for other daemons, `off` in virtual time."""
+    `p2pgan up`, `lan` for other daemons, `off` in virtual time. With a group file, or an overlay of
+    several hosts, a new daemon takes `wan`."""
     probe_s: Annotated[float | None, POSITIVE] = None
     """Seconds between the pings (probes) with which a node checks its neighbors, one at a time."""
     timeout_s: Annotated[float | None, POSITIVE] = None

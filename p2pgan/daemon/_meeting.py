@@ -1,78 +1,192 @@
 """Holds the meeting of `protocol.links._meeting` on a daemon's own sockets, before it trains."""
 
+import math
 import threading
 import time
-from collections.abc import Callable, Collection, Iterator
-from concurrent.futures import Future
-from contextlib import closing, contextmanager
-from typing import Final
+from collections.abc import Callable, Collection, Mapping
+from concurrent.futures import Future, as_completed
+from contextlib import closing
+from queue import SimpleQueue
+from typing import Final, NamedTuple, Self
 
+from p2pgan.config.daemon import DaemonConfig
 from p2pgan.daemon.network.transport import Transport
+from p2pgan.inspect.progress import left_text
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links._meeting import Meeting
 from p2pgan.protocol.messages import SiteImages
+from p2pgan.text.wording import names_text, printable
 
 _POLL_S: Final = 0.05
 
 READING_PATIENCE: Final = 20
 """How many times longer a node waits for one that is reading its images than for a silent one."""
 
+_SETTLE_S: Final = 3.0
+"""A wait is told once the same nodes have been awaited so long, which lets calls get through."""
 
-@contextmanager
-def held(
-    meeting: Meeting,
-    open_transport: Callable[[], Transport],
-    read: Callable[[], tuple[SiteImages, Collection[str]]],
-    wait_s: float,
-    units: str | None = None,
-) -> Iterator[None]:
-    """Tells the result of `read`, and then waits for `wait_s` seconds or until the meeting is over.
+_REMINDER_S, _REMINDER_MAX_S = 60.0, 600.0
+"""It is told again after the first of these times, which then doubles up to the second."""
 
-    The node goes on answering until the context ends, so that slower nodes hear its findings while
-    it reads its images. It also tells their `units`, if given, unless it follows the others.
+Orders = list[Send | Reply]
 
-    Raises:
-        P2PGanError: if the node cannot listen at its address.
+
+class _Step(NamedTuple):
+    """Something that a node tells the others, and what it then waits for."""
+
+    tell: Callable[[], Orders]
+    awaited: Callable[[], Collection[str]]
+    limit_s: Callable[[], float]
+    end: Callable[[], Orders] = list
+    is_told: bool = True
+    """Whether the user learns of a long wait."""
+
+
+class Attendance:
+    """A context in which a thread answers the other nodes, while this one prepares its run.
+
+    The node's address is free again when the context ends.
     """
-    concluded, leaving = Future[None](), threading.Event()
-    own = Future[tuple[SiteImages, Collection[str]]]()
 
-    def is_due(waited_s: float) -> bool:
-        return meeting.is_over or waited_s >= wait_s * (READING_PATIENCE if meeting.reading else 1)
+    def __init__(
+        self,
+        meeting: Meeting,
+        open_transport: Callable[[], Transport],
+        settings: DaemonConfig,
+        say: Callable[[str], None],
+    ) -> None:
+        self.meeting, self._settings, self._say = meeting, settings, say
+        self._steps = SimpleQueue[tuple[_Step, Future[None]]]()
+        self._leaving, self._ended = threading.Event(), Future[None]()
+        self._thread = threading.Thread(
+            target=self._attend, args=[open_transport], name="p2pgan-meeting", daemon=True
+        )
 
-    def attend() -> None:
+    def __enter__(self) -> Self:
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._leaving.set()
+        self._thread.join()
+
+    def compare(self, images: SiteImages, classes: Collection[str], units: tuple[str, ...]) -> None:
+        """Tells this node's images, and waits for those of all others.
+
+        Raises:
+            P2PGanError: if the node cannot listen at its address.
+        """
+        meeting = self.meeting
+        self._take(
+            _Step(
+                tell=lambda: meeting.tell(images, classes, units),
+                awaited=lambda: () if meeting.is_over else meeting.unheard,
+                limit_s=self._comparing_s,
+                # The findings of a node that is late must not bind those who are later.
+                end=lambda: [] if meeting.running else meeting.conclude(),
+            )
+        )
+
+    def earlier_classes(self) -> tuple[str, ...]:
+        """Returns the class names of the nodes that are ready already, if they answer soon."""
+        meeting = self.meeting
+
+        def awaited() -> Collection[str]:
+            return () if meeting.findings.classes or meeting.has_begun else meeting.absent
+
+        self._take(_Step(list, awaited, lambda: _SETTLE_S, is_told=False))
+        return meeting.findings.classes or ()
+
+    def start_together(self, classes: Collection[str]) -> None:
+        """Says that this node is ready with these classes, and waits for the others to be.
+
+        Raises:
+            P2PGanError: if the node cannot listen at its address.
+        """
+        meeting, wait_s = self.meeting, self._settings.start_wait_s
+        self._take(
+            _Step(lambda: meeting.get_ready(classes), lambda: meeting.unready, lambda: wait_s)
+        )
+
+    def _comparing_s(self) -> float:
+        wait_s = self._settings.wait_s
+        long_s = 0.0 if self.meeting.has_begun else self._settings.start_wait_s
+        return long_s + READING_PATIENCE * wait_s if self.meeting.reading else max(long_s, wait_s)
+
+    def _take(self, step: _Step) -> None:
+        done = Future[None]()
+        self._steps.put((step, done))
+        next(as_completed([done, self._ended])).result()
+
+    def _attend(self, open_transport: Callable[[], Transport]) -> None:
         try:
             with closing(open_transport()) as transport:
-                told_s = None
-                while not leaving.is_set():
-                    if told_s is None and own.done():
-                        told_s = time.monotonic()
-                        images, classes = own.result()
-                        told = () if units is None or images.is_small else (units,)
-                        _send(transport, meeting.tell(images, classes, told))
-                    if told_s and not concluded.done() and is_due(time.monotonic() - told_s):
-                        # The findings of a node that is late must not bind those who are later.
-                        _send(transport, [] if meeting.running else meeting.conclude())
-                        concluded.set_result(None)
-                    for event in transport.poll(_POLL_S):
-                        _send(transport, meeting.handle(event))
-        except BaseException as error:
-            if concluded.done():
-                raise
-            concluded.set_exception(error)
+                while not self._leaving.is_set():
+                    if not self._steps.empty():
+                        step, done = self._steps.get()
+                        self._follow(step, transport)
+                        done.set_result(None)
+                    self._answer(transport)
+        except BaseException as error:  # noqa: BLE001 - the waiting thread raises it
+            self._ended.set_exception(error)
 
-    thread = threading.Thread(target=attend, name="p2pgan-meeting", daemon=True)
-    thread.start()
-    try:
-        own.set_result(read())
-        concluded.result()
-        yield
-    finally:
-        leaving.set()
-        thread.join()
+    def _follow(self, step: _Step, transport: Transport) -> None:
+        _send(transport, step.tell())
+        began_s, reminder = time.monotonic(), Reminder()
+        is_long = step.is_told and self._settings.start_wait_s > 0
+        while (awaited := step.awaited()) and not self._leaving.is_set():
+            now = time.monotonic()
+            if (left_s := began_s + step.limit_s() - now) <= 0:
+                if is_long:
+                    self._say(f"warning: waiting no longer for {names_text(awaited)}")
+                break
+            if is_long and reminder.is_due((*awaited, *self.meeting.absent), now):
+                reasons = {peer: way.reason or "" for peer, way in transport.ways().items()}
+                for line in waiting_lines(self.meeting, awaited, left_s, reasons):
+                    self._say(line)
+            self._answer(transport)
+        if not self._leaving.is_set():
+            _send(transport, step.end())
+
+    def _answer(self, transport: Transport) -> None:
+        for event in transport.poll(_POLL_S):
+            _send(transport, self.meeting.handle(event))
 
 
-def _send(transport: Transport, orders: list[Send | Reply]) -> None:
+class Reminder:
+    """Decides when a wait is told: soon after it has changed, and then ever more rarely."""
+
+    def __init__(self) -> None:
+        self._state: object = None
+        self._due_s, self._pause_s = math.inf, _REMINDER_S
+
+    def is_due(self, state: object, now: float) -> bool:
+        if state != self._state:
+            self._state, self._due_s, self._pause_s = state, now + _SETTLE_S, _REMINDER_S
+        if now < self._due_s:
+            return False
+        self._due_s, self._pause_s = now + self._pause_s, min(2 * self._pause_s, _REMINDER_MAX_S)
+        return True
+
+
+def waiting_lines(
+    meeting: Meeting, awaited: Collection[str], left_s: float, reasons: Mapping[str, str]
+) -> list[str]:
+    """Returns for whom a node waits, and the `reasons` why it cannot call those that are absent."""
+    absent = [node for node in awaited if node in meeting.absent]
+    groups = {"to start": absent, "to get ready": [*{*awaited} - {*absent}]}
+    who = " and for ".join(f"{names_text(nodes)} {what}" for what, nodes in groups.items() if nodes)
+    limit = f", for up to {left_text(left_s)} more" if math.isfinite(left_s) else ""
+    lines = [f"waiting for {who}{limit}"]
+    for node in absent:
+        if node in meeting.strangers:
+            lines.append(f"  `{node}` has an overlay with other nodes; all need the same file")
+        elif reasons.get(node):
+            lines.append(f"  `{node}` at {reasons[node]}")
+    return [*map(printable, lines)]
+
+
+def _send(transport: Transport, orders: Orders) -> None:
     for order in orders:
         if isinstance(order, Send):
             transport.send(order.peer, order.message)

@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from p2pgan import optional
+from p2pgan.daemon._progress import OF_PROGRESS, Progress
 from p2pgan.daemon._waits import Waits
 from p2pgan.daemon.startup import NodePlan, Say, earlier_records, restores_checkpoint
 from p2pgan.errors import CheckpointError, RecordError
@@ -55,6 +56,7 @@ class Log:
         self._teller = optional.sentences.Teller()
         self._repeats = Repeats(say, time.monotonic)
         self._saved = ""
+        self._progress: Progress | None = None
         self._slow: SlowLinks | None = None
         self._hint = ""
         """What to say at the first refusal that an earlier release could explain."""
@@ -106,6 +108,7 @@ class Log:
 
     def begin(self, plan: NodePlan, experiment: Experiment, resumption: Resumption | None) -> None:
         """Writes the records that open the log each time the node starts."""
+        self._progress = Progress(plan.config, time.monotonic)
         if plan.config.membership.preset in ("auto", "lan"):
             self._slow = SlowLinks()
         if plan.config.revision > 5 and plan.newcomer is None:
@@ -153,9 +156,21 @@ class Log:
                 self._say(self._saved)
             case schema.NodeStarted() | schema.NodeStopped():
                 pass  # the process prints its own lines for these
+            case _ if self._progress and record.kind in OF_PROGRESS:
+                self._show_progress(self._progress, record)
             case _:
                 if line := self._teller.tell("", record.kind, record.fields):
                     self._repeats.record("", record.kind, record.fields, line)
+
+    def _show_progress(self, progress: Progress, record: Record) -> None:
+        """Prints every score, and a round now and then, with how far the run is."""
+        progress.note(record.fields)
+        if record.kind == "round_finished" and not progress.is_due:
+            return
+        if line := self._teller.tell("", record.kind, record.fields):
+            _, _, figures = line.partition(": ")
+            is_over = record.fields.get("after")
+            self._say(line if is_over else progress.line(record.fields["iterations"], figures))
 
 
 def _may_be_of_release(body: Body) -> bool:

@@ -15,6 +15,7 @@ from p2pgan.errors import P2PGanError
 from p2pgan.inspect._diagnosis.diagnosis import diagnose
 from p2pgan.inspect._diagnosis.evidence import Evidence
 from p2pgan.inspect._diagnosis.findings import Diagnosis
+from p2pgan.inspect._diagnosis.flow import TOO_LARGE_REMEDY
 from p2pgan.inspect._diagnosis.timings import Timings
 from p2pgan.inspect._named import ids_in
 from p2pgan.inspect._stored_outcome import outcome_of
@@ -329,7 +330,7 @@ def gate_warnings(refused: int) -> list[str]:
     if refused <= 0:
         return []
     count = count_text(refused, "vector")
-    return [f"{count} refused as too large; if all nodes are honest, raise `gate.norm`"]
+    return [f"{count} refused as too large (`gate.norm`); {TOO_LARGE_REMEDY}"]
 
 
 class _Collected:
@@ -564,7 +565,7 @@ class _Collected:
         if not loose.unsent and (wrong := self._tally.unbalanced()):
             names = names_text({f"{edge.sender}→{edge.receiver}" for edge in wrong})
             yield f"the counts of sent, received and dropped vectors do not add up: {names}"
-        if loose.elsewhere:
+        if loose.elsewhere and len(self._tally.writers) > 1:  # a site has only its own log
             receivers = {one.receiver for one in loose.elsewhere}
             count = count_text(len(loose.elsewhere), "vector")
             yield f"sent to nodes whose logs are missing: {count} to {names_text(receivers)}"

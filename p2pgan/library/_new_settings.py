@@ -11,7 +11,9 @@ from p2pgan.daemon.up._one_machine import among_neighbors
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import model
-from p2pgan.library._resolving import resolved
+from p2pgan.library._group import with_group
+from p2pgan.library._resolving import is_stored, resolved
+from p2pgan.library._servers import WHY, server_defaults
 from p2pgan.library._study_settings import founding_classes, resolved_study, rounds_of
 from p2pgan.library.grids import base_of
 from p2pgan.library.paths import PathLike, data_dir, temporary
@@ -37,6 +39,7 @@ def settings_of_new_run(
     Args:
         data: the paths of the user's images. A daemon has the first, and the others theirs.
     """
+    sources = with_group(sources, say) if command == "node" else sources
     result, given = _resolved_for(command, sources, data, say), flat(sources.given())
     config = with_model(result.config)
     try:
@@ -76,7 +79,10 @@ def _resolved_for(
         if facts and sources.given().keys().isdisjoint(("nodes", "overlay")):
             own["nodes"] = len(data)
         sources = replace(sources, options={**sources.options, **own})
-        return resolved(sources.config(), sources, "daemon", say, **facts)
+        result = resolved(sources.config(), sources, "daemon", say, **facts)
+        if not is_stored(sources):
+            result.take(server_defaults(result.config, flat(sources.given())), WHY)
+        return result
     sources = sources.with_sites(data) if command == "train" else sources.with_data(data)
     if command != "compare":
         return resolved(sources.config(), sources, "all nodes", say)

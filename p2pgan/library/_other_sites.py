@@ -1,10 +1,10 @@
-"""Finds out what the other daemons' images are like, so that all choose the same defaults."""
+"""Meets the other daemons of a new run, so that all choose the same defaults and begin together."""
 
 import bisect
 import itertools
 import math
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -18,7 +18,7 @@ from p2pgan.config._told_form import told_form
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, tables_of
 from p2pgan.daemon import joining
-from p2pgan.daemon._meeting import READING_PATIENCE, held
+from p2pgan.daemon._meeting import READING_PATIENCE, Attendance
 from p2pgan.daemon.network.keys import Keyring, folder_of, is_local
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.data.datasets import OWN
@@ -33,8 +33,9 @@ from p2pgan.library.node_options import NodeOptions
 from p2pgan.library.paths import data_dir
 from p2pgan.mixing._counts import rounded_up
 from p2pgan.overlay.graph import Overlay
-from p2pgan.protocol.links._meeting import READING, Meeting
+from p2pgan.protocol.links._meeting import NO_IMAGES, READING, Meeting
 from p2pgan.protocol.messages import MAX_LISTED, Findings, SiteImages
+from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run._min_patients import small_sites, trained_classes
@@ -63,6 +64,8 @@ class Others(NamedTuple):
     """Their images, for the resolver; empty if it has met none."""
     form: dict[str, Any]
     """The settings of the table `site` that the run has settled, by dotted key."""
+    waiting: Attendance | None = None
+    """The meeting, if the node should stay in it until all are ready (`daemon.start_wait_s`)."""
 
 
 @contextmanager
@@ -74,52 +77,80 @@ def other_sites(
     That is nothing if no default depends on them, or the settings are stored ones (not `is_new`).
     The node answers the others until the context ends, and its address is free again afterwards.
     """
-    node, overlay = options.id or COORDINATOR, _overlay_to_meet(config, given) if is_new else None
+    node, compares = options.id or COORDINATOR, is_new and _depends_on_others(config, given)
+    waits = config.daemon.start_wait_s > 0 and not options.resume
+    overlay = _overlay_to_meet(config) if compares or waits else None
     if overlay is None or node not in overlay.nodes:
         yield Others([], {})
         return
     address, keys = options.address or overlay.address(node), _keys(config, options, overlay, say)
-    own = surveys_of(config, data_dir())
-    is_unfit = not own and node != COORDINATOR
-    if is_unfit or not address or not (keys or options.insecure or is_local(address)):
+    own = surveys_of(config, data_dir()) if compares else []
+    is_unfit = compares and not own and node != COORDINATOR
+    has_run = waits and options.out and is_there(RunDirectory(options.out).node_events(node))
+    if is_unfit or has_run or not address or not (keys or options.insecure or is_local(address)):
         yield Others([], {})  # starting the node reports what is wrong
         return
     neighbors = {peer: at for peer in overlay.neighbors(node) if (at := overlay.address(peer))}
-    meeting, wait_s = Meeting(node, overlay.nodes, READING, ()), config.daemon.wait_s
+    meeting = Meeting(node, overlay.nodes, READING if compares else NO_IMAGES, ())
     transport = partial(Transport, address, neighbors, say=say, keys=keys)
-    read = partial(_introduction, config, given, own, say, is_hub=node == COORDINATOR)
-    units = str(units_of(config.site.units or own[0].units) or "") if own else None
-    with held(meeting, transport, read, wait_s, units if config.revision > 6 else None):
-        running = (_of_running(neighbors[peer], keys) for peer in [*meeting.running])
-        begun = next(filter(None, running), None)
-        if begun is None and meeting.unheard:
-            say(f"warning: the model is chosen without the images of {names_text(meeting.unheard)}")
-        if begun and own and (lost := _losses(config, given, own[0], begun.sites[0])):
+    with Attendance(meeting, transport, config.daemon, say) as attendance:
+        others = Others([], {})
+        if compares:
+            images, classes = _introduction(config, given, own, say, is_hub=node == COORDINATOR)
+            attendance.compare(images, classes, _units(config, own, images))
+            others = _learned(config, given, own, meeting, _begun(meeting, neighbors, keys), say)
+        yield others._replace(waiting=attendance) if waits else others
+
+
+def _units(config: RunConfig, own: list[Survey], images: SiteImages) -> tuple[str, ...]:
+    """Returns the units that a node tells. One that follows the others tells none."""
+    if not own or images.is_small or config.revision < 7:
+        return ()
+    return (str(units_of(config.site.units or own[0].units) or ""),)
+
+
+def _begun(meeting: Meeting, neighbors: Mapping[str, str], keys: Keyring | None) -> Others | None:
+    running = (_of_running(neighbors[peer], keys) for peer in [*meeting.running])
+    return next(filter(None, running), None)
+
+
+def _learned(
+    config: RunConfig,
+    given: Collection[str],
+    own: list[Survey],
+    meeting: Meeting,
+    begun: Others | None,
+    say: Say,
+) -> Others:
+    """Returns the result of a meeting, or that of nodes which have `begun`, and warns of losses."""
+    if begun is None and meeting.unheard:
+        say(f"warning: the model is chosen without the images of {names_text(meeting.unheard)}")
+    if begun and own and (lost := _losses(config, given, own[0], begun.sites[0])):
+        say(
+            "warning: the other nodes have begun without this one, so it follows them: "
+            f"{lost}; to choose from the images of all sites, start all nodes again together"
+        )
+    if begun is None and len(meeting.findings.units) > 1:
+        say(
+            "warning: the sites' gray levels stand for different values, so samples have no "
+            "units; if all have one kind of scan, give all nodes the same `site.window`"
+        )
+    sites, form, _ = begun or Others(_surveys(meeting.findings, config.classes), {})
+    if sites and _has_open_aspect(config):
+        form["site.aspect"] = aspect = sites[0].aspect
+        if _crops(config, given) and aspect != SQUARE:
             say(
-                "warning: the other nodes have begun without this one, so it follows them: "
-                f"{lost}; to choose from the images of all sites, start all nodes again together"
+                f"warning: `site.fit=crop` crops to the other nodes' proportions, {aspect}; "
+                "for square samples, give it to all nodes"
             )
-        if begun is None and len(meeting.findings.units) > 1:
-            say(
-                "warning: the sites' gray levels stand for different values, so samples have no "
-                "units; if all have one kind of scan, give all nodes the same `site.window`"
-            )
-        sites, form = begun or (_surveys(meeting.findings, config.classes), {})
-        if sites and _has_open_aspect(config):
-            form["site.aspect"] = aspect = sites[0].aspect
-            if _crops(config, given) and aspect != SQUARE:
-                say(
-                    f"warning: `site.fit=crop` crops to the other nodes' proportions, {aspect}; "
-                    "for square samples, give it to all nodes"
-                )
-        yield Others(sites, form if config.revision > 6 else {})
+    return Others(sites, form if config.revision > 6 else {})
 
 
 def _introduction(
     config: RunConfig, given: Collection[str], own: list[Survey], say: Say, *, is_hub: bool
 ) -> tuple[SiteImages, Collection[str]]:
     """Returns what a node tells the others of its images, and shows that to its user first."""
-    images, classes = SiteImages(0, 0, has_color=False, has_classes=False), tuple[str, ...]()
+    images, classes = NO_IMAGES, tuple[str, ...]()
     if own:
         (channels, *sides), labels, count, *_ = own[0]
         is_wanted = bool(labels) and _wants_classes(config, given)
@@ -149,11 +180,12 @@ def _introduction(
         told += "proportions, gray window, " if own[0].units else "proportions, "
     told += "size, color and class names" if classes else "size and color"
     wait_s = config.daemon.wait_s
-    say(
-        f"telling the other nodes the {told} of this node's images, and waiting up to {wait_s:g} s "
-        f"for theirs (`daemon.wait_s`), or {READING_PATIENCE * wait_s:g} s for a node that is "
-        "still reading them"
+    waiting = (
+        f", and waiting up to {wait_s:g} s for theirs (`daemon.wait_s`), or "
+        f"{READING_PATIENCE * wait_s:g} s for a node that is still reading them"
     )
+    waiting = "" if config.daemon.start_wait_s else waiting  # a long wait has its own lines
+    say(f"telling the other nodes the {told} of this node's images{waiting}")
     return images, classes
 
 
@@ -235,18 +267,22 @@ def check_classes(config: RunConfig, given: Collection[str]) -> None:
         )
 
 
-def _overlay_to_meet(config: RunConfig, given: Collection[str]) -> Overlay | None:
-    """Returns the run's whole overlay, or `None` if no default depends on the others' images."""
+def _depends_on_others(config: RunConfig, given: Collection[str]) -> bool:
+    """Returns whether any default of a new run depends on the other nodes' images."""
     has_sites = config.data is not None or config.dataset == OWN
     is_tuned = config.defaults == "best" and config.revision > 5 and not config.privacy.is_on
     has_open_classes = not config.classes and _wants_classes(config, given)
     has_choices = has_open_classes or _has_open_aspect(config)
     is_open = config.model is None or (model_kind(config.model).is_site_model and has_choices)
-    if has_sites and is_tuned and is_open and not config.start_from:
-        with suppress(OverlayError):  # preparing the run reports it
-            system = system_of(config)
-            overlay = system.with_hubs(system.overlay())
-            return overlay if 1 < len(overlay.nodes) <= MAX_LISTED else None
+    return has_sites and is_tuned and is_open and not config.start_from
+
+
+def _overlay_to_meet(config: RunConfig) -> Overlay | None:
+    """Returns the run's whole overlay, unless it has one node, or more than a message can list."""
+    with suppress(OverlayError):  # preparing the run reports it
+        system = system_of(config)
+        overlay = system.with_hubs(system.overlay())
+        return overlay if 1 < len(overlay.nodes) <= MAX_LISTED else None
     return None
 
 

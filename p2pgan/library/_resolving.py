@@ -12,6 +12,7 @@ from p2pgan.library.paths import data_dir
 from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.overlay._group import is_group, listed_in
 from p2pgan.run import compatibility
 from p2pgan.run._resolver import Resolved, resolve
 from p2pgan.run._situation import Situation, Way
@@ -34,6 +35,8 @@ def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: A
     run = Situation(config=config, way=way, data_dir=data_dir(), **facts)
     if is_stored(sources):
         return Resolved(replace(run, config=_without_unfit_pairs(config, sources)))
+    if way != "daemon" and (overlay := listed_in(config.overlay)) and is_group(overlay):
+        say(f"warning: only `p2pgan node start` reads the settings in {config.overlay}")
     if model_kind(config.model).is_pretrained:
         resnet.fetched(resnet.WEIGHTS, config.model or "")
     with reading_progress(say):

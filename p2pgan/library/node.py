@@ -38,8 +38,10 @@ class Node:
     torch.Size([4, 1, 8, 8])
 
     Args:
-        id: which node of the overlay it is, or `coordinator`. A newcomer needs none.
-        overlay: a file or a networkx graph, whose nodes have an `address`.
+        id: which node of the overlay it is, or `coordinator`. A newcomer needs none, nor does
+            a node whose key tells it.
+        overlay: a group file, another overlay file or a networkx graph, whose nodes have an
+            `address`.
         join: the address of a member of a run to join, instead of `overlay`. The member supplies
             the settings.
         data: this node's own images, in any form that `simulate` takes; they never leave this
@@ -105,6 +107,9 @@ class Node:
 
     def start(self) -> Self:
         """Starts the node, and returns once it listens.
+
+        A new node of a group file, or of an overlay with several hosts, first waits until all
+        others have started (`daemon.start_wait_s`).
 
         Raises:
             P2PGanError: if it cannot run.

@@ -34,13 +34,14 @@ class NodeOptions(NamedTuple):
     def named(self, config: "RunConfig") -> "NodeOptions":
         """Returns a copy in which a missing `id` is taken from the folder `config.keys`.
 
-        That works if the folder holds exactly one key pair, which is named after its node.
+        That works if the overlay lists exactly one of its keys, or it holds only one key pair.
         """
-        from p2pgan.daemon.network.keys import only_owner
+        from p2pgan.daemon.network._identity import id_by_key
+        from p2pgan.overlay._group import listed_in
 
         if self.id is not None or self.role is Role.coordinator or config.keys in ("auto", "none"):
             return self
-        return self._replace(id=only_owner(Path(config.keys)))
+        return self._replace(id=id_by_key(Path(config.keys), listed_in(config.overlay)))
 
     def resumed(self, directory: "RunDirectory") -> "NodeOptions":
         """Returns a copy in which a missing `id` is taken from the run directory to resume.

@@ -2,6 +2,7 @@
 
 import dataclasses
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -13,8 +14,11 @@ from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, v
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining
 from p2pgan.daemon._local import Local, local_of, unshared
+from p2pgan.daemon._meeting import Attendance
+from p2pgan.daemon._progress import plan_line
 from p2pgan.daemon.directory import find_run, join_directory, resumed_config
 from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
+from p2pgan.daemon.network._identity import check_member, overridden
 from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.daemon.startup import NodePlan, check_addresses
 from p2pgan.data.benchmarks.read import MissingDataError
@@ -23,13 +27,16 @@ from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.models import model, task_of
+from p2pgan.library._group import with_group
 from p2pgan.library._other_sites import check_classes, other_sites
 from p2pgan.library._resolving import is_stored, resolved
+from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.library.briefing import Forecast
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.node import roles
+from p2pgan.overlay._group import is_group, listed_in
 from p2pgan.overlay.graph import composed
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._known_failures import failure_warning
@@ -39,6 +46,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, held_images
 from p2pgan.run.prepare import prepare, with_model, with_worker
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -48,7 +56,7 @@ def plan_node(
 ) -> tuple[NodePlan, Experiment]:
     """Prepares one networked node: resolves its settings, loads its images and creates its folder.
 
-    No socket is opened yet.
+    A new node may meet the others first, and wait for them. Its address is free again afterwards.
 
     Args:
         sources: the sources of its settings.
@@ -61,20 +69,34 @@ def plan_node(
     if options.run is not None and (options.run in ("", ".", "..") or {*"/\\"} & {*options.run}):
         hint = "give a plain name, or use `--out` to choose the run directory"
         raise ConfigError(expected="a run name", got=f"`{options.run}`", at="--run", hint=hint)
-    plan, experiment = (
-        _plan(sources, options, say) if member is None else _joining(sources, member, options, say)
-    )
-    is_trained = plan.node in experiment.shards and not options.resume
-    if is_trained and experiment.data_name not in DATASETS:
+    if member is not None:
+        plan, experiment = _joining(sources, member, options, say)
+        _brief(plan, experiment, say)
+        return plan, experiment
+    with ExitStack() as meeting:
+        return _plan(with_group(sources, say), options, say, meeting)
+
+
+def _brief(plan: NodePlan, experiment: Experiment, say: Say) -> None:
+    """Tells the node's plan, and for a user's own images the expected time and traffic."""
+    neighbors = roles.neighbors_of(experiment, roles.whole_overlay(experiment), plan.node)
+    say(plan_line(experiment, plan.node, neighbors))
+    if plan.node in experiment.shards and not plan.resume and experiment.data_name not in DATASETS:
         for line in Forecast.of(experiment, is_one_node=True).lines():
             say(line)
-    return plan, experiment
 
 
-def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, Experiment]:
-    """Prepares a node that is listed in the overlay, as opposed to one that joins later."""
+def _plan(
+    sources: Sources, options: NodeOptions, say: Say, meeting: ExitStack
+) -> tuple[NodePlan, Experiment]:
+    """Prepares a node that is listed in the overlay, as opposed to one that joins later.
+
+    It answers the other nodes of a new run until `meeting` closes.
+    """
     config = options.local(sources.config())
     options = options.named(config)
+    if not options.resume:
+        options = _in_group(config, options, say)
     there = _run_there(sources, options) if options.resume else None
     if there is not None:
         options = options.resumed(there)
@@ -95,19 +117,22 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     plain = with_model(config)
     given = flat(sources.given())
     is_new = there is None and not is_stored(sources)
-    with other_sites(config, given, options, say, is_new=is_new) as (sites, form):
-        _warn_of_overrides(_changes_to(form, given), say)
-        config = with_settings(config, {key: form[key] for key in form if key not in given})
-        facts = {"sites": sites, "has_met": True, "given": form | given} if sites else {}
-        best = resolved(config, sources, "daemon", say, **facts).values if is_new else {}
-        config = with_settings(config, best)
-        if facts:
-            check_classes(config, given)
-        else:
-            config = _with_agreed_classes(config, options)
-        if line := sources.unread(config, "daemons"):
-            say(line)
-        experiment = prepare(config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
+    if is_new:
+        config = with_settings(config, server_defaults(config, given))
+    others = other_sites(config, given, options, say, is_new=is_new)
+    sites, form, waiting = meeting.enter_context(others)
+    _warn_of_overrides(_changes_to(form, given), say)
+    config = with_settings(config, {key: form[key] for key in form if key not in given})
+    facts = {"sites": sites, "has_met": True, "given": form | given} if sites else {}
+    best = resolved(config, sources, "daemon", say, **facts).values if is_new else {}
+    config = with_settings(config, best)
+    if facts:
+        check_classes(config, given)
+    else:
+        config = _with_agreed_classes(config, options, waiting)
+    if line := sources.unread(config, "daemons"):
+        say(line)
+    experiment = prepare(config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
     roles.check_algorithm(experiment)
     overlay = roles.whole_overlay(experiment)
     if options.role is Role.coordinator and COORDINATOR not in experiment.system.hubs:
@@ -144,7 +169,36 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
         resume=options.resume,
         local=Local(unshared(experiment.config, directory), options.address, options.advertised),
     )
+    _brief(plan, experiment, say)
+    if waiting is not None:
+        waiting.start_together(experiment.config.classes)
     return plan, experiment
+
+
+def _in_group(config: RunConfig, options: NodeOptions, say: Say) -> NodeOptions:
+    """Checks a new node's key against its group file, if it has one, and finds where it listens.
+
+    Raises:
+        ConfigError: if the node does not hold the key that the file lists for it.
+    """
+    group = listed_in(config.overlay)
+    if group is None or not is_group(group) or config.keys in ("auto", "none"):
+        return options
+    node = COORDINATOR if options.role is Role.coordinator and not options.id else options.id
+    check_member(Path(config.keys), group, node and composed(node), config.overlay)
+    if node not in group.nodes:
+        return options
+    keys = Keyring(Path(config.keys), node, group.public_keys)
+    if stale := overridden(keys, group):
+        say(
+            f"warning: the files in {keys.folder} replace the group's keys of {names_text(stale)}; "
+            "delete those files unless they are newer"
+        )
+    listed = group.address(node)
+    if options.address is None and listed and (inside := behind_router(listed)):
+        say(f"note: {listed} is not this machine's address, so a router must pass calls on to it")
+        return options._replace(address=inside)
+    return options
 
 
 def _in_time(experiment: Experiment, node: str, given: Collection[str]) -> Experiment:
@@ -213,8 +267,10 @@ def _with_known_data(config: RunConfig, directory: RunDirectory, node: str | Non
     return config
 
 
-def _with_agreed_classes(config: RunConfig, options: NodeOptions) -> RunConfig:
-    """Returns `config` with the class names of a neighbor that is already running.
+def _with_agreed_classes(
+    config: RunConfig, options: NodeOptions, waiting: Attendance | None
+) -> RunConfig:
+    """Returns `config` with the class names of the nodes that are already running or `waiting`.
 
     This applies only if the node trains on its own labeled images and `classes` is unset.
     """
@@ -222,7 +278,10 @@ def _with_agreed_classes(config: RunConfig, options: NodeOptions) -> RunConfig:
         return config
     if not (with_model(config).uses_labels or _may_read_labels(config)):
         return config
-    keys = _keys_to_join(config, options)
+    if waiting is not None and (classes := waiting.earlier_classes()):
+        return replace(config, classes=classes)
+    overlay = listed_in(config.overlay)
+    keys = _keys_to_join(config, options, overlay.public_keys if overlay else None)
     return replace(config, classes=classes_of_neighbors(config.overlay, options.id, keys))
 
 
@@ -291,6 +350,8 @@ def _joining(
     new = joining.newcomer(charter, options.id)
     config = options.local(sources.config(*layers))
     config = _with_known_data(config, directory, new.node)
+    if not options.resume:
+        config = with_settings(config, newcomer_defaults(config, flat(sources.given()), member))
     if line := sources.unread(config, "daemons"):
         say(line)
     try:
@@ -330,10 +391,12 @@ def _joining(
     return plan, experiment
 
 
-def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:
+def _keys_to_join(
+    config: RunConfig, options: NodeOptions, listed: Mapping[str, str] | None = None
+) -> Keyring | None:
     """Returns the encryption keys with which a node contacts a run, or `None` if it has none.
 
-    It works before the node's run directory exists.
+    It works before the node's run directory exists. `listed` has the overlay's public keys.
 
     Raises:
         ConfigError: if there is a key folder but the node's id is unknown.
@@ -350,7 +413,7 @@ def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:
             hint="give the node's `--id`; if it has no key pair yet, create one with "
             f"`p2pgan keys new --out {shell_word(folder)}`",
         )
-    return Keyring(folder, options.id)
+    return Keyring(folder, options.id, listed)
 
 
 def _warn_of_own_settings(given: Mapping[str, Any], say: Say) -> None:

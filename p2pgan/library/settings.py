@@ -545,6 +545,10 @@ class DaemonSettings(TypedDict, total=False):
 
     wait_s: float
     """Seconds to wait for all neighbors before training starts without the missing ones."""
+    start_wait_s: float
+    """Seconds that the nodes of a new run wait until all of them are ready, so that they begin
+    together; 0: only `daemon.wait_s` applies. With a group file, or an overlay of several hosts, a
+    new daemon takes 4200, unless you set `daemon.wait_s`. It ends once any neighbor has begun."""
     drain_s: float
     """Seconds that a stopping node waits for its transfers to finish."""
     final_wait_s: float
@@ -594,7 +598,8 @@ class MembershipSettings(TypedDict, total=False):
 
     preset: Literal["auto", "off", "local", "lan", "wan"]
     """Timing for one machine (`local`), one site (`lan`) or several (`wan`). `auto`: `local` under
-    `p2pgan up`, `lan` for other daemons, `off` in virtual time."""
+    `p2pgan up`, `lan` for other daemons, `off` in virtual time. With a group file, or an overlay of
+    several hosts, a new daemon takes `wan`."""
     probe_s: float | None
     """Seconds between the pings (probes) with which a node checks its neighbors, one at a time."""
     timeout_s: float | None

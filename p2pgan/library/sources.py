@@ -1,7 +1,7 @@
 """Where the settings of a run come from, and how they become one configuration.
 
-Later sources override earlier ones: defaults, a recipe or a member's settings, a file, the
-environment, options, `--set`, and arguments in Python.
+Later sources override earlier ones: defaults, a recipe or a member's settings, a group file, a TOML
+file, the environment, options, `--set`, and arguments in Python.
 """
 
 import functools
@@ -51,6 +51,8 @@ class Sources:
     """The process's variables."""
     arguments: Mapping[str, Any] = field(default_factory=dict)
     """Nested settings of a call in Python."""
+    _group: Layer | None = None
+    """The settings of a daemon's group file."""
 
     def config(self, *beneath: Layer) -> RunConfig:
         """Merges all sources into one configuration.
@@ -147,6 +149,7 @@ class Sources:
     def _checked(self, beneath: Sequence[Layer]) -> list[Layer]:
         layers = [
             *beneath,
+            *([self._group] if self._group else []),
             ({} if self.file is None else read_settings(self.file), str(self.file)),
             *self._typed,
         ]

@@ -205,6 +205,10 @@ def _ring(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     return nx.cycle_graph(spec.nodes) if spec.nodes > 1 else nx.empty_graph(1), ()
 
 
+def _path(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
+    return nx.path_graph(spec.nodes), ()
+
+
 def _star(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     return nx.star_graph(spec.nodes - 1), ()
 
@@ -375,6 +379,7 @@ def _seed(rng: np.random.Generator) -> int:
 _FAMILIES = (
     OverlayFamily("complete", (), "Everybody is everybody's neighbor.", _complete),
     OverlayFamily("ring", (), "Each node has the two neighbors beside it.", _ring),
+    OverlayFamily("path", (), "A chain: a ring that is open at one place.", _path, ("chain",)),
     OverlayFamily("star", (), "Node 0 is everybody's only neighbor.", _star),
     OverlayFamily(
         "grid",

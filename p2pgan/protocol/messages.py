@@ -498,6 +498,8 @@ class Findings(msgspec.Struct, frozen=True, kw_only=True):
     """Whether some node has chosen its settings from these findings."""
     units: Annotated[tuple[_Units, ...], msgspec.Meta(max_length=2)] = ()
     """The sites' `site.units`, with "" for none. Two values show that they differ."""
+    readiness: Annotated[bytes, msgspec.Meta(max_length=MAX_LISTED)] = b""
+    """A counter for each node, which is odd while it is ready to train; empty until one is."""
 
 
 class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):

@@ -28,7 +28,8 @@ class Absences:
     def __init__(self, neighbors: Iterable[str], *, _are_workers: bool = False) -> None:
         self._are_workers = _are_workers
         """Whether the node is a coordinator, which counts the work of its neighbors itself."""
-        self._unmet, self._round = set(neighbors), 0
+        self._neighbors = frozenset(neighbors)
+        self._unmet, self._round = set(self._neighbors), 0
         self._trained = 0
         """The rounds that the node has trained. Their numbers may skip, or repeat on a resume."""
         self._absent, self._missed = set(self._unmet), Counter[str]()
@@ -64,8 +65,12 @@ class Absences:
 
     @property
     def _unheard(self) -> set[str]:
-        """The neighbors that never connected, or failed before they had sent anything."""
-        return self._unmet | (set() if self._are_workers else self._failed - self._heard.keys())
+        """The neighbors that never connected, or failed before they had sent anything.
+
+        The networks of any other node arrive through the neighbors, so its silence shows nothing.
+        """
+        silent = (self._failed & self._neighbors) - self._heard.keys()
+        return self._unmet | (set() if self._are_workers else silent)
 
     def _gone(self, share: float) -> list[str]:
         least = max(share * self._trained, _ROUNDS_MIN)

@@ -3,8 +3,9 @@
     KEYS/ID.key_secret             the key pair of node ID, readable only by its owner
     KEYS/authorized_keys/ID.key    the public key of node ID, for its peers
 
-Both are pyzmq certificates. Only a file's name says whose key it is. Users distribute the keys
-themselves; nodes never send them.
+Both are pyzmq certificates. A file's name says whose key it is, except that a node finds its own
+pair by the public key in the overlay too. Users distribute the keys themselves; nodes never send
+them.
 """
 
 import os
@@ -189,7 +190,8 @@ class Keyring:
         listed: Mapping[str, str] | None = None,
         say: Callable[[str], None] = lambda line: None,
     ) -> None:
-        self.own = own_pair(folder, node)
+        self._own_name = _name_of_pair(folder, node, (listed or {}).get(node))
+        self.own = own_pair(folder, self._own_name)
         self.folder = folder / AUTHORIZED
         self._node, self._listed, self._say = node, dict(listed or {}), say
         self._stamps: dict[str, Stamp] = {}
@@ -237,10 +239,14 @@ class Keyring:
             self._files.pop(name.removesuffix(PUBLIC), None)
         for name in sorted(name for name in stamps if stamps[name] != self._stamps.get(name)):
             node, suffix = os.path.splitext(name)
-            if suffix == PUBLIC and is_id(node):
+            if suffix == PUBLIC and is_id(node) and not self._is_alias(node):
                 self._read(node)
         self._stamps = stamps
         return self._settle()
+
+    def _is_alias(self, name: str) -> bool:
+        """Returns whether the node's own key files have this name, and its id is another."""
+        return name == self._own_name != self._node
 
     def _read(self, node: str) -> None:
         path = self.folder / f"{node}{PUBLIC}"
@@ -273,6 +279,16 @@ class Keyring:
         self._keys = {node: key for key, node in self._nodes.items()}
         known = self._keys.keys() | before.keys()
         return {node for node in known if self._keys.get(node) != before.get(node)}
+
+
+def _name_of_pair(folder: Path, node: str, public: str | None) -> str:
+    """Returns the name of the key files in `folder` with the key `public`, or else `node`."""
+    if public is not None and not _secret(folder, node).exists():
+        for path in sorted(folder.glob(f"[!.]*{SECRET}")):
+            with suppress(OSError):
+                if (pair := _read(path)) is not None and pair.public == public:
+                    return path.name.removesuffix(SECRET)
+    return node
 
 
 def _secret(folder: Path, node: str) -> Path:

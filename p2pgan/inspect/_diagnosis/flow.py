@@ -40,10 +40,13 @@ _UNUSED_SHARE: Final = 0.4
 _UNUSED_MIN: Final = 5
 _UNDONE_SHARE: Final = 0.1
 
+TOO_LARGE_REMEDY: Final = "check the sender's learning rate, images and machine"
+"""Raising the limit would let a broken sender spoil the networks of all others."""
+
 _REMEDIES: Final = {
     "late": "raise `--exchange-every`, so that a round outlasts the delays",
     "superseded": "raise `--exchange-every`, or let nodes keep step with `exchange.draw=pairs`",
-    "norm": "raise `gate.norm` if all nodes are honest",
+    "norm": TOO_LARGE_REMEDY,
     "not_finite": "lower `train.learning_rate`",
 }
 

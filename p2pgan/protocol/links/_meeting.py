@@ -6,10 +6,15 @@ findings as final. Others adopt final findings as they are, since that node's ch
 
 The findings ride on `Inquire`. A node that already runs answers that with its charter, which tells
 a late node what has been chosen.
+
+Nodes that start together then wait until all are ready to train. Each has a counter, which is odd
+while it is ready, and of which the highest value wins. A node that loses a ready neighbor raises
+that neighbor's counter, and a node that hears a wrong one of its own raises it again.
 """
 
 import hashlib
 from collections.abc import Collection, Iterable
+from itertools import zip_longest
 from typing import Final
 
 from msgspec.structs import replace
@@ -21,6 +26,7 @@ from p2pgan.protocol.messages import (
     MAX_NAME_CHARS,
     PROTOCOL_VERSION,
     Findings,
+    Hello,
     Inquire,
     Invitation,
     Refuse,
@@ -29,6 +35,12 @@ from p2pgan.protocol.messages import (
 
 _CLASSES_BYTES: Final = 3_000
 """The most bytes of all class names, which must fit into one header beside the sites."""
+
+_LAST_COUNT: Final = 255
+"""A counter of readiness stays at this value, so a link that keeps breaking delays nobody."""
+
+NO_IMAGES: Final = SiteImages(0, 0, has_color=False, has_classes=False)
+"""What a node says that has no images, or need not describe them."""
 
 READING: Final = SiteImages(0, 0, has_color=False, has_classes=False, is_reading=True)
 """What a node says until it knows its images."""
@@ -48,6 +60,11 @@ class Meeting:
         )
         self.running: list[str] = []
         """The neighbors that have begun already, and will tell the run's settings."""
+        self.has_begun = False
+        """Whether any neighbor is past the meeting, even one that tells no settings."""
+        self.strangers: set[str] = set()
+        """The neighbors whose overlay has other nodes."""
+        self._is_ready = self._were_all_ready = False
         self._peers: dict[str, None] = {}
         self._routes: dict[bytes, None] = {}
 
@@ -62,6 +79,22 @@ class Meeting:
         """Those of the `unheard` nodes that have said that they are reading their images."""
         pairs = zip(self._nodes, self.findings.sites, strict=True)
         return [node for node, images in pairs if images and images.is_reading]
+
+    @property
+    def absent(self) -> list[str]:
+        """The nodes of which nothing has been heard."""
+        pairs = zip(self._nodes, self.findings.sites, strict=True)
+        return [node for node, images in pairs if images is None]
+
+    @property
+    def unready(self) -> list[str]:
+        """The nodes that training waits for, without those that final findings have given up."""
+        if self.has_begun or self._were_all_ready:
+            return []
+        given_up = self.unheard if self.findings.is_final else ()
+        counts = zip(self._nodes, self.findings.readiness, strict=False)
+        ready = {node for node, count in counts if count % 2}
+        return [node for node in self._nodes if node not in ready and node not in given_up]
 
     @property
     def is_over(self) -> bool:
@@ -80,17 +113,28 @@ class Meeting:
         """Makes the findings final, and returns the messages that say so."""
         return self._changed(replace(self.findings, is_final=True))
 
+    def get_ready(self, classes: Iterable[str] = ()) -> list[Send | Reply]:
+        """Notes that this node could train on `classes` now, and returns the messages to send."""
+        self._is_ready = True
+        return self._changed(self._merged(replace(self.findings, classes=_listed(classes))))
+
     def handle(self, event: object) -> list[Send | Reply]:
         """Takes note of an event of the network, and returns the messages to send."""
         match event:
             case ev.LinkUp(peer=peer):
                 self._peers[peer] = None
                 return [Send(peer=peer, message=self._word())]
-            case ev.LinkDown(peer=peer):
-                self._peers.pop(peer, None)
+            case ev.LinkDown(peer=peer) if peer in self._peers:
+                del self._peers[peer]
+                return self._changed(self._marked(self.findings, peer, is_ready=False))
             case ev.Answered(message=Invitation()) if event.peer not in self.running:
                 self.running.append(event.peer)
+                self.has_begun = True
+            case ev.Answered(message=Refuse()) | ev.Received(message=Hello()):
+                self.has_begun = True
             case ev.Answered(message=Inquire(findings=Findings() as heard)):
+                is_same = heard.overlay == self.findings.overlay
+                (self.strangers.discard if is_same else self.strangers.add)(event.peer)
                 return self._changed(self._merged(heard))
             case ev.Received(message=Inquire(findings=Findings() as heard)):
                 # A caller that this node cannot call back hears the news on its own connection.
@@ -107,7 +151,14 @@ class Meeting:
 
     def _merged(self, heard: Findings) -> Findings:
         own = self.findings
-        if own.is_final or (heard.overlay, len(heard.sites)) != (own.overlay, len(own.sites)):
+        if (heard.overlay, len(heard.sites)) != (own.overlay, len(own.sites)):
+            return own
+        counts = zip_longest(own.readiness, heard.readiness[: len(own.sites)], fillvalue=0)
+        return replace(self._with_images(heard), readiness=bytes(map(max, counts)))
+
+    def _with_images(self, heard: Findings) -> Findings:
+        own = self.findings
+        if own.is_final:
             return own
         if heard.is_final:
             return replace(heard, classes=heard.classes and _listed(heard.classes))
@@ -120,10 +171,22 @@ class Meeting:
             return replace(own, sites=sites, classes=None)
         return replace(own, sites=sites, classes=_listed([*own.classes, *heard.classes]))
 
+    def _marked(self, findings: Findings, node: str, *, is_ready: bool) -> Findings:
+        """Returns `findings` with a node's counter raised, if it says otherwise than `is_ready`."""
+        counts = bytearray(findings.readiness.ljust(len(self._nodes), b"\0"))
+        place = self._nodes.index(node)
+        if counts[place] % 2 == is_ready or counts[place] == _LAST_COUNT:
+            return findings
+        counts[place] += 1
+        return replace(findings, readiness=bytes(counts))
+
     def _changed(self, findings: Findings) -> list[Send | Reply]:
-        if findings == self.findings:
+        findings = self._marked(findings, self._node, is_ready=self._is_ready)
+        is_news, self.findings = findings != self.findings, findings
+        # The first node to begin closes its connections, which must not hold the others back.
+        self._were_all_ready = self._is_ready and not self.unready
+        if not is_news:
             return []
-        self.findings = findings
         orders: list[Send | Reply] = [Send(peer=peer, message=self._word()) for peer in self._peers]
         return orders + [Reply(route=route, message=self._word()) for route in self._routes]
 

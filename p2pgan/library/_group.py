@@ -1,0 +1,106 @@
+"""The settings of a group file: which ones it may hold, and how a daemon takes them."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, RUN_TABLE, config_from, flat, read_tables
+from p2pgan.daemon.network._identity import KEYS_FOLDER
+from p2pgan.data.datasets import OWN
+from p2pgan.errors import ConfigError
+from p2pgan.gan.losses import loss
+from p2pgan.gan.models import model
+from p2pgan.library.sources import Sources
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.overlay._group import is_group, listed_in, settings_in, settings_text
+from p2pgan.run import compatibility
+from p2pgan.run.images import Say
+from p2pgan.text.wording import names_text, printable
+from p2pgan.user_code import is_own
+
+_OF_ONE_SITE: Final = (
+    *("data", "keys", "start_from", "device", "site.labels", "daemon.http", "daemon.threads"),
+)
+"""Settings that name a site's files, ports or hardware, which no file from outside may choose."""
+
+_OF_THE_FILE: Final = ("overlay", "nodes")
+
+
+def new_settings(sources: Sources, *, has_sites: bool, has_hub: bool) -> dict[str, Any]:
+    """Returns the settings for a new group file, once they are checked as far as that is possible.
+
+    The sites of a list train on their own images, unless the settings name a data set.
+
+    Raises:
+        ConfigError: if they are invalid, belong to one site, or do not suit the overlay.
+    """
+    if sources.file is not None and RUN_TABLE in read_tables(sources.file):
+        raise ConfigError(
+            message="this is the `run.toml` of a run, which has the settings of one machine too",
+            at=f"--config {sources.file}",
+            hint="copy the settings that the group should share into a new file",
+        )
+    tables = ({"dataset": OWN} if has_sites else {}) | sources.given()
+    _check_shared(tables, "the group's settings")
+    config = config_from(tables, at="the group's settings")
+    chosen = algorithm(config.algorithm)
+    compatibility.check(RunConfig(algorithm=config.algorithm), "daemons", chosen)
+    loss(config.train.loss)
+    if config.model is not None:
+        model(config.model)
+    if chosen.has_coordinator != has_hub:
+        raise ConfigError(
+            message=f"`{chosen.name}` {'has no' if has_hub else 'needs a'} coordinator",
+            at="algorithm",
+            hint="choose one that has, such as `--set algorithm=fl-gan`"
+            if has_hub
+            else "add `--hub`; in a list of sites, call one of them `coordinator`",
+        )
+    return tables
+
+
+def _check_shared(tables: Mapping[str, Any], at: str) -> None:
+    for key, value in flat(tables).items():
+        if key in _OF_THE_FILE:
+            message = f"`{key}` cannot be set, since the group file itself is the overlay"
+            raise ConfigError(message=message, at=at, hint="leave it out")
+        if key in _OF_ONE_SITE or (key in CODE_KEYS and _is_code(str(value))):
+            what = f"own code as `{key}`" if key in CODE_KEYS else f"`{key}`"
+            raise ConfigError(
+                message=f"a group file cannot hold {what}, which each site chooses for itself",
+                at=at,
+                hint="leave it out, and give it to `p2pgan node start` at each site",
+            )
+
+
+def _is_code(value: str) -> bool:
+    return is_own(value) or ".py:" in value
+
+
+def with_group(sources: Sources, say: Say) -> Sources:
+    """Returns `sources` with the settings of their overlay beneath all others, if it has any.
+
+    Raises:
+        ConfigError, OverlayError: if those are invalid, or a group file is given as `--config`.
+    """
+    if str(sources.file).lower().endswith(".json") and listed_in(str(sources.file)) is not None:
+        message, hint = "this file is an overlay", "give it with `--overlay`"
+        raise ConfigError(message=message, at=f"--config {sources.file}", hint=hint)
+    own = flat(sources.given())
+    at = str(own.get("overlay", RunConfig().overlay))
+    if (overlay := listed_in(at)) is None or not is_group(overlay):
+        return sources
+    tables = settings_in(overlay, at)
+    _check_shared(tables, at)
+    keys = {"keys": KEYS_FOLDER} if overlay.public_keys else {}
+    merged = replace(sources, _group=({**tables, **keys}, at))
+    given = flat(merged.given())
+    say(printable(f"settings of {at}: {settings_text(tables)}"))
+    changed = [key for key, value in flat(tables).items() if given.get(key) != value]
+    if shared := [key for key in changed if key.partition(".")[0] not in LOCAL_KEYS]:
+        say(
+            f"warning: your settings override the group's {names_text(shared)}; the other sites "
+            "may refuse this one"
+        )
+    return merged

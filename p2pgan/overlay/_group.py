@@ -1,0 +1,98 @@
+"""A group file: an overlay that also holds the settings which its daemons share."""
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+import networkx as nx
+
+from p2pgan.config.toml import flat
+from p2pgan.errors import OverlayError
+from p2pgan.overlay import files
+from p2pgan.overlay.graph import Overlay, RawGraph, RawNode, assemble, json_text
+from p2pgan.overlay.resolve import file_of, is_family
+from p2pgan.text.escaping import printable
+
+_SETTINGS: Final = "group_settings"
+"""The attribute of the graph that has the settings, as nested tables."""
+
+
+def listed_in(spec: str) -> Overlay | None:
+    """Returns the overlay in the file `spec`; `None` for a family, or if it cannot be read."""
+    if not is_family(spec):
+        with suppress(OverlayError):  # preparing the run reports it
+            return files.read(file_of(spec))
+    return None
+
+
+def is_group(overlay: Overlay) -> bool:
+    return _SETTINGS in overlay.graph.graph
+
+
+def settings_in(overlay: Overlay, at: str) -> Mapping[str, Any]:
+    """Returns the settings of a group. Raises `OverlayError` if they are no table."""
+    tables = overlay.graph.graph[_SETTINGS]
+    if not isinstance(tables, dict):
+        raise OverlayError(
+            expected=f"a table of settings as `{_SETTINGS}`",
+            got=f"`{json_text(tables)}`",
+            at=at,
+            hint="use the JSON file that `p2pgan overlay new` has made",
+        )
+    return tables
+
+
+def settings_text(tables: Mapping[str, Any]) -> str:
+    """Returns settings as `--set` takes them, such as `minutes=30, train.loss=hinge`."""
+    texts = (f"{key}={_value_text(value)}" for key, value in flat(tables).items())
+    return printable(", ".join(texts)) or "the defaults"
+
+
+def _value_text(value: object) -> str:
+    if isinstance(value, str):
+        return value
+    return json.dumps(value, ensure_ascii=False).removesuffix(".0")
+
+
+def as_group(overlay: Overlay, settings: Mapping[str, Any]) -> Overlay:
+    """Returns a copy of `overlay` that holds these settings."""
+    graph = nx.Graph(overlay.graph)
+    graph.graph[_SETTINGS] = dict(settings)
+    return Overlay(overlay.name, graph)
+
+
+def checked_sites(sites: Sequence[RawNode], at: str) -> dict[str, dict[str, Any]]:
+    """Returns the attributes of each site by its id.
+
+    Raises:
+        OverlayError: if there are fewer than two, or an id, address or key is invalid or repeated.
+    """
+    if len(sites) < 2:
+        raise OverlayError(
+            expected="the lines of at least two sites",
+            got=str(len(sites)),
+            at=at,
+            hint="each site prints its line with `p2pgan keys new NAME --host HOST`",
+        )
+    return dict(assemble(RawGraph({}, sites, ()), at).nodes(data=True))
+
+
+def with_sites(overlay: Overlay, sites: Mapping[str, Mapping[str, Any]]) -> Overlay:
+    """Returns `overlay` with the sites' attributes. Numbered nodes become the sites, in order.
+
+    Raises:
+        OverlayError: if the overlay's nodes are neither numbered nor called like the sites.
+    """
+    unmatched = [node for node in overlay.nodes if node not in sites]
+    if not all(map(str.isdecimal, unmatched)):
+        raise OverlayError(
+            message=f"no site is called `{next(n for n in unmatched if not n.isdecimal())}`",
+            at=f"overlay `{overlay.name}`",
+            hint="give its nodes the names in `--sites`, or number them",
+        )
+    numbered = [node for node in overlay.nodes if node.isdecimal()] if unmatched else []
+    others = [site for site in sites if site in numbered or site not in overlay.nodes]
+    graph = nx.relabel_nodes(overlay.graph, dict(zip(numbered, others, strict=bool(numbered))))
+    nx.set_node_attributes(graph, sites)
+    return Overlay(overlay.name, graph)
