@@ -27,6 +27,7 @@ nav:
       - guides/dashboard.md
       - guides/long-runs.md
   - Several machines:
+      - guides/three-servers.md
       - guides/daemons.md
       - guides/three-hospitals.md
       - guides/network.md

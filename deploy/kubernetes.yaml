@@ -91,7 +91,8 @@ spec:
           ports:
             - {name: peers, containerPort: 5550}
             - {name: health, containerPort: 9464}
-          # The first reading of many images can take hours, so it is given twelve.
+          # A new node waits for the others, and its first reading of many images can take hours, so
+          # it is given twelve.
           startupProbe:
             httpGet: {path: /healthz, port: health}
             periodSeconds: 5

@@ -3,7 +3,7 @@
 # folder before. All other files for nodes in this folder call it.
 #
 # P2PGAN_KEYS is the folder with its keys. A node that has none there makes its own; the others let it
-# in once they have what it puts into authorized_keys.
+# in once they have what it puts into authorized_keys. With a group file, the key must exist already.
 #
 # With NODE_RESTARTS=N, it starts the node again up to N times, after a crash or an error that may
 # pass, such as a full disk or an absent coordinator. It ends with the node's last exit status.

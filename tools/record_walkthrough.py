@@ -2,8 +2,9 @@
 
     python -m tools.record_walkthrough [FOLDER]
 
-Each server is a network namespace behind a slow link, and the last one starts late. Root and
-iproute2 are needed. FOLDER keeps the servers' files and the whole output of their nodes.
+Each server is a network namespace behind a slow link, and the last one starts late. It needs root,
+iproute2, MNIST and the default model's pretrained weights. FOLDER keeps the servers' files and the
+whole output of their nodes.
 """
 
 import itertools
@@ -15,12 +16,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from PIL import Image
+
+from p2pgan.data.datasets import load
+from p2pgan.library.paths import data_dir
 from tests.docs.pages import FENCE, GUIDES, blocks, prompts
-from tests.sites import write_sites
 from tools.reliability.hospitals import Machines
 
 GUIDE: Final = "three-servers"
 DIGITS: Final = {"a": (0, 1, 2), "b": (3, 4, 5), "c": (6, 7, 8, 9)}
+IMAGES_OF_A_DIGIT: Final = 500
 RATE, DELAY_S, LATE_S = "20mbit", 0.08, 120.0
 
 
@@ -30,9 +35,7 @@ def played(root: Path) -> dict[tuple[str, str], str]:
     printed: dict[tuple[str, str], str] = {}
     with Machines("abc", root) as machines:
         machines.slow_down(RATE, DELAY_S)
-        images = write_sites(root / "images", DIGITS, count=130)
-        for machine in DIGITS:
-            (images / machine).rename(root / machine / "scans")
+        _write_images(root)
         for is_node, steps in itertools.groupby(typed, lambda step: " node start " in step[1]):
             if is_node:
                 printed |= _trained(machines, [*steps])
@@ -46,6 +49,16 @@ def played(root: Path) -> dict[tuple[str, str], str]:
                     for other in "bc":
                         shutil.copy(root / "a/group.json", root / other)
     return printed
+
+
+def _write_images(root: Path) -> None:
+    mnist = load("mnist", data_dir())
+    for machine, digits in DIGITS.items():
+        for digit in digits:
+            folder = root / machine / "scans" / f"digit-{digit}"
+            folder.mkdir(parents=True)
+            for number, image in enumerate(mnist.images[mnist.labels == digit][:IMAGES_OF_A_DIGIT]):
+                Image.fromarray(image[0]).save(folder / f"{number}.png")
 
 
 def _trained(machines: Machines, steps: list[tuple[str, str]]) -> dict[tuple[str, str], str]:
@@ -62,8 +75,10 @@ def _trained(machines: Machines, steps: list[tuple[str, str]]) -> dict[tuple[str
 
 
 def _shortened(output: str) -> Iterator[str]:
-    """Yields the lines, but of a long series of progress lines only the first and last ones."""
+    """Yields the lines, without the plan for reading images and the middle of the progress."""
     lines = output.splitlines(keepends=True)
+    lines = [line for line in lines if not line.startswith("  ") or line.startswith("  `")]
+    lines = [line + "…\n" * line.startswith("the images are read") for line in lines]
     for is_progress, group in itertools.groupby(lines, lambda line: line.startswith("iteration ")):
         series = [*group]
         yield from [*series[:3], "…\n", *series[-2:]] if is_progress and series[6:] else series

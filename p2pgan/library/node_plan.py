@@ -94,9 +94,7 @@ def _plan(
     It answers the other nodes of a new run until `meeting` closes.
     """
     config = options.local(sources.config())
-    options = options.named(config)
-    if not options.resume:
-        options = _in_group(config, options, say)
+    options = _in_group(config, options.named(config), say)
     there = _run_there(sources, options) if options.resume else None
     if there is not None:
         options = options.resumed(there)
@@ -176,7 +174,7 @@ def _plan(
 
 
 def _in_group(config: RunConfig, options: NodeOptions, say: Say) -> NodeOptions:
-    """Checks a new node's key against its group file, if it has one, and finds where it listens.
+    """Checks a node's key against its group file, if it has one, and finds where it listens.
 
     Raises:
         ConfigError: if the node does not hold the key that the file lists for it.
@@ -185,8 +183,9 @@ def _in_group(config: RunConfig, options: NodeOptions, say: Say) -> NodeOptions:
     if group is None or not is_group(group) or config.keys in ("auto", "none"):
         return options
     node = COORDINATOR if options.role is Role.coordinator and not options.id else options.id
-    check_member(Path(config.keys), group, node and composed(node), config.overlay)
-    if node not in group.nodes:
+    if not options.resume:  # a key file at the other nodes may have replaced its key since
+        check_member(Path(config.keys), group, node and composed(node), config.overlay)
+    if node is None or node not in group.nodes:
         return options
     keys = Keyring(Path(config.keys), node, group.public_keys)
     if stale := overridden(keys, group):

@@ -90,7 +90,7 @@ def test_signals(
     experiment = experiment_of(tmp_path, iterations=10**8, score=every)
 
     def say(line: str) -> None:
-        if line.startswith("round 1,"):
+        if line.startswith("iteration 2/"):
             for number in signals:
                 os.kill(os.getpid(), number)
 

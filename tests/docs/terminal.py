@@ -131,7 +131,7 @@ class Terminal(ExitStack):
                 os.kill(server.pid, signal.SIGINT)
                 assert server.wait() in (0, 130), server.output
                 return server.output
-            case ["p2pgan", *_]:
+            case ["p2pgan", *words] if {">", ">>"}.isdisjoint(words):
                 return done(command.removeprefix("p2pgan "))
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
         variables = os.environ | {"PATH": path, "PYTHONPATH": str(ROOT)}

@@ -70,10 +70,10 @@ CHECKS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("guide", [name for name in GUIDES if name != "three-hospitals"])
+@pytest.mark.parametrize("guide", [name for name in GUIDES if not name.startswith("three-")])
 @pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_site_models")
 def test_a_guide_works_as_written(guide, monkeypatch):
-    """The hospitals need several machines: see `test_three_hospitals.py`."""
+    """The guides for three hospitals and three servers need several folders, and have own tests."""
     if guide in ("README", "own-images", "release"):
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)

@@ -207,9 +207,17 @@ def test_the_log_of_one_node_does_not_blame_the_others(
 ) -> None:
     path = tmp_path / "events.jsonl"
     write(path, [line for line in lines if line[0] == "b"])
-    assert summarise(path).warnings == [
-        "sent to nodes whose logs are missing: 2 vectors to `a` and `c`"
-    ]
+    summary = summarise(path)
+    assert (summary.warnings, len(summary.elsewhere)) == ([], 2)
+
+
+def test_a_log_that_is_missing_among_gathered_ones_is_named(
+    tmp_path: Path, lines: list[Any], write: Any
+) -> None:
+    path = tmp_path / "events.jsonl"
+    write(path, [line for line in lines if line[0] in ("a", "b")])
+    (warning,) = [line for line in summarise(path).warnings if "logs are missing" in line]
+    assert warning.endswith("to `c`")
 
 
 def test_a_clean_run_has_no_warnings(tmp_path: Path, write: Any) -> None:

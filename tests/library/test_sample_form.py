@@ -131,6 +131,7 @@ def test_the_most_daemons_hear_that_their_units_differ(units):
     for number, node in enumerate(nodes):
         theirs = Meeting(node, nodes, READING, ())
         theirs.tell(images, classes if number == 0 else (), (units[number % 2],))
+        theirs.get_ready()
         ours.handle(word_of(theirs))
     met = _surveys(word_of(ours).message.findings, ())[0]
     assert (met.aspect, met.units) == ("1:16", None)

@@ -129,3 +129,15 @@ def test_five_rounds_without_a_neighbor_and_a_detached_one_are_no_absence(
     for number in range(1, rounds + 1):
         found.add(RoundFinished(round=number, iterations=number))
     assert bool(found.warnings()) == found.spoil_result == is_warned
+
+
+def test_a_distant_node_that_dies_is_not_said_to_have_taken_no_part():
+    """On a chain, its networks arrive through the neighbor, and only its death is told directly."""
+    found = Absences(["b"])
+    found.add(PeerJoined(peer="b"))
+    for number in range(1, 41):
+        found.add(RoundFinished(round=number, iterations=number))
+        if number == 9:
+            found.add(PeerLost(peer="far", reason="silent"))
+    assert [problem.code for problem in found.problems()] == ["died", "left_early"]
+    assert found.warnings()[0].startswith("`far` was absent in 31 of 40 rounds")

@@ -3,11 +3,12 @@
 import networkx as nx
 import numpy as np
 import pytest
+from msgspec.structs import replace
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.instructions import Send
-from p2pgan.protocol.links._meeting import READING, Meeting
+from p2pgan.protocol.links._meeting import NO_IMAGES, READING, Meeting
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Inquire, Invitation, Refuse, SiteImages
 
 
@@ -110,3 +111,93 @@ def test_news_goes_only_to_neighbors_that_are_still_connected():
     for event in (ev.LinkUp(peer="b"), ev.LinkUp(peer="c"), ev.LinkDown(peer="b")):
         meeting.handle(event)
     assert [order.peer for order in meeting.conclude()] == ["c"]
+
+
+class Group:
+    """Nodes on a graph that start, get ready and stop, with messages in a random order."""
+
+    def __init__(self, graph, rng):
+        self.graph, self.rng, self.nodes = nx.relabel_nodes(graph, str), rng, {}
+
+    def start(self, name):
+        self.nodes[name] = Meeting(name, self.graph.nodes, NO_IMAGES, ())
+        pairs = [(name, peer) for peer in self.graph[name] if peer in self.nodes]
+        self.deliver([(a, ev.LinkUp(peer=b)) for pair in pairs for a, b in (pair, pair[::-1])])
+
+    def stop(self, name):
+        del self.nodes[name]
+        self.deliver([(peer, ev.LinkDown(peer=name)) for peer in self.graph[name]])
+
+    def get_ready(self, name):
+        self.deliver(self._events(name, self.nodes[name].get_ready()))
+
+    def deliver(self, pending):
+        while pending:
+            name, event = pending.pop(self.rng.integers(len(pending)))
+            if name in self.nodes:
+                pending += self._events(name, self.nodes[name].handle(event))
+
+    def _events(self, name, orders):
+        heard = [(order, decode(encode(order.message))[0]) for order in orders]
+        return [
+            (order.peer, ev.Received(route=name.encode(), message=message))
+            if isinstance(order, Send)
+            else (order.route.decode(), ev.Answered(peer=name, message=message))
+            for order, message in heard
+        ]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_node_begins_until_the_last_is_ready_even_if_one_starts_again(seed):
+    rng = np.random.default_rng(seed)
+    group = Group(nx.random_labeled_tree(int(rng.integers(3, 8)), seed=seed), rng)
+    *early, last = rng.permutation([*group.graph]).tolist()
+    for name in early:
+        group.start(name)
+        group.get_ready(name)
+        assert all(last in node.unready for node in group.nodes.values())
+    group.start(last)
+    assert all(node.unready == [last] for node in group.nodes.values())
+    group.stop(early[0])
+    group.get_ready(last)
+    group.start(early[0])
+    assert all(node.unready == [early[0]] for node in group.nodes.values())
+    group.get_ready(early[0])
+    group.stop(last)  # it has begun, and opens its sockets anew
+    assert not any(node.unready for node in group.nodes.values())
+
+
+def test_a_node_that_the_findings_have_given_up_is_not_awaited_again():
+    meeting = Meeting("a", "ab", images(0), [])
+    meeting.conclude()
+    meeting.get_ready()
+    assert meeting.unready == []
+
+
+def test_nobody_is_awaited_once_a_neighbor_has_begun_even_if_it_admits_no_newcomers():
+    meeting = Meeting("a", "abc", NO_IMAGES, [])
+    meeting.get_ready()
+    assert meeting.unready == ["b", "c"]
+    meeting.handle(ev.Answered(peer="b", message=Refuse(clock=0, node="b", code="closed", text="")))
+    assert meeting.unready == []
+
+
+def test_a_ready_node_tells_its_classes_to_later_ones():
+    early, late = (Meeting(name, "ab", NO_IMAGES, ()) for name in "ab")
+    early.get_ready(["cat", "dog"])
+    (call,) = early.handle(ev.LinkUp(peer="b"))
+    late.handle(ev.Received(route=b"a", message=call.message))
+    assert late.findings.classes == ("cat", "dog")
+
+
+@pytest.mark.parametrize("readiness", [b"\xff" * 256, b"\xfe", b"\x01\x01\x01"])
+def test_any_counters_leave_a_message_that_can_be_sent(readiness):
+    meeting = Meeting("a", "ab", NO_IMAGES, ())
+    meeting.handle(ev.LinkUp(peer="b"))
+    heard = replace(meeting.findings, readiness=readiness)
+    word = Inquire(clock=0, protocol=PROTOCOL_VERSION, findings=heard)
+    meeting.handle(ev.Answered(peer="b", message=word))
+    meeting.get_ready()
+    meeting.handle(ev.LinkDown(peer="b"))
+    (call,) = meeting.handle(ev.LinkUp(peer="b"))
+    assert len(decode(encode(call.message))[0].findings.readiness) == 2
