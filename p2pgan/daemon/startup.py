@@ -13,11 +13,11 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     told_settings,
 )
+from p2pgan.daemon._listening import prepared_address
 from p2pgan.daemon._local import Local
 from p2pgan.daemon.joining import Newcomer
 from p2pgan.daemon.network.keys import Keyring, check_exposure, folder_of
-from p2pgan.daemon.network.names import is_wildcard, look_up, places_of
-from p2pgan.daemon.network.sockets import allow_descriptors
+from p2pgan.daemon.network.names import is_wildcard, look_up
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import Reached, remove_parts
@@ -182,12 +182,7 @@ def open_transport(
     neighbors = {peer: _address(overlay, peer) for peer in peers}
     address = plan.address or _address(overlay, plan.node)
     check_exposure(address, has_keys=keys is not None, is_insecure=plan.is_insecure)
-    if keys is None and plan.is_insecure:  # otherwise a transport without keys only listens locally
-        places = places_of(address, may_be_open=True)
-        if places.remark:
-            say(f"warning: {places.remark}")
-            (address,) = places.addresses
-    allow_descriptors()
+    address = prepared_address(address, say, is_open=keys is None and plan.is_insecure)
     station = optional.routing.Station(plan.node, plan.config.daemon.relays, _as_bytes(keys))
     return Transport(address, neighbors, say=say, keys=keys, station=station)
 

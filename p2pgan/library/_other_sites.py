@@ -18,6 +18,7 @@ from p2pgan.config._told_form import told_form
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, tables_of
 from p2pgan.daemon import joining
+from p2pgan.daemon._listening import prepared_address
 from p2pgan.daemon._meeting import READING_PATIENCE, Attendance
 from p2pgan.daemon.network.keys import Keyring, folder_of, is_local
 from p2pgan.daemon.network.transport import Transport
@@ -92,6 +93,7 @@ def other_sites(
         return
     neighbors = {peer: at for peer in overlay.neighbors(node) if (at := overlay.address(peer))}
     meeting = Meeting(node, overlay.nodes, READING if compares else NO_IMAGES, ())
+    address = prepared_address(address, say, is_open=keys is None and options.insecure)
     transport = partial(Transport, address, neighbors, say=say, keys=keys)
     with Attendance(meeting, transport, config.daemon, say) as attendance:
         others = Others([], {})

@@ -15,6 +15,7 @@ from typer.testing import CliRunner
 
 from p2pgan import __version__
 from p2pgan.cli.app import app, main
+from p2pgan.config.reference import settings
 from tools.make_reference import commands
 
 SLOW = {"torch", "networkx", "matplotlib", "sklearn", "scipy", "numpy", "zmq", "rich", "pydantic"}
@@ -47,6 +48,25 @@ def test_help_lists_daily_commands_first() -> None:
         "withdraw logs recipes config data overlay doctor study keys node"
     )
     assert Path(result.stdout.partition("The manual: ")[2].strip(), "reference").is_dir()
+
+
+def test_help_leads_with_the_three_uses() -> None:
+    lead = CliRunner().invoke(app, ["--help"]).stdout.partition("Options:")[0]
+    assert re.findall(r"\d\. (\w+)", lead) == ["Run", "Simulate", "Inspect"]
+
+
+def test_a_commands_own_options_come_first_and_the_shared_ones_in_sections() -> None:
+    text = CliRunner().invoke(app, ["node", "start", "--help"]).stdout
+    assert re.findall(r"(?m)^  (--[a-z]+)", text)[:3] == ["--overlay", "--data", "--id"]
+    sections = re.findall(r"(?m)^(\w[\w ]+):$", text)
+    assert sections[0] == "Options"
+    assert {"Network", "Images", "Training"} < {*sections}
+    assert "feedback" not in text
+
+
+def test_config_lists_every_setting_with_its_meaning() -> None:
+    text = " ".join(CliRunner().invoke(app, ["config", "--meanings"]).stdout.split())
+    assert all(one.key in text and one.meaning in text for one in settings())
 
 
 @pytest.mark.slow

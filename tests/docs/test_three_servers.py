@@ -30,7 +30,7 @@ def test_it_takes_two_commands_at_each_site_and_one_more():
 
 @pytest.mark.slow
 def test_the_guide_works_as_printed(tmp_path, monkeypatch):
-    """The training is shortened to six seconds, and the images are tiny."""
+    """The training is shortened to a tenth, and the images are tiny."""
     write_sites(tmp_path / "images", {"a": (0, 1), "b": (2, 3), "c": (4, 5)}, count=40)
     for machine in "abc":
         shutil.move(tmp_path / "images" / machine, tmp_path / machine / "scans")
@@ -41,7 +41,7 @@ def test_the_guide_works_as_printed(tmp_path, monkeypatch):
         for machine, printed, output in STEPS:
             monkeypatch.chdir(tmp_path / machine)
             command = re.sub(r"10\.0\.0\.\d", lambda host: places[host[0]], printed)
-            command = re.sub(r"--minutes \d+", "--minutes 0.1", command)
+            command = re.sub(r" -i (\d+)0 ", r" -i \1 ", command)
             if command == "cat sites.txt":
                 Path("sites.txt").write_text("".join(lines))
             elif command.startswith("p2pgan node start "):

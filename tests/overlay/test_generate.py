@@ -27,6 +27,7 @@ def test_families_and_the_alias_are_there() -> None:
     assert set(names()) == {
         "complete",
         "ring",
+        "path",
         "star",
         "grid",
         "torus",
@@ -78,6 +79,7 @@ def test_complete_ring_and_star_have_their_edges() -> None:
     assert edges(drawn("complete", 4)) == {(0, 1), (0, 2), (0, 3), (1, 2), (1, 3), (2, 3)}
     assert edges(drawn("ring", 4)) == {(0, 1), (1, 2), (2, 3), (0, 3)}
     assert edges(drawn("ring", 2)) == {(0, 1)}
+    assert edges(drawn("path", 4)) == edges(drawn("chain", 4)) == {(0, 1), (1, 2), (2, 3)}
     assert edges(drawn("star", 4)) == {(0, 1), (0, 2), (0, 3)}
 
 

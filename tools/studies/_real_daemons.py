@@ -41,6 +41,7 @@ def on_unequal_machines(settings: dict[str, Any], out: Path) -> p2pgan.Run:
     hosts = ",".join(f"10.0.0.{3 + node}:5550" for node in range(4))
     config = _written({key: settings[key] for key in ("seed", "score")}, out)
     common = f"--overlay {out}/overlay.json --keys {out}/keys --config {config} --out {out}/run"
+    common += " --set daemon.wait_s=30"  # the others begin without the late site
     with Machines("abcd", out / "machines") as machines:
         machines.run("a", f"p2pgan overlay new complete --hosts {hosts} --out {out}/overlay.json")
         machines.run("a", f"p2pgan keys new 0 1 2 3 --out {out}/keys")
