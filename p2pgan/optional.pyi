@@ -2,6 +2,7 @@
 # ruff: noqa: I001
 
 # Views
+from p2pgan.inspect import progress as time_left
 from p2pgan.inspect.terminal import sentences as sentences
 from p2pgan.inspect import _named as named_sites
 from p2pgan.daemon import doctor as doctor
@@ -177,6 +178,7 @@ __all__ = [
     "tape",
     "task_network",
     "task_trial",
+    "time_left",
     "updates",
     "xml",
 ]  # fmt: skip

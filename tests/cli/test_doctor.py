@@ -15,6 +15,7 @@ from p2pgan.cli.app import app
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import P2PGanError
+from p2pgan.overlay import files
 from tests.cli.overlays import overlay_file
 
 
@@ -67,7 +68,7 @@ def test_who_listens_needs_a_place(tmp_path: Path) -> None:
     assert "`--overlay FILE` and `--id NODE`" in str(result.exception)
 
 
-@pytest.mark.parametrize("words", [("--id", "A"), ("--overlay", "x.json")])
+@pytest.mark.parametrize("words", [("--id", "A"), ("--overlay", str(files.ready()["torus-36"]))])
 def test_a_place_is_an_overlay_and_an_id(tmp_path: Path, words: tuple[str, ...]) -> None:
     result = run_doctor(tmp_path, *words)
     assert isinstance(result.exception, P2PGanError)

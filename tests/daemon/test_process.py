@@ -111,7 +111,7 @@ def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path: Path) -> No
     def say(line: str) -> None:
         if "health and metrics at" in line:
             urls.append(line.split()[-1])
-        elif line.startswith("round") and not asked:
+        elif line.startswith("iteration") and not asked:
             asked.append(urllib.request.urlopen(f"{urls[0]}/metrics", timeout=30).read().decode())
 
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:

@@ -8,6 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from p2pgan.cli.doctor import _place
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network._site_lines import read_sites, site_line
 from p2pgan.daemon.network.keys import Keyring, create, own_pair
@@ -215,6 +216,12 @@ def test_a_node_checks_a_file_that_was_edited(change, told):
     Path("group.json").write_text(json.dumps(file))
     with pytest.raises(P2PGanError, match=told):
         planned()
+
+
+def test_doctor_finds_the_node_and_its_keys_by_the_group_file():
+    done(NEW)
+    place = _place("group.json", None, None)
+    assert (place.node, sorted(place.keys.nodes())) == ("north", ["east", "north", "south"])
 
 
 def test_a_group_file_in_place_of_a_toml_file_is_recognized():

@@ -28,6 +28,7 @@ def test_families_and_the_alias_are_there() -> None:
         "complete",
         "ring",
         "path",
+        "chain",
         "star",
         "grid",
         "torus",
