@@ -30,15 +30,18 @@ class Daemons:
         self.words = {}
 
     @contextmanager
-    def held(self, meeting, transport, read, wait_s, units):
-        own = Meeting(self.node, PLACES, READING, ())
-        own.tell(*read(), (units,))
+    def attendance(self, meeting, *_):
+        self.meeting = meeting
+        yield self
+
+    def compare(self, images, classes, units):
+        meeting, own = self.meeting, Meeting(self.node, PLACES, READING, ())
+        own.tell(images, classes, units)
         (call,) = own.handle(ev.LinkUp(peer="other"))
         self.words[self.node] = ev.Received(route=b"other", message=call.message)
         for word in self.words.values():
             meeting.handle(word)
         meeting.running = ["0"] if self.charter else []
-        yield
 
     def start(self, node, *settings, joins=False):
         self.node, self.starts = node, self.starts + 1
@@ -63,7 +66,7 @@ def daemons(tmp_path, monkeypatch):
     Path("two.json").write_bytes(
         nodelink.render(generate("complete", 2, rng).with_addresses(PLACES))
     )
-    monkeypatch.setattr("p2pgan.library._other_sites.held", daemons.held)
+    monkeypatch.setattr("p2pgan.library._other_sites.Attendance", daemons.attendance)
     monkeypatch.setattr("p2pgan.daemon.joining.ask", lambda *_, **__: daemons.charter)
     return daemons
 
