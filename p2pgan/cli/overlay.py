@@ -192,10 +192,12 @@ def new(
     _tell_written(overlay, out, as_json=as_json)
     if is_group and not as_json:
         _echo_settings(overlay)
-        start = f"p2pgan node start --overlay {shell_word(out.name)}"
-        start += " --data PATH" if members and "dataset" not in sources.given() else ""
-        start += "" if members else " --keys FOLDER"
-        say(f"next: give this file to every site, which runs `{start}`")
+        file, more = shell_word(out.name), "" if members else ", with its keys"
+        if members and "dataset" not in sources.given():
+            start = f"`p2pgan node start --overlay {file} --data PATH`"
+        else:
+            start = f"`p2pgan node start --overlay {file}`{more}"
+        say(f"next: give this file to every site, which runs {start}")
 
 
 def _members(sites: Path, *, hub: bool, others: Iterable[object]) -> dict[str, dict[str, Any]]:
