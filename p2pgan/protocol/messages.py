@@ -506,6 +506,8 @@ class Findings(msgspec.Struct, frozen=True, kw_only=True):
         UNSET
     )
     """What the sites' masks hold, in the notation of `data.images._mask_agreement`."""
+    readiness: Annotated[bytes, msgspec.Meta(max_length=MAX_LISTED)] = b""
+    """A counter for each node, which is odd while it is ready to train; empty until one is."""
 
 
 class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):
