@@ -1,7 +1,9 @@
 """A run gets its masks' labels and model or a clear error, and small labels stay at their site."""
 
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import numpy as np
@@ -168,15 +170,17 @@ def test_daemons_agree_on_the_labels_whether_they_meet_come_late_or_join(monkeyp
     words, charters, starts = {}, [], []
 
     @contextmanager
-    def held(meeting, transport, read, wait_s, units, masks):
+    def attendance(meeting, *_):
+        yield SimpleNamespace(compare=partial(compare, meeting))
+
+    def compare(meeting, *told):
         own = Meeting(starts[-1], PLACES, READING, ())
-        own.tell(*read(), (units,), masks)
+        own.tell(*told)
         (call,) = own.handle(ev.LinkUp(peer="other"))
         words[starts[-1]] = ev.Received(route=b"other", message=call.message)
         for word in words.values():
             meeting.handle(word)
         meeting.running = ["0"] if charters else []
-        yield
 
     def start(node, *settings, member=None):
         starts.append(node)
@@ -191,7 +195,7 @@ def test_daemons_agree_on_the_labels_whether_they_meet_come_late_or_join(monkeyp
         generate("complete", 2, np.random.default_rng(0)).with_addresses(PLACES)
     )
     Path("two.json").write_bytes(overlay)
-    monkeypatch.setattr("p2pgan.library._other_sites.held", held)
+    monkeypatch.setattr("p2pgan.library._other_sites.Attendance", attendance)
     monkeypatch.setattr("p2pgan.daemon.joining.ask", lambda *_, **__: charters[0])
     with suppress(ConfigError):  # alone, it lacks a label of the named model
         start("0", "masks=true")
