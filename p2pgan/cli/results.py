@@ -196,7 +196,7 @@ def sample(
     choice = generators.choose(opened, node, everybody=everybody)
     sampler, description = opened._user_sampler(choice.nodes, seed, truncation), f"{count} images"
     channels = sampler.model.image_shape[0]
-    if kind in (".gif", ".png"):
+    if opened.config.mask_labels and kind in (".gif", ".png"):
         sampler = with_masks(sampler)
     if is_animated:
         latents, frames = interpolate or generators.LATENTS, frames or generators.FRAMES

@@ -213,7 +213,7 @@ def _checked(
         count = each * len(site.sampler.generators)
         auditor = Auditor(site.sampler, site.data, scorer, count, mixed, len(subject.sites))
         of_masks = None
-        if whole.model.kind.mask_labels:
+        if evaluation.run.config.mask_labels:
             of_masks = MaskAuditor(site.sampler, site.data, scorer, count, len(subject.sites))
         rows.append({"name": site.name, **_findings(auditor, site.data, subject.classes, of_masks)})
         closest.append(auditor._closest(_SHOWN))

@@ -14,6 +14,7 @@ from p2pgan.errors import ConfigError
 
 SHARED = {
     "--labels",
+    "--masks",
     "--from",
     "--algorithm",
     "--nodes",

@@ -73,7 +73,7 @@ def test_nothing_is_overwritten_unless_forced(run: Path, tmp_path: Path) -> None
     assert np.load(out).shape == (64, 1, 8, 8)
 
 
-@pytest.mark.parametrize("name", ["images.npz", "no-folder/images.npy"])
+@pytest.mark.parametrize("name", ["images.jpg", "no-folder/images.npy"])
 def test_places_that_will_not_do(run: Path, tmp_path: Path, name: str) -> None:
     assert name.split("/")[0] in complaint(
         ConfigError, "sample", run, "--node", 0, "--out", tmp_path / name
@@ -285,6 +285,7 @@ def library(monkeypatch):
     }.items():
         for name in names:
             monkeypatch.setattr(f"p2pgan.{module}.{name}", getattr(library, name))
+    library.open_run.return_value.config.mask_labels = ()
     return library
 
 

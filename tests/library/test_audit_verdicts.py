@@ -296,7 +296,7 @@ def test_each_part_gets_its_samples_and_the_pictures_are_of_the_worst_site(
     monkeypatch.setattr(audit, "Auditor", auditor)
     monkeypatch.setattr(audit, "load_scorer", lambda *_: None)
     monkeypatch.setattr(audit, "_of_all_classes", lambda _, count: IMAGES[[0] * count])
-    monkeypatch.setattr(audit, "_findings", lambda _, data, __: {"outcome": (CLEAR, LEAK)[data]})
+    monkeypatch.setattr(audit, "_findings", lambda _, data, *__: {"outcome": (CLEAR, LEAK)[data]})
     sites = [Site(str(n), n, SimpleNamespace(generators=range(parts))) for n in (0, 1)]
     subject = Subject(data=DATA, sites=sites, classes=())
     _, pictures = audit._checked(SimpleNamespace(run=run, samples=asked), None, subject)
