@@ -155,7 +155,12 @@ def test_the_answer_claims_differential_privacy_only_if_this_site_has_it(privacy
 def run(tmp_path):
     return SimpleNamespace(
         config=SimpleNamespace(
-            seed=0, algorithm="gossip", scorer="random", score=None, site=SiteConfig()
+            mask_labels=(),
+            seed=0,
+            algorithm="gossip",
+            scorer="random",
+            score=None,
+            site=SiteConfig(),
         ),
         directory=SimpleNamespace(path=tmp_path),
         model=SimpleNamespace(kind=model_kind("mlp-digits"), name="mlp-digits"),

@@ -11,7 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.library.defaults import fresh
 from p2pgan.library.node_options import NodeOptions, Role
-from p2pgan.library.node_plan import _plan
+from p2pgan.library.node_plan import plan_node
 from p2pgan.library.sources import Sources
 from p2pgan.retired import fresh_base
 from tests.sites import write_shaded
@@ -59,7 +59,7 @@ def test_a_node_of_revision_5_and_one_with_plain_defaults_are_of_the_same_run(tm
             "a", Role.auto, None, None, None, tmp_path / defaults, False, None, False, None
         )
         sources = Sources({"overlay": str(overlay), "defaults": defaults, "revision": 5})
-        plan, experiment = _plan(sources, wish, lambda line: None)
+        plan, experiment = plan_node(sources, wish, None, lambda line: None)
         found.append((plan.run, experiment.architecture, plan.config.train))
     assert [one == other for one, other in zip(*found, strict=True)] == [True, True, False]
 

@@ -30,8 +30,8 @@ from p2pgan.types import Net
 def _sizes(plan: Experiment) -> list[int]:
     model = plan.model
     judge = model.discriminator.size if "D" in plan.algorithm.mixed else 0
-    classes = max(CLASSES_MAX, model.classes)
-    return [model.generator.parameters, judge, 1, 1, classes, model.kind.mask_labels]
+    classes, mask_labels = max(CLASSES_MAX, model.classes), model.sites[2] - 1
+    return [model.generator.parameters, judge, 1, 1, classes, mask_labels]
 
 
 class Portion(NamedTuple):
