@@ -57,8 +57,10 @@ class Progress:
         told_s, told = self._told
         return self._share >= told + _STEP or self._clock() >= told_s + _SILENCE_S
 
-    def line(self, iterations: int, figures: str) -> str:
+    def line(self, iterations: int, figures: str, *, is_over: bool = False) -> str:
         """Returns a line such as `iteration 60/200: FID 86.5, 14 s left`."""
+        if is_over:  # the last step has a round number, but is no round of training
+            return f"after the last step: {figures}"
         self._told = self._clock(), self._share
         head = f"iteration {iterations}"
         if not self._config.minutes:

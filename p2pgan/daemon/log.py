@@ -169,8 +169,8 @@ class Log:
             return
         if line := self._teller.tell("", record.kind, record.fields):
             _, _, figures = line.partition(": ")
-            is_over = record.fields.get("after")
-            self._say(line if is_over else progress.line(record.fields["iterations"], figures))
+            is_over = bool(record.fields.get("after"))
+            self._say(progress.line(record.fields["iterations"], figures, is_over=is_over))
 
 
 def _may_be_of_release(body: Body) -> bool:

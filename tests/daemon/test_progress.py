@@ -5,7 +5,6 @@ from itertools import pairwise
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon._meeting import Reminder, waiting_lines
 from p2pgan.daemon._progress import Progress
-from p2pgan.inspect.terminal.sentences import words
 from p2pgan.protocol.links._meeting import NO_IMAGES, Meeting
 
 
@@ -29,8 +28,8 @@ def test_a_timed_run_tells_its_share_of_the_time():
 
 
 def test_the_last_step_is_no_further_round():
-    fields = {"round": 11, "iterations": 200, "fid": 7.0, "ms": 1, "after": "average"}
-    assert words("scores", fields) == "after the last step: FID 7.0"
+    progress = Progress(RunConfig(iterations=200), lambda: 0.0)
+    assert progress.line(200, "FID 7.0", is_over=True) == "after the last step: FID 7.0"
 
 
 def test_a_wait_is_told_ever_more_rarely_until_it_changes():

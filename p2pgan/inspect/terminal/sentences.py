@@ -404,8 +404,6 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
 def _of_round(kind: str, fields: Mapping[str, Any]) -> str:
     """Describes a finished round, or the scores after it."""
     progress = f"round {fields['round']}, {fields['iterations']} iterations"
-    if fields.get("after"):  # the last step has a round number, but is no round of training
-        progress = "after the last step"
     metrics = _named_metrics(fields)
     if kind == "round_finished" and fields.get("parts"):
         return f"{progress}: trained {_parts_text(fields['parts'])}"

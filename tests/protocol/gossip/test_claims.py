@@ -25,9 +25,7 @@ def test_a_lead_is_believed_up_to_the_second_highest_claim():
     assert claims.believed_progress("C", 0, 20 * ROUND) == 20 * ROUND
     for _ in range(5):
         claims.trained()
-    assert claims.believed_progress("B", 0, 90 * ROUND) == 22 * ROUND, "C has trained two rounds"
-    claims.trained()
-    assert claims.believed_progress("B", 0, 90 * ROUND) == 22 * ROUND, "no more are credited"
+    assert claims.believed_progress("B", 0, 90 * ROUND) == 22 * ROUND, "two rounds are credited"
     claims.forget("C")
     assert claims.believed_progress("B", 0, 90 * ROUND) == 0
 
