@@ -38,6 +38,8 @@ class Absences:
         """The round of the latest vector received from each neighbor."""
         self._failed: set[str] = set()
         """The neighbors that have stopped without a word, and have not come back."""
+        self._finished: set[str] = set()
+        """The nodes that have confirmed the result, of which only a farewell can still get lost."""
 
     def add(self, body: object) -> None:
         """Updates the counts with the next log record."""
@@ -45,15 +47,17 @@ class Absences:
             case schema.RoundFinished():
                 self._round = body.round
                 self._trained += 1
+                self._finished.clear()
                 self._missed.update(self._absent)
             case schema.PeerJoined(peer=peer) | schema.PeerRecovered(peer=peer):
                 self._meet({peer})
             case schema.Confirmed():  # these have taken part, if only over other links
-                self._meet({*body.nodes})
+                self._finished.update(body.nodes)
+                self._meet(self._finished)
             case schema.VectorReceived():
                 self._unmet.discard(body.peer)
                 self._heard[body.peer] = body.round
-            case schema.PeerLost() if body.reason != "detached":
+            case schema.PeerLost() if body.reason != "detached" and body.peer not in self._finished:
                 self._absent.add(body.peer)
                 if body.reason != "left":
                     self._failed.add(body.peer)

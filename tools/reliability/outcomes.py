@@ -84,11 +84,14 @@ def check(seed: int) -> str:
         **({"minutes": TRAINING_S / 60} if is_timed else {"iterations": ITERATIONS}),
         **WAYS[step][rng.integers(len(WAYS[step]))],
     )
-    content = [node for node in played.generators if not outcome_at(played, graph, node).status]
+    outcomes = {node: outcome_at(played, graph, node) for node in played.generators}
+    content = [node for node, outcome in outcomes.items() if not outcome.status]
     held = {played.generators[node].tobytes() for node in content}
     assert len(held) <= 1, f"{step}: nodes with status 0 hold different generators"
     if not outages:
         assert len(content) == len(nodes), f"{step}: a healthy run has failed"
+        missing = {node for outcome in outcomes.values() for node in outcome.missing}
+        assert not missing, f"{step}: a healthy run names {sorted(missing)} as missing"
         return f"{step}: all succeed without outages"
     struck = {node for outage in outages for node in outage.nodes}
     rest = graph.subgraph(node for node in graph if str(node) not in struck)

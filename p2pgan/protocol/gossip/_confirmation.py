@@ -10,7 +10,8 @@ After the exact mean, all nodes vote at once. Other last steps may leave them wi
 generators, so there they tell who is *ready*, and only the first of those votes for its own.
 
 A node without a vote follows a neighbor that has one, and fetches its generator if that differs. A
-node that is started again also gives up its vote for a generator that is the result already.
+node also gives up its vote for a generator that is the result already. After the exact mean it does
+so only when it is started again, since one neighbor's word must not replace a guarded mean.
 """
 
 import math
@@ -35,7 +36,10 @@ _ASK_S: Final = 2.0
 """The interval at which a node asks its neighbors for their state. They answer at once."""
 
 _VOTED: Final = ("voted", "sure")
-_SENDINGS_MAX: Final = 3
+
+_SENDINGS_MAX: Final = 6
+"""How often a node sends its generator to one neighbor. A single lost chunk spoils a sending."""
+
 _NAMES_LOGGED: Final = 100
 
 
@@ -79,8 +83,12 @@ class Confirmation:
         """Notes the end of a last step that so many nodes have taken."""
         self._update_members()
         is_valid = 2 * participants > len(self._members)
-        self._is_ready = is_valid and self._settings.result == "first"
+        self._is_ready = is_valid and self._follows_one_node
         self.has_vote = is_valid and not self._is_ready
+
+    @property
+    def _follows_one_node(self) -> bool:
+        return self._settings.result == "first"
 
     @property
     def _are_most(self) -> bool:
@@ -227,12 +235,14 @@ class Confirmation:
             peer
             for peer in self._neighborhood.ready()
             if max(self._heard_s.get(peer, 0.0), self._began_s) > since_s
+            or self._exchanges.moved_s(peer) > since_s
             or self._exchanges.is_moving(peer)
         ]
 
     def _source(self, present: Collection[str]) -> str:
         """Returns the neighbor whose generator this node should fetch, if there is one."""
-        if self._has_fetched or (self.has_vote and (self.is_sure or not self.is_again)):
+        may_yield = (self.is_again or self._follows_one_node) and not self.is_sure
+        if self._has_fetched or (self.has_vote and not may_yield):
             return ""
         heard = {peer: self._heard[peer] for peer in present if peer in self._heard}
         others = [peer for peer, one in heard.items() if one.fingerprint != self._own.fingerprint]
@@ -257,11 +267,20 @@ class Confirmation:
         return True
 
     def _needs_us(self, peer: str) -> bool:
-        """Returns whether a neighbor has yet to learn the result, and may learn it from us."""
+        """Returns whether a neighbor has yet to learn the result or our vote from us."""
         message = self._heard.get(peer)
         if message is not None and message.state in _VOTED:
-            return message.state == "voted" and message.fingerprint == self._own.fingerprint
+            is_alike = message.fingerprint == self._own.fingerprint
+            if message.state == "voted":
+                return is_alike or self._follows_one_node
+            # A vote that is queued behind networks would be lost if the node left now.
+            return is_alike and self._exchanges.owes(peer) and self._lacks_our_vote(message)
         return self._sendings[peer] < _SENDINGS_MAX
+
+    def _lacks_our_vote(self, message: Confirm) -> bool:
+        ours = 1 << bisect_left(self._members, self._core.us.node)
+        known = int.from_bytes(message.holders, "little")
+        return message.roster == self._own.roster and not known & ours
 
     def _keep_in_touch(self) -> None:
         """Tells the neighbors of a new state at once, and of further votes once in a round."""

@@ -204,7 +204,9 @@ class FreshPairs(Strategy):
         counted = self.progress[0] - before
         self.lag.trained += counted
         self._work += counted
-        self._alone += 0 if counted else gain
+        if not counted:
+            self._alone += gain
+            self.lag.unshared += gain
         if self._claims is not None:
             self._claims.trained()
 

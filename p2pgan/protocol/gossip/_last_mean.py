@@ -210,6 +210,8 @@ class LastMean:
             self._core.emit(GuardedJudge(arrival=self.judging, apart=apart))
             return None
         peers = {peer: self._branches.get(peer) for peer in self._present()}
+        if self.held is None and self._record is not None:
+            peers = {peer: one for peer, one in peers.items() if not self._is_minority(one)}
         greatest = max(map(_mean_of, peers.values()), default=(0, ""))
         if greatest > _mean_of(self._own):
             holders = [peer for peer, branch in peers.items() if _mean_of(branch) == greatest]
@@ -224,6 +226,15 @@ class LastMean:
         self.is_over |= self._core.now >= self._until_s
         self._keep_in_touch()
         return None
+
+    def _is_minority(self, branch: Branch | None) -> bool:
+        """Returns whether a neighbor holds the mean of another tree, with at most half the nodes.
+
+        Such a mean is made behind a partition. It must not replace the networks of nodes that may
+        still make the mean of a majority.
+        """
+        nodes, root = _mean_of(branch)
+        return bool(nodes) and root != self._own.root and 2 * nodes <= len(self._members)
 
     def _present(self) -> list[str]:
         """Returns the connected neighbors that answer, and with which networks are exchanged."""

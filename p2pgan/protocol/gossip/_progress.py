@@ -24,11 +24,13 @@ def discount(progress: int, other: int) -> float:
 class Lag:
     """Notices that a node's training is lost, because networks far ahead keep replacing its own."""
 
-    __slots__ = ("_largest", "_taken", "has_merged", "merged_s", "trained")
+    __slots__ = ("_largest", "_taken", "has_merged", "merged_s", "trained", "unshared")
 
     def __init__(self) -> None:
         self.trained = 0
         """The progress that the node has made itself."""
+        self.unshared = 0
+        """Its further training, which has added no progress because no partner has merged it."""
         self._taken = self._largest = 0
         """The progress that it has gained by replacements: in all, and in the largest one."""
         self.has_merged = False
@@ -44,9 +46,13 @@ class Lag:
         """Judges a node that ends with `progress`, while the furthest networks have `lead`.
 
         One outage is free unless it took most of the run. It shows as the largest replacement, or
-        as what the others have gained since the node's last merge.
+        as what the others have gained since the node's last merge, or as training that was replaced
+        before any partner had merged it.
         """
         behind = max(0, lead - progress)
+        is_mostly_alone = self.unshared > _OUTAGE_SHARE * (self.unshared + self.trained)
+        if is_mostly_alone and self._taken + behind > _TAKEN_MIN:
+            return True
         missed = lead * (1 - self.merged_s / limit_s) if behind > _TAKEN_MIN else 0
         if max(self._largest, missed) > max(_TAKEN_MIN, _OUTAGE_SHARE * max(lead, progress)):
             return True

@@ -36,6 +36,9 @@ PART_BYTES = 6_000
 ENTRY_BYTES = 16
 """The overhead of one name or vote."""
 
+_ROUNDS_REPEATED: Final = 8
+"""In so many rounds, a node repeats to one neighbor who has trained, as the flood may have gaps."""
+
 
 Entry = TypeVar("Entry", bound=tuple[object, ...])
 
@@ -259,6 +262,8 @@ class LastStep:
         """
         self.round += 1
         ready = self._neighborhood.ready()
+        if ready and self.settings.result_bytes and self.round <= _ROUNDS_REPEATED:
+            self._say_trained(ready[self.round % len(ready)], sorted(self._trained))
         if self.settings.voter is None:
             peers: Sequence[str] = ()
             for nets in self.settings.groups:

@@ -45,6 +45,29 @@ def test_all_nodes_with_status_0_hold_one_generator(seed):
     assert "fails" not in check(seed + 2)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "drawn",
+    [
+        pytest.param(2551, id="two nodes vote first"),
+        pytest.param(3691, id="answers are queued behind networks"),
+        pytest.param(122, id="a vote is queued behind networks"),
+        pytest.param(2723, id="the start of an election gets lost"),
+        pytest.param(1069, id="a bare majority has gaps in who has trained"),
+        pytest.param(2305, id="a minority has its mean first"),
+    ],
+)
+def test_a_majority_succeeds_on_slow_and_lossy_links(drawn):
+    assert "fails" not in check(drawn)
+
+
+def test_a_node_whose_farewell_is_held_up_by_a_slow_link_has_not_died():
+    graph = nx.complete_graph(4)
+    nx.set_edge_attributes(graph, dict.fromkeys(graph.edges(3), 8), "transfer")
+    played = play(graph, minutes=1.0)
+    assert [outcome_at(played, graph, node).missing for node in "0123"] == [[]] * 4
+
+
 def test_a_root_that_is_cut_off_with_the_mean_of_all_does_not_succeed():
     graph, settings = nx.complete_graph(3), {"iterations": 16, "virtual": {"latency_s": 0.1}}
     calm = play(graph, **settings, **QUICK)
