@@ -18,11 +18,12 @@ GATE_REASONS: Final[Mapping[str, OutOfLineReason]] = {"norm": "norm", "not_finit
 _NAMED: Final = 3.0
 """The strikes at which a member is named. Each arrival that is out of line is one."""
 
-_FORGIVEN: Final = 0.5
-"""What an arrival in line takes off. It is less than a strike, so that taking turns is no help."""
+_FORGIVEN: Final = 0.125
+"""What an arrival in line takes off. It is far less than a strike, because a broken node has quiet
+spells: after a very long step, Adam shortens its steps for hundreds of iterations."""
 
-_CLEARED, _STRIKES_MAX = 1.0, 6.0
-"""A member is cleared below the first. So a long fault is made up for by 11 good arrivals."""
+_CLEARED, _STRIKES_MAX = 1.0, 4.0
+"""A member is cleared below the first. So a long fault is made up for by 25 good arrivals."""
 
 
 _STEP_MAX: Final = 5.0

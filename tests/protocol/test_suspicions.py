@@ -20,13 +20,14 @@ def news_of(arrivals):
 @pytest.mark.parametrize(
     ("arrivals", "news"),
     [
-        ("xx....xx....x", []),
+        (("xx" + "." * 16) * 5, []),
         ("xxxxxxxx", [(2, True, True)]),
-        ("x.x.x.x.x.", [(8, True, True)]),
-        ("xxx.....", [(2, True, True), (7, False, False)]),
-        ("x" * 50 + "." * 11, [(2, True, True), (60, False, False)]),
+        ("x.x.x.x.x.", [(6, True, True)]),
+        ("xx....xx....x", [(7, True, True)]),
+        ("xxx" + "." * 17, [(2, True, True), (19, False, False)]),
+        ("x" * 50 + "." * 25, [(2, True, True), (74, False, False)]),
     ],
-    ids=["accidents", "broken", "every other time", "mended", "mended after long"],
+    ids=["accidents", "broken", "every other time", "relapsing", "mended", "mended after long"],
 )
 def test_a_member_is_named_once_and_cleared_when_it_has_been_in_line_for_a_while(arrivals, news):
     assert news_of(arrivals) == news

@@ -13,7 +13,8 @@ broken    one of eight nodes is broken, against seven sound nodes
 cost      honest nodes with the guard, against the same without it
 accused   how many honest runs with losses, restarts and uneven shards name or leave out a node
 settings  16 nodes with clipping, a sparse codec or partial views, against the default
-sites     one of five sites with the default model is broken, and honest sites are unlike
+sites     one of five sites with the default model is broken, against four sound ones; and honest
+          sites have no class in common, form a ring, or include one that is five times slower
 """
 
 import argparse
@@ -35,6 +36,7 @@ from tools.studies import gossip
 from tools.studies.judge import IMAGES, Judge
 
 FAULTS = ("sign-flip", "noise", "long-steps")
+SITE_CASES = ("sound", *FAULTS, "unlike", "ring", "slow")
 SITE_IMAGES = 160
 MEASURED = {"score.samples": 50, "score.final_samples": 20_000, "score.final_nodes": 1}
 
@@ -185,13 +187,20 @@ def sites(options: argparse.Namespace) -> None:
     labels = training.labels[: 5 * SITE_IMAGES]
     alike = gossip.shards_of(labels, f"alike:5:{SITE_IMAGES}")
     unlike = gossip.shards_of(labels, f"unlike:{min(5, labels.max() + 1)}")
+    iterations = options.iterations or 320
+    counted = {"iterations": iterations}
+    broken = {one: {**counted, "attack.kind": one, "attack.members": ["4"]} for one in FAULTS}
+    slow = {"virtual.iteration_s": 0.15, "virtual.speeds": "classes:0.75x1,0.25x0.2"}
     cases = {
-        "four sites": (alike[:4], {}),
-        **{one: (alike, {"attack.kind": one, "attack.members": ["4"]}) for one in options.faults},
-        "no class in common": (unlike, {}),
+        "sound": (alike[:4], counted),
+        **{name: (alike, attack) for name, attack in broken.items()},
+        "unlike": (unlike, counted),
+        "ring": (alike, {**counted, "overlay": "ring"}),
+        "slow": (alike[:4], {**slow, "minutes": 0.15 * iterations / 60}),
     }
     sound = None
-    for name, (shards, attack) in cases.items():
+    for name in options.cases:
+        shards, given = cases[name]
 
         def distance(run: p2pgan.Run, name: str = name) -> float:
             samples = gossip.samples_of([run], [labels], has_labels=True, total=IMAGES)
@@ -201,9 +210,10 @@ def sites(options: argparse.Namespace) -> None:
 
         with tempfile.TemporaryDirectory() as folder:
             gossip.write_sites(training, shards, Path(folder), has_labels=True)
-            run = {"dataset": f"sites:{folder}", "iterations": options.iterations or 320, **attack}
+            run = {"dataset": f"sites:{folder}", **given}
             score = row(name, run | {"score.samples": 32}, options.seeds, sound, distance)
-        sound = sound or score
+        if name == "sound":
+            sound = score
 
 
 STUDIES = {one.__name__: one for one in (broken, cost, accused, settings, sites)}
@@ -219,6 +229,7 @@ def main() -> None:
     )
     parser.add_argument("--iterations", type=int, help="of each node")
     parser.add_argument("--faults", nargs="*", default=FAULTS)
+    parser.add_argument("--cases", nargs="+", choices=SITE_CASES, default=SITE_CASES)
     parser.add_argument("--overlays", nargs="+", default=["complete", "ring"])
     parser.add_argument("--count", type=int, default=200, help="the runs of `accused`")
     parser.add_argument("--images", type=Path, help="for `sites`, as in `tools.studies.gossip`")
