@@ -39,6 +39,8 @@ BASE = {
 OWN = {"model": "mlp-digits", "size": 8, "score.scorer": "random", "site.min_patients": 1}
 FL_GAN = {"algorithm": "fl-gan", "coordinator.wait_s": 8, "coordinator.lost_after_s": 4}
 ABSURD = {"train.optimizer": "sgd", "train.learning_rate": 1e12}
+BROKEN = {"attack.kind": "sign-flip"}
+BROKEN_WORKER = {"algorithm": "fl-gan", "attack.kind": "long-steps", "attack.strength": 8.0}
 
 
 class Situation(msgspec.Struct):
@@ -53,9 +55,12 @@ class Situation(msgspec.Struct):
     """The round after which each of these nodes dies."""
     frozen: str = ""
     """This node freezes after its last round, and wakes when the others have ended."""
+    possible: frozenset = frozenset()
+    """The problems that follow from the others on some images."""
 
 
 EVERYWHERE = "virtual daemons up lockstep python train"
+SIMULATORS = "virtual lockstep"
 
 SITUATIONS = {
     "healthy": Situation(set(), (0, 0), EVERYWHERE),
@@ -74,6 +79,17 @@ SITUATIONS = {
         {"failed"}, (1, 1), nodes=2, settings=FL_GAN | ABSURD | {"train.learning_rate": 1e6}
     ),
     "a worker dies": Situation({"died"}, (0, 0), settings=FL_GAN, dying={"2": 4}),
+    "a site is broken": Situation({"left_out"}, (0, 0), EVERYWHERE, settings=BROKEN),
+    "a worker is broken": Situation(
+        {"out_of_line"}, (1, 1), SIMULATORS, nodes=4, settings=BROKEN_WORKER, possible={"collapsed"}
+    ),
+    "a robust rule keeps a worker out": Situation(
+        {"left_out"},
+        (0, 0),
+        SIMULATORS,
+        nodes=4,
+        settings=BROKEN_WORKER | {"robust.generator": "median"},
+    ),
 }
 
 INCIDENTAL = {"ended_early", "counts_little", "small_share", "unsent"}
@@ -194,7 +210,8 @@ def test_every_command_and_view_tells_the_same(tmp_path, monkeypatch, name, way,
 
     directory = RunDirectory(run)
     outcome = outcome_of(directory)
-    assert {problem.code for problem in outcome.problems} - INCIDENTAL == situation.codes, said
+    codes = {problem.code for problem in outcome.problems}
+    assert codes - INCIDENTAL - situation.possible == situation.codes, said
     assert status == outcome.status == situation.statuses[is_own], said
     assert f"outcome: {outcome.state}" in said
     check_views(directory, outcome)
@@ -241,6 +258,18 @@ def test_a_site_that_missed_the_end_gets_the_result_from_any_finished_neighbor(t
     assert {one.fingerprint for one in outcomes_in(group.run).values()} == {result}
 
 
+def test_a_fetched_result_lacks_the_site_that_it_lacks_at_its_source(tmp_path):
+    sites = write_sites(tmp_path / "sites", dict.fromkeys("012", (0, 1)))
+    with ExitStack() as stack:
+        group = Group(stack, tmp_path, 3, BASE | OWN | {"daemon.checkpoint_every": 2}, sites)
+        late = group.start("2", struck={"round": 5, "signal": 9})
+        assert [one.wait() for one in (group.start("0"), group.start("1"), late)] == [3, 3, -9]
+        again = [group.start(node, "--resume", "--set", "daemon.wait_s=15") for node in "12"]
+        assert [one.wait() for one in again] == [3, 3], again[1].output
+    outcomes = outcomes_in(group.run).values()
+    assert len({(one.fingerprint, *one.missing) for one in outcomes}) == 1
+
+
 def test_a_restart_mends_a_failed_last_step_only_together_with_the_others(tmp_path):
     with ExitStack() as stack:
         group = Group(stack, tmp_path, 2, BASE | {"daemon.checkpoint_every": 2})
@@ -249,6 +278,17 @@ def test_a_restart_mends_a_failed_last_step_only_together_with_the_others(tmp_pa
         assert group.start("0", "--resume", "--set", "daemon.wait_s=1").wait() == 1
         assert [one.wait() for one in [group.start(node, "--resume") for node in "01"]] == [0, 0]
     assert len({one.fingerprint for one in outcomes_in(group.run).values()}) == 1
+
+
+def test_a_new_node_that_is_restarted_before_any_meeting_inherits_nothing(tmp_path):
+    with ExitStack() as stack:
+        group, out = Group(stack, tmp_path, 2, BASE), tmp_path / "new"
+        assert [one.wait() for one in [group.start(node) for node in "01"]] == [0, 0]
+        early = {"round": 1, "signal": 9}
+        assert group.start("0", "--set", "daemon.wait_s=0", struck=early, out=out).wait() == -9
+        again = group.start("1", "--resume"), group.start("0", "--resume", out=out)
+        assert [one.wait() for one in again] == [0, 3]
+    assert outcomes_in(out)["0"].fingerprint != outcomes_in(group.run)["1"].fingerprint
 
 
 def test_a_new_run_inherits_a_finished_one_only_if_asked(tmp_path):

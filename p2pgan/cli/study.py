@@ -336,7 +336,7 @@ def _run(
         from p2pgan.inspect._stored_outcome import outcome_in
         from p2pgan.library import study
         from p2pgan.library._study_end import withdraw_end
-        from p2pgan.record._problems import warnings_of
+        from p2pgan.record._problems import FAILED, kind_of, warnings_of
         from p2pgan.run.images import unheard
         from p2pgan.study.site import run_site
 
@@ -362,9 +362,9 @@ def _run(
     _print_status(study.status(path))
     summary = folder.directory.read_summary()
     outcome = outcome_in(summary)
-    for line in warnings_of(
-        one for one in outcome.problems if one.code in summary["unusable"].values()
-    ):
+    # The site has told its other problems already.
+    failures = (one for one in outcome.problems if kind_of(one.code).own_status == FAILED)
+    for line in warnings_of(failures):
         _say(f"warning: {line}")
     word += _code_options(sources, ["model"])
     uses = [

@@ -28,7 +28,7 @@ from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import NodeStarted
+from p2pgan.record.schema import NodeStarted, VectorReceived
 from p2pgan.record.schema import Record as LogRecord
 from p2pgan.run.experiment import Experiment
 from p2pgan.types import COORDINATOR
@@ -114,10 +114,16 @@ def place_of(
         checkpoint=checkpoint,
         boot=secrets.token_hex(8),
         resumption=resumption,
-        is_fresh=not plan.resume,
+        is_fresh=resumption is None and not _has_taken_part(plan),
         keys=_as_bytes(keys),
         write=partial(write_checkpoint, reached=reached),
     )
+
+
+def _has_taken_part(plan: NodePlan) -> bool:
+    """Returns whether the log shows that the node has received networks before this start."""
+    records = earlier_records(plan) if plan.resume else ()
+    return any(isinstance(record.body, VectorReceived) for record in records)
 
 
 def restores_checkpoint(plan: NodePlan, experiment: Experiment) -> bool:

@@ -279,6 +279,7 @@ def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
         timed_scores=experiment.timed_scores,
         pacing=_pacing(experiment) if config.revision > 6 else None,
         is_watchful=experiment.is_watchful,
+        is_defended=experiment.is_defended,
         is_scored=experiment.is_scored,
         patience=config.score.patience,
         deadline=DeadlineSettings(

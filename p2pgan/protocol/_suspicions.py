@@ -74,13 +74,14 @@ class Suspicions:
 
 
 class Steps:
-    """Compares the steps of members that all start from one model, and leaves no one out."""
+    """Compares the steps of members that all start from one model."""
 
     STATE = ("_latest", "suspicions")
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_defended: bool = False) -> None:
+        """`is_defended` says whether a robust rule keeps out the steps that are out of line."""
         self._latest: dict[str, tuple[float, int]] = {}
-        self.suspicions = Suspicions(leaves_out=False)
+        self.suspicions = Suspicions(leaves_out=is_defended)
 
     def note(self, steps: Mapping[str, tuple[float, int]], round: int) -> list[PeerOutOfLine]:
         """Takes the length and the iterations of some members' steps. Returns any news to log."""

@@ -10,6 +10,7 @@ import msgspec
 
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol._time_limit import SAVING_SHARE, Chore
+from p2pgan.protocol.messages import Missing
 from p2pgan.protocol.vectors.gate import LatestDecisions, SavedWindow
 
 RETRY_FIRST_S: Final = 2.0
@@ -31,6 +32,7 @@ class Vote(msgspec.Struct, frozen=True, kw_only=True):
     """The run's iterations and time limit. A run that is extended needs a new vote."""
     holders: list[str]
     is_fetched: bool
+    missing: Missing = ()
 
 
 class PeerState(msgspec.Struct, frozen=True, kw_only=True):

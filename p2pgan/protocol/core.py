@@ -1,5 +1,6 @@
 """The state that all parts of a machine share."""
 
+from collections.abc import Callable
 from typing import Any
 
 from p2pgan.protocol.instructions import Instruction, Record
@@ -15,7 +16,7 @@ class Core:
     the I/O layer) that handling the current event has produced.
     """
 
-    __slots__ = ("_instructions", "clock", "now", "settings", "view")
+    __slots__ = ("_instructions", "clock", "now", "on_record", "settings", "view")
 
     def __init__(self, settings: NodeSettings) -> None:
         self.settings = settings
@@ -23,6 +24,8 @@ class Core:
         self.now = 0.0
         self.view: OverlayView | None = None
         """The overlay of the live members; `None` without membership."""
+        self.on_record: Callable[[Body], None] | None = None
+        """Is told of every record that the machine logs."""
         self._instructions: list[Instruction] = []
 
     @property
@@ -48,6 +51,8 @@ class Core:
     def log(self, body: Body) -> None:
         """Queues an instruction to write `body` to the node's log."""
         self._instructions.append(Record.of(body, self.tick()))
+        if self.on_record is not None:
+            self.on_record(body)
 
     def record(self, kind: str, **fields: Any) -> None:
         """Queues a log record given as a kind and keyword fields. Kept for code

@@ -24,6 +24,7 @@ from typing import Annotated, Final, Literal, get_args
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from p2pgan.record.schema import MissingReason
 from p2pgan.types import MOST_WEIGHT, Net
 
 PROTOCOL_VERSION: Final = 6
@@ -128,6 +129,11 @@ Ballot = tuple[Name, Name, Score]
 Share = tuple[Name, Annotated[float, msgspec.Meta(ge=0, le=2)]]
 Shares = Annotated[tuple[Share, ...], msgspec.Meta(max_length=MAX_LISTED)]
 """Nodes with their shares of some networks. Rounding may take a share slightly beyond 1."""
+
+MAX_MISSING: Final = 8
+"""The most missing nodes that a vote names."""
+
+Missing = Annotated[tuple[tuple[Name, MissingReason], ...], msgspec.Meta(max_length=MAX_MISSING)]
 
 Purpose = Literal[
     "mix",
@@ -461,6 +467,8 @@ class Confirm(_Message, frozen=True, kw_only=True, tag="confirm"):
     """For how long the sender has known of no node that is on its way to a vote."""
     asks: bool = False
     """Whether the sender wants the receiver's `Confirm`."""
+    missing: Missing = ()
+    """The nodes that the result lacks, as far as the sender knows."""
 
 
 _ClassName = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_CHARS)]

@@ -41,7 +41,16 @@ _EXPLAINED_BY: Final = {
     "apart": ("alone", "diverged"),
     "died": ("absent",),
     "left_out": ("diverged",),
-    "small_share": ("absent", "alone", "apart", "died", "left_early", "left_out", "fell_behind"),
+    "small_share": (
+        "absent",
+        "alone",
+        "apart",
+        "died",
+        "left_early",
+        "left_out",
+        "fell_behind",
+        "diverged",
+    ),
 }
 
 MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
@@ -57,6 +66,10 @@ class NodeFacts:
         self.confirmed: schema.Confirmed | None = None
         self.shares: Mapping[str, float] = {}
         """The nodes' shares in its last mean, where those are known."""
+        self.left_out: Sequence[str] = ()
+        """The neighbors that it has kept out of that mean."""
+        self.merged_anyway: set[str] = set()
+        """The peers whose networks it has merged while they were out of line."""
         self.judged: dict[str, schema.PeerOutOfLine] = {}
         """Its latest judgment of each peer that was out of line."""
         self.heard: set[str] = set()
@@ -70,6 +83,11 @@ class NodeFacts:
         """What it reported when it finished, unless it has trained since."""
         self._late: list[object] | None = None
         """Its meetings since it finished. They count only if it trains again."""
+
+    @property
+    def has_ended_before(self) -> bool:
+        """Whether it has finished in an earlier start, and has not trained since."""
+        return self._late is not None
 
     def add(self, body: object) -> None:
         match body:
@@ -91,10 +109,12 @@ class NodeFacts:
                 self.heard.add(body.peer)
             case schema.PeerOutOfLine():
                 self.judged[body.peer] = body
+                if body.is_out and not body.is_left_out:
+                    self.merged_anyway.add(body.peer)
             case schema.PeerRefused(detail=str(detail)):
                 self.refusals[body.peer] = detail
             case schema.Averaged():
-                self.shares = body.shares or {}
+                self.shares, self.left_out = body.shares or {}, body.left_out or ()
             case schema.Confirmed():
                 self.shares = {} if body.is_fetched else self.shares
                 self.confirmed = body
@@ -165,8 +185,21 @@ class Facts:
             self.nodes[node] = NodeFacts(absences, has_neighbors=bool(neighbors))
         if isinstance(body, schema.PeerJoined):  # it may have joined the run
             self.members.add(body.peer)
+        if isinstance(body, schema.NodeStopped) and self._interrupts_nothing(node, body):
+            body = replace(body, reason="finished")
         if node in self.nodes:
             self.nodes[node].add(body)
+
+    def _interrupts_nothing(self, node: str, stop: schema.NodeStopped) -> bool:
+        """Returns whether a signal has stopped a node that had no training left since its start."""
+        one = self.nodes[node]
+        if self.is_study or not one.has_ended_before or stop.reason in ("aborted", *_ERRORS):
+            return False
+        if one.stored:
+            return one.stored.state != "interrupted"
+        if minutes := figure_in(self.settings, "minutes"):
+            return one.used_s >= 60 * minutes
+        return stop.iterations >= figure_in(self.settings, "iterations")
 
     def ended(self, *reasons: str) -> list[str]:
         """Returns the honest nodes that have stopped for one of these reasons."""
@@ -188,7 +221,7 @@ def assess(facts: Facts) -> RunOutcome:
     finished = facts.finished
     has_result = COORDINATOR in finished if COORDINATOR in nodes else bool(finished)
     problems = worded(_problems(facts, nodes, has_result=has_result))
-    status = status_of(problems, has_own_images=facts.has_own_images)
+    status = status_of(problems, has_own_images=facts.has_own_images, is_study=facts.is_study)
     state = _STATES[status]
     if facts.is_interrupted or (_was_stopped(facts) and not has_result):
         is_normal = facts.is_daemon and not facts.ended("aborted")
@@ -204,7 +237,7 @@ def assess(facts: Facts) -> RunOutcome:
 
     missing = {node for one in problems if kind_of(one.code).is_missing for node in one.nodes}
     everybody = {*facts.members, *nodes, *holders} - facts.hostile - {COORDINATOR}
-    minutes = figure_in(facts.settings, "minutes")
+    iterations_asked, asked_s = _asked(facts)
     return RunOutcome(
         state=state,
         status=status,
@@ -213,11 +246,20 @@ def assess(facts: Facts) -> RunOutcome:
         sites=sorted(everybody - missing, key=natural),
         missing=sorted(missing - {COORDINATOR}, key=natural),
         iterations=max((one.iterations for one in nodes.values()), default=0),
-        iterations_asked=None if minutes else int(figure_in(facts.settings, "iterations")) or None,
-        trained_s=max((one.used_s for one in nodes.values()), default=0.0) if minutes else None,
-        asked_s=60.0 * minutes or None,
+        iterations_asked=iterations_asked,
+        trained_s=max((one.used_s for one in nodes.values()), default=0.0) if asked_s else None,
+        asked_s=asked_s,
         problems=problems,
     )
+
+
+def _asked(facts: Facts) -> tuple[int | None, float | None]:
+    """Returns the run's iterations or its seconds. Daemons may have been extended since."""
+    stored = [one.stored for one in facts.nodes.values() if one.stored]
+    if minutes := figure_in(facts.settings, "minutes"):
+        return None, max([60.0 * minutes, *(one.asked_s or 0.0 for one in stored)])
+    iterations = int(figure_in(facts.settings, "iterations"))
+    return max([iterations, *(one.iterations_asked or 0 for one in stored)]) or None, None
 
 
 def _was_stopped(facts: Facts) -> bool:
@@ -250,6 +292,7 @@ def _problems(
         else:  # the group has done without this node, whatever its error was
             reported += [Problem(code="died", nodes=[node])]
             reported += (problem for problem in found if problem.code == "diverged")
+    reported += _told_by_others(nodes, finished, reported)
     yield from _without_consequences(reported)
     if facts.is_interrupted:
         return
@@ -259,6 +302,16 @@ def _problems(
     is_timed = figure_in(facts.settings, "minutes")
     if is_timed and not (_was_stopped(facts) or any(map(_holds_training, nodes.values()))):
         yield Problem(code="untrained")
+
+
+def _told_by_others(
+    nodes: Mapping[str, NodeFacts], finished: Iterable[str], known: Iterable[Problem]
+) -> list[Problem]:
+    """Returns the missing nodes that came with the votes, unless they are `known` to be missing."""
+    named = {node for one in known if kind_of(one.code).is_missing for node in one.nodes}
+    votes = (nodes[node].confirmed for node in sorted(finished))
+    told = {case for vote in votes if vote and vote.missing for case in vote.missing.items()}
+    return [Problem(code=code, nodes=[node]) for node, code in sorted(told) if node not in named]
 
 
 def _sources(node: str, nodes: Mapping[str, NodeFacts]) -> set[str]:
@@ -325,13 +378,16 @@ def _problems_with_neighbors(node: str, facts: NodeFacts, run: Facts) -> Iterato
 def _problems_of_shares(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:
     """Yields the nodes that were out of line, or that count little in the last mean."""
     shares, members = facts.shares, run.members or {*facts.shares}
-    small = {one for one in members if 2 * len(members) * shares.get(one, 0.0) < 1}
-    accused = [one for one in facts.judged.values() if one.is_out]
+    accused = {peer for peer, one in facts.judged.items() if one.is_left_out}
+    small = {one for one in members | accused if 2 * len(members) * shares.get(one, 0.0) < 1}
     # A node that is out of line sees all others as far away, but the group has kept them.
-    if shares and (cleared := [one for one in accused if one.peer not in small]):
-        accused = [one for one in accused if one not in cleared]
-        yield from [Problem(code="left_out", nodes=[node])] * (node in small)
-    for one in accused:
-        yield Problem(code="left_out" if one.is_left_out else "out_of_line", nodes=[one.peer])
+    if shares and not accused <= small:
+        accused = (accused | {node}) & small
+    if shares:
+        accused |= {*facts.left_out} - shares.keys()
+    if facts.confirmed and node in (facts.confirmed.missing or ()):  # its view is not the group's
+        accused &= {node}
+    yield from (Problem(code="left_out", nodes=[one]) for one in sorted(accused))
+    yield from (Problem(code="out_of_line", nodes=[one]) for one in sorted(facts.merged_anyway))
     if 2 * len(shares) > len(members):
         yield from (Problem(code="small_share", nodes=[one]) for one in sorted(small))

@@ -45,8 +45,8 @@ KINDS: Final = {
     "absent": Kind(0, 3, "{} never took part, and the generator lacks those images", _STUDY, True),
     "left_early": Kind(0, 3, "{} left in the first two thirds of the training", _STUDY, True),
     "apart": Kind(1, 1, "the last step has failed: {} may not hold the group's generator",
-        "start such a node with `--resume`, together with a neighbor that has finished; if none "
-        "has, resume all nodes with a slightly longer training"),
+        "start such a node with `--resume`, together with a neighbor that has finished; or else "
+        "resume all nodes with the same, slightly longer training"),
     "lacks_site": Kind(3, 3, "nothing has arrived from {}",
         "check their links, and train for longer", True),
     "outdated_site": Kind(3, 3, "a site's slot of the generator holds other images than its own",
@@ -81,12 +81,16 @@ def kind_of(code: str) -> Kind:
     return KINDS.get(code, KINDS["note"])
 
 
-def status_of(problems: Iterable[Problem], *, has_own_images: bool) -> int:
-    """Returns the exit status of a run that has come to its end with these problems."""
+def status_of(problems: Iterable[Problem], *, has_own_images: bool, is_study: bool = False) -> int:
+    """Returns the exit status of a run that has come to its end with these problems.
+
+    A study is never incomplete, because its members have agreed to end without a missing site.
+    """
     codes = {problem.code for problem in problems}
     kinds = (kind for code, kind in KINDS.items() if code in codes)
     statuses = (kind.own_status if has_own_images else kind.status for kind in kinds)
-    return next(filter(None, statuses), SUCCEEDED)
+    harmless = (SUCCEEDED, INCOMPLETE) if is_study else (SUCCEEDED,)
+    return next((status for status in statuses if status not in harmless), SUCCEEDED)
 
 
 def is_lasting(outcome: RunOutcome) -> bool:

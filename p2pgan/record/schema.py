@@ -249,7 +249,7 @@ OutOfLineReason = Literal["distance", "norm", "not_finite"]
 
 class PeerOutOfLine(Body, frozen=True, kw_only=True):
     """The networks of a peer have repeatedly been far from those of the others, or have returned.
-    The latest record about a peer holds."""
+    The latest record about a peer holds, unless its networks were merged while out of line."""
 
     peer: str
     """Id of the peer."""
@@ -471,6 +471,9 @@ class Averaged(Body, frozen=True, kw_only=True):
     """Neighbors whose networks this node has kept out of the mean, as they were out of line."""
 
 
+MissingReason = Literal["left_out", "died", "left_early", "absent"]
+
+
 class Confirmed(Body, frozen=True, kw_only=True):
     """After the last step, the nodes have told each other which generator they have saved. It is
     the group's result if more than half of the members hold it."""
@@ -485,6 +488,9 @@ class Confirmed(Body, frozen=True, kw_only=True):
     """The first hundred of the holders."""
     is_fetched: bool | None = None
     """Whether the node had missed the last step, and has fetched the result from a neighbor."""
+    missing: dict[str, MissingReason] | None = None
+    """Up to eight nodes that the result lacks, as their neighbors have reported, each with the code
+    of its problem."""
 
 
 class Scores(Body, frozen=True, kw_only=True):

@@ -108,7 +108,9 @@ class Resolved:
         keys = {key for _, key in _conflicts(paired) - _conflicts(config)}
         if config.membership.views == "partial":
             keys.add("membership.views")
-        if not (names := ", ".join(f"`{key}`" for key in sorted(keys - {"exchange.draw"}))):
+        is_chosen = not keys and "exchange.draw" in self.run.given and config.robust.guard
+        keys = {"exchange.draw"} if is_chosen else keys - {"exchange.draw"}
+        if not (names := ", ".join(f"`{key}`" for key in sorted(keys))):
             return []
         return [f"note: because of {names}, nodes push their networks, and have no guard"]
 

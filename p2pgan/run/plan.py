@@ -345,6 +345,11 @@ class RunPlan(ABC):
         return self.config.robust.guard and self.config.revision > 7
 
     @property
+    def is_defended(self) -> bool:
+        """Whether both networks are merged by a robust rule."""
+        return all(self.config.robust.rule(net)[1] != "mean" for net in NETS)
+
+    @property
     def is_guarded(self) -> bool:
         """Whether nodes also limit what a partner can change, and leave such a member out."""
         return self.is_watchful and self.is_paired

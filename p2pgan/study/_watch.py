@@ -24,7 +24,7 @@ class Watch:
         self._steps = Steps()
 
     def look(self, contributions: Mapping[str, Contribution]) -> Iterator[PeerOutOfLine]:
-        """Yields the news about other sites. Call it after each of this site's rounds."""
+        """Yields the news about any site, even this one. Call it after each of its rounds."""
         if not self._is_on:
             return
         before, self._seen, steps = self._seen, dict(contributions), {}
@@ -34,7 +34,7 @@ class Watch:
                 change = step_between(old.sum_P[: self._trained], new.sum_P[: self._trained])
                 steps[site] = change, iterations
         round_ = contributions[self._us].share.round
-        yield from (one for one in self._steps.note(steps, round_) if one.peer != self._us)
+        yield from self._steps.note(steps, round_)
 
 
 def warning_of(news: PeerOutOfLine) -> str:

@@ -759,16 +759,14 @@ class _Site:
         self._record(msgspec.convert(summary["outcome"], schema.RunOutcome))
 
     def _gaps(self, generator_P: Tensor) -> list[schema.Problem]:
-        """Returns what the result has not learned. Its members may agree to end without a site."""
+        """Returns what the result has not learned."""
         plan, members = self._plan, self._replica.members
         if not study_family(plan).REPORTS_GAPS:
             return []
         table = members.size_table(plan.model.sites)
         slots = {site: table.slot(site) for site in members.current if site not in self._withdrawn}
         classes = plan.class_names if plan.config.train.conditional else ()
-        gaps = gaps_of(plan.config, plan.model, generator_P, slots, classes)
-        lesser = {"lacks_site": "died", "outdated_site": "lagging"}
-        return [msgspec.structs.replace(one, code=lesser.get(one.code, one.code)) for one in gaps]
+        return [*gaps_of(plan.config, plan.model, generator_P, slots, classes)]
 
     def _outdated_parts(self, generator_P: Tensor) -> list[str]:
         """Returns a line if the site that proposed the result had missed many turns of a part."""

@@ -45,7 +45,7 @@ def confirmed(*holders, is_fetched=None):
 
 
 def out_of_line(peer, *, is_out=True, is_left_out=True):
-    return PeerOutOfLine(peer=peer, round=9, is_out=is_out, is_left_out=is_left_out)
+    return PeerOutOfLine(peer=peer, round=9, is_out=is_out, is_left_out=is_out and is_left_out)
 
 
 def mean(**shares):
@@ -94,6 +94,17 @@ STORIES = {
     ),
     "cannot leave one out": (
         [*WHOLE, out_of_line("c", is_left_out=False), stop()],
+        ["out_of_line"],
+        1,
+        1,
+    ),
+    "has merged one that is in line again": (
+        [
+            *WHOLE,
+            out_of_line("c", is_left_out=False),
+            out_of_line("c", is_out=False, is_left_out=False),
+            stop(),
+        ],
         ["out_of_line"],
         1,
         1,
@@ -154,10 +165,28 @@ def test_a_daemon_s_records_decide_its_problems_and_its_status(name):
 
 @pytest.mark.parametrize("dataset", ["digits", "own"])
 @pytest.mark.parametrize("name", [name for name in STORIES if STORIES[name][0][-1] == stop()])
-def test_a_restart_that_meets_nobody_changes_nothing(name, dataset):
+@pytest.mark.parametrize("reason", ["finished", "terminated"])
+def test_a_restart_that_meets_nobody_changes_nothing(name, dataset, reason):
     story = STORIES[name][0]
-    before, after = outcome_of(story, dataset), outcome_of([*story, START, stop()], dataset)
+    before, after = outcome_of(story, dataset), outcome_of([*story, START, stop(reason)], dataset)
     assert after == before
+
+
+def test_an_extension_that_is_stopped_at_once_is_interrupted():
+    story = [*WHOLE, stop(iterations=40), START, stop("terminated", iterations=40)]
+    assert outcome_of(story).state == "interrupted"
+
+
+def test_the_log_of_an_extended_daemon_tells_its_latest_length():
+    facts = Facts({"iterations": 40})
+    for body in (*WHOLE, outcome_of([*WHOLE, stop()]), stop()):
+        facts.tell("a", body)
+    assert assess(facts).iterations_asked == 90
+
+
+@pytest.mark.parametrize(("code", "status"), [("lacks_site", 0), ("out_of_line", 1)])
+def test_a_study_may_end_without_a_site_but_not_with_a_broken_one(code, status):
+    assert status_of([Problem(code=code)], has_own_images=True, is_study=True) == status
 
 
 def test_a_neighbor_that_was_refused_is_named_with_the_reason():

@@ -238,6 +238,7 @@ def test_spelling_out_resolved_values_gives_the_same_run(tables, seed):
     ("tables", "key"),
     [
         ({"exchange": {"fanout": 2}}, "exchange.fanout"),
+        ({"exchange": {"draw": "auto"}}, "exchange.draw"),
         ({"membership": {"views": "partial"}}, "membership.views"),
         ({"robust": {"generator": "median"}}, "robust.generator"),
     ],

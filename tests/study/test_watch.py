@@ -17,10 +17,11 @@ from p2pgan.study.contributions import Contribution, Share
     [(30, 8, 8, ["c"]), (2, 8, 8, []), (30, 800, 8, []), (30, 8, 7, [])],
     ids=["broken", "sound", "faster", "revision 7"],
 )
-def test_a_site_with_long_steps_is_named(times, iterations, revision, named):
+@pytest.mark.parametrize("us", "ac")
+def test_a_site_with_long_steps_is_named(times, iterations, revision, named, us):
     plan = prepare(config_from({"nodes": 2, "revision": revision}, at="test"), Path())
     size, rng = plan.model.generator.size, np.random.default_rng(0)
-    watch, sums, news = Watch(plan, "a"), dict.fromkeys("abc", torch.zeros(size)), []
+    watch, sums, news = Watch(plan, us), dict.fromkeys("abc", torch.zeros(size)), []
     for round_ in range(1, 7):
         contributions = {}
         for site in sums:

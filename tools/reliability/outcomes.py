@@ -40,8 +40,8 @@ ITERATIONS, TRAINING_S = 32, 8.0
 """The length of a run, and its time on a usual machine."""
 
 
-def outcome_at(played: Played, graph: nx.Graph, node: str) -> RunOutcome:
-    facts = Facts({}, map(str, graph), {node: [*map(str, graph[int(node)])]})
+def outcome_at(played: Played, graph: nx.Graph, node: str, dataset: str = "digits") -> RunOutcome:
+    facts = Facts({"dataset": dataset}, map(str, graph), {node: [*map(str, graph[int(node)])]})
     for _, body in played.records[node]:
         facts.tell(node, body)
     return assess(facts)
@@ -97,7 +97,8 @@ def check(seed: int) -> str:
     rest = graph.subgraph(node for node in graph if str(node) not in struck)
     if 2 * len(rest) > len(nodes) and nx.is_connected(rest):
         lost = {*map(str, rest)} - {*content}
-        return f"{step}: an untouched, connected majority {'fails' if lost else 'succeeds'}"
+        assert not lost, f"{step}: an untouched, connected majority has failed"
+        return f"{step}: an untouched, connected majority succeeds"
     return f"{step}: {'some' if content else 'none'} succeed after graver outages"
 
 
@@ -108,9 +109,7 @@ def main() -> int:
     options, endings = parser.parse_args(), Counter()
     for seed in range(options.seed, options.seed + options.count):
         try:
-            endings[ending := check(seed)] += 1
-            if "fails" in ending:
-                print(f"seed {seed}: {ending}", flush=True)
+            endings[check(seed)] += 1
         except Exception as error:  # noqa: BLE001 (one failure must not hide the other seeds)
             endings["failed"] += 1
             print(f"seed {seed}: {type(error).__name__}: {error}", flush=True)

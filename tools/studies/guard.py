@@ -18,10 +18,12 @@ sites     one of five sites with the default model is broken, against four sound
 """
 
 import argparse
+import itertools
 import statistics
 import tempfile
 import warnings
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -159,11 +161,16 @@ def honest_run(seed: int, folder: Path) -> Settings:
     }
 
 
+def honest_runs(first: int, more: Settings) -> Iterator[tuple[int, Outcome]]:
+    """Plays one seed after another, except those whose smallest shard is too small to train."""
+    for seed in itertools.count(first):
+        with tempfile.TemporaryDirectory() as folder, suppress(p2pgan.DataError):
+            yield seed, play({**honest_run(seed, Path(folder)), **more}, measure=lambda run: 0.0)
+
+
 def accused(options: argparse.Namespace) -> None:
-    count = limited = 0
-    for seed in range(options.seeds[0], options.seeds[0] + options.count):
-        with tempfile.TemporaryDirectory() as folder:
-            outcome = play(honest_run(seed, Path(folder)), measure=lambda run: 0.0)
+    count, limited, way = 0, 0, {"algorithm": options.algorithm}
+    for seed, outcome in itertools.islice(honest_runs(options.seeds[0], way), options.count):
         count, limited = count + bool(outcome.named), limited + bool(outcome.limited)
         if outcome.named:
             print(f"seed {seed} names {sorted(outcome.named)}", flush=True)
@@ -232,6 +239,7 @@ def main() -> None:
     parser.add_argument("--cases", nargs="+", choices=SITE_CASES, default=SITE_CASES)
     parser.add_argument("--overlays", nargs="+", default=["complete", "ring"])
     parser.add_argument("--count", type=int, default=200, help="the runs of `accused`")
+    parser.add_argument("--algorithm", default="gossip", help="for `accused`")
     parser.add_argument("--images", type=Path, help="for `sites`, as in `tools.studies.gossip`")
     parser.add_argument("--pictures", type=Path, help="a folder for the samples of `sites`")
     options = parser.parse_args()

@@ -64,7 +64,7 @@ class FlGanCoordinator(CoordinatorMachine):
         self._late: dict[str, Arrival] = {}
         """The updates of earlier rounds that wait for the next average."""
         self._averaging: tuple[Arrival, ...] = ()
-        self._steps = Steps()
+        self._steps = Steps(is_defended=settings.is_defended)
         super().__init__(settings)
 
     def bytes_of(self, nets: tuple[str, ...]) -> int:

@@ -174,6 +174,8 @@ class CoordinatorSettings(NodeSettings):
     """The terms for newcomers, or a text that says why the run is closed."""
     is_watchful: bool = False
     """Whether a worker whose updates keep failing the gate is named as out of line."""
+    is_defended: bool = False
+    """Whether robust rules keep updates that are out of line from both networks."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)

@@ -23,11 +23,13 @@ from typing import Final, Literal
 
 from msgspec.structs import replace
 
+from p2pgan.protocol.checkpoints import Vote
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.gossip._missing import MissingNodes
 from p2pgan.protocol.instructions import Adopt, Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.messages import MAX_SECONDS, Confirm, Member
+from p2pgan.protocol.messages import MAX_SECONDS, Confirm, Member, Missing
 from p2pgan.protocol.settings import LastStepSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel
 from p2pgan.record import schema
@@ -52,7 +54,11 @@ class Confirmation:
         settings: LastStepSettings,
         neighborhood: Neighborhood,
         exchanges: Exchanges,
+        awaited: Iterable[str],
     ) -> None:
+        """`awaited` are the neighbors that the node should meet."""
+        self._missing = MissingNodes(awaited)
+        core.on_record = self._missing.absences.add
         self._core, self._settings = core, settings
         self._neighborhood, self._exchanges = neighborhood, exchanges
         self.rows: Callable[[], Sequence[Member]] = tuple
@@ -77,10 +83,27 @@ class Confirmation:
         self._busy_s = 0.0
         """When some node was last known to be on its way to a vote."""
 
+    # -- the missing nodes -------------------------------------------------------------------------
+
+    def report_missing(self, left_out: Iterable[str] = ()) -> None:
+        """Tells the neighbors whom this node misses, and whom it keeps out of the last mean."""
+        if self._missing.look(self._exchanges.met, left_out):
+            self._tell_all()
+
+    def _hear_missing(self, reports: Missing) -> None:
+        members = {*self._settings.around, *(row.node for row in self.rows())}
+        if self._missing.hear(one for one in reports if one[0] in members):
+            self._tell_all()
+
+    @property
+    def missing(self) -> Missing:
+        return self._missing.listed(self.holders) if self._missing else ()
+
     # -- the votes ---------------------------------------------------------------------------------
 
-    def concluded(self, participants: int) -> None:
+    def concluded(self, participants: int, in_mean: Collection[str] = ()) -> None:
         """Notes the end of a last step that so many nodes have taken."""
+        self._missing.in_mean = in_mean
         self._update_members()
         is_valid = 2 * participants > len(self._members)
         self._is_ready = is_valid and self._follows_one_node
@@ -104,10 +127,14 @@ class Confirmation:
         bits = reversed(f"{self._holders:b}")
         return [node for node, bit in zip(self._members, bits, strict=False) if bit == "1"]
 
-    def recall(self, holders: Collection[str], *, is_fetched: bool) -> None:
+    def recall(self, vote: Vote) -> None:
         """Restores the vote of an earlier start, with the nodes that were known to share it."""
-        self.has_vote, self.is_fetched = True, is_fetched
-        self._update_members(holders)
+        self.has_vote, self.is_fetched = True, vote.is_fetched
+        self._update_members(vote.holders)
+        if self.is_sure or self.is_fetched:
+            self._missing.settle(vote.missing)
+        else:
+            self._missing.hear(vote.missing)
 
     def _living_newcomers(self) -> set[str]:
         living = (row.node for row in self.rows() if row.state in ("alive", "suspect"))
@@ -141,6 +168,8 @@ class Confirmation:
             self._heard[peer] = message
         self._heard_s[peer] = self._core.now
         self._busy_s = max(self._busy_s, self._core.now - message.idle_s)
+        if message.missing and answers:
+            self._hear_missing(message.missing)
         if message.asks and answers and peer in self._neighborhood.ready():
             self._tell(peer)
 
@@ -155,6 +184,8 @@ class Confirmation:
     def take(self, arrival: Arrival) -> None:
         """Starts loading a fetched generator."""
         self.arrival, self._own = arrival, replace(self._own, state="busy", source="")
+        if not self._is_ready and arrival.peer in self._heard:
+            self._missing.settle(self._heard[arrival.peer].missing)
         self._core.emit(Adopt(arrival=arrival))
 
     def adopted(self, round: int) -> None:
@@ -288,19 +319,22 @@ class Confirmation:
         is_due = now >= self._asked_s + _ASK_S
         is_urgent = (own.state, own.source) != (told.state, told.source)
         if is_due or is_urgent or (own != told and now >= self._told_s + self._settings.round_s):
-            for peer in self._neighborhood.ready():
-                self._tell(peer, asks=is_due)
+            self._tell_all(asks=is_due)
             self._told, self._told_s = own, now
         if is_due:
             self._asked_s = now
             if self._living_newcomers() != self._newcomers:
                 self._update_members()
 
+    def _tell_all(self, *, asks: bool = False) -> None:
+        for peer in self._neighborhood.ready():
+            self._tell(peer, asks=asks)
+
     def _tell(self, peer: str, *, asks: bool = False) -> None:
         is_busy = self._own.state == "busy"
         idle_s = 0.0 if is_busy else min(self._core.now - self._busy_s, MAX_SECONDS)
         message = replace(self._own, clock=self._core.tick(), asks=asks, idle_s=idle_s)
-        self._core.emit(Send(peer=peer, message=message))
+        self._core.emit(Send(peer=peer, message=replace(message, missing=self.missing)))
 
     # -- the end -----------------------------------------------------------------------------------
 
@@ -313,6 +347,7 @@ class Confirmation:
             members=len(self._members),
             nodes=holders[:_NAMES_LOGGED],
             is_fetched=self.is_fetched or None,
+            missing=dict(self.missing if self.is_sure else ()) or None,
         )
         self._core.log(body)
 

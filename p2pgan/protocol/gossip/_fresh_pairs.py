@@ -648,7 +648,8 @@ class FreshPairs(Strategy):
         if limit.is_set and self.lag.is_lasting(own, own if lead is None else lead, limit.limit_s):
             return [Problem(code="fell_behind", nodes=us)]
         is_due = limit.is_set or rounds >= _ROUNDS_TO_MEET
-        is_alone = self.neighborhood.links and not self.lag.has_merged
+        has_received = self.lag.has_merged or self.suspicions.named
+        is_alone = self.neighborhood.links and not has_received
         return [Problem(code="unsent", nodes=us)] if is_due and is_alone else []
 
     def let_go(self, *, now: bool) -> None:

@@ -429,6 +429,16 @@ class LastMean:
         """The number of nodes whose networks are in the mean that this node holds."""
         return _mean_of(self._own)[0]
 
+    @property
+    def in_mean(self) -> set[str]:
+        """The nodes that have a share in that mean; none in a run too large to list them."""
+        return {node for node, _ in self.held.shares} if self.held is not None else set()
+
+    @property
+    def left_out(self) -> set[str]:
+        """The neighbors that this node keeps out, if the mean's shares can confirm that."""
+        return self._left_out if self._left_out and _shares.is_listable(self._members) else set()
+
     def let_go(self) -> None:
         unjudged = (self._candidate, self.judging)
         self._exchanges.discard(tuple(mean for mean in unjudged if mean is not None), "finished")

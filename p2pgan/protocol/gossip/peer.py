@@ -131,7 +131,9 @@ class PeerMachine(Machine):
         step = self._settings.last_step
         if step is None or not step.result_bytes:
             return None
-        confirmation = Confirmation(self._core, step, self._neighborhood, self._exchanges)
+        has_partial_views = step.is_exact and self._settings.pairing is None
+        awaited = () if has_partial_views else self._settings.neighbors
+        confirmation = Confirmation(self._core, step, self._neighborhood, self._exchanges, awaited)
         confirmation.is_again = self._settings.is_again
         if self._attachment is not None:
             confirmation.rows = self._attachment.membership.rows
@@ -633,6 +635,7 @@ class PeerMachine(Machine):
     def _settle(self) -> None:
         self._enter(Cause.LAST_STEP)
         if self._last_step is not None:
+            self._report_missing()
             self._last_step.settle(self._core.now - self._started_s)
             self._begin_if_settled()
             return
@@ -648,7 +651,12 @@ class PeerMachine(Machine):
             self._mean.count_by(EQUAL, None)
         trained_s = self.used_s(self._core.now)
         self._mean.begin(None if self._has_diverged else progress, trained_s, transfer_s)
+        self._report_missing()
         self._end_round_of_last_step()
+
+    def _report_missing(self) -> None:
+        if self._confirmation is not None:
+            self._confirmation.report_missing(self._mean.left_out if self._mean else ())
 
     def _begin_if_settled(self) -> None:
         last = self._last_step
@@ -748,7 +756,9 @@ class PeerMachine(Machine):
             self._save(Cause.HALTED)
             return
         if self._confirmation is not None:
-            self._confirmation.concluded(self._last.participants)
+            in_mean = self._mean.in_mean if self._mean else ()
+            self._confirmation.concluded(self._last.participants, in_mean)
+            self._report_missing()
         self._score()
 
     # -- confirming the result ---------------------------------------------------------------------
@@ -801,7 +811,12 @@ class PeerMachine(Machine):
             is_fresh=self._is_fresh or msgspec.UNSET,
         )
         if (ending := self._confirmation) is not None and ending.has_vote:
-            vote = Vote(length=self._length, holders=ending.holders, is_fetched=ending.is_fetched)
+            vote = Vote(
+                length=self._length,
+                holders=ending.holders,
+                is_fetched=ending.is_fetched,
+                missing=ending.missing,
+            )
             state = msgspec.structs.replace(state, vote=vote)
         return self._trade.remembered(state)
 
@@ -837,7 +852,7 @@ class PeerMachine(Machine):
         self._trade.recall(state)
         self._is_fresh = bool(state.is_fresh)
         if self._confirmation is not None and state.vote and state.vote.length == self._length:
-            self._confirmation.recall(state.vote.holders, is_fetched=state.vote.is_fetched)
+            self._confirmation.recall(state.vote)
             self._skips_to_end = True
 
     # -- shutdown and peers ------------------------------------------------------------------------

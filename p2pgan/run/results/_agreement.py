@@ -20,10 +20,12 @@ def nodes_apart(plan: RunPlan, directory: RunDirectory, nodes: Collection[str]) 
     The result is empty for a run that need not end with one generator.
     """
     config = plan.config
-    if config.allow_disconnected or plan.attackers or not config.robust.is_trusting:
+    is_exact = plan.is_paired and config.final == "average"
+    is_contested = bool(plan.attackers) or not config.robust.is_trusting
+    if config.allow_disconnected or (is_contested and not is_exact):
         return []
     near = _NEAR if plan.codecs["G"].is_exact else _NEAR_IF_ROUNDED
-    tolerance = _EXACT if plan.is_paired and config.final == "average" else near
+    tolerance = _EXACT if is_exact else near
     trained = plan.model.generator.parameters
 
     def weights(node: str) -> Tensor:

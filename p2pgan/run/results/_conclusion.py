@@ -24,6 +24,11 @@ _OTHER_IMAGES = (
     "from a node that lists the overlay in another order"
 )
 
+_CUT = (
+    "the nodes hold different generators, because `virtual.duration_s` has cut off the last step",
+    "raise that duration, or use `--final none`",
+)
+
 
 def holders(plan: RunPlan, directory: RunDirectory, nodes: Collection[str] | None) -> list[str]:
     """Returns the honest ones of `nodes`, or of all nodes, that have saved a result of the run."""
@@ -51,7 +56,10 @@ def conclude(
             facts.problems += _gaps(plan, vector_P, node, facts.is_daemon) if is_result else ()
     if plan.config.final != "none" and not facts.is_interrupted:
         apart = nodes_apart(plan, directory, [node for node in saved if node in ended])
-        facts.problems += [Problem(code="apart", nodes=[node]) for node in apart]
+        text, remedy = _CUT if facts.is_cut else ("", "")
+        facts.problems += [
+            Problem(code="apart", nodes=[node], text=text, remedy=remedy) for node in apart
+        ]
     outcome = assess(facts)
     fields = msgspec.to_builtins(outcome)
     for path in map(directory.checkpoint, saved if isinstance(plan, Experiment) else ()):

@@ -22,7 +22,7 @@ from p2pgan.record._outcome import Facts
 from p2pgan.record._problems import warnings_of, worded
 from p2pgan.record.history import RunHistory
 from p2pgan.record.recognition import recognition_statistics
-from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.scores import OfAll, quality_statistics, score_statistics
 from p2pgan.record.traffic import traffic
 from p2pgan.run._guarantee import in_directory
@@ -35,7 +35,7 @@ from p2pgan.run.results.collapse import SHORT_ITERATIONS as SHORT_ITERATIONS
 from p2pgan.run.results.collapse import VARIETY_IMAGES as VARIETY_IMAGES
 from p2pgan.run.results.collapse import variety as variety
 from p2pgan.run.results.coverage import site_coverage
-from p2pgan.types import Net
+from p2pgan.types import COORDINATOR, Net
 
 _VERDICT = ("standing", "trend", "title", "tone", "detail", "remedy")
 
@@ -164,7 +164,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     samples = real.samples if design.model.objective else config.score.samples
     after = outcome.standing.to_dict(samples)
     speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
-    facts = outcome.facts or _facts_of_all(design, outcome)
+    facts = outcome.facts or _facts_of_all(design, directory, outcome)
     facts.is_interrupted = outcome.interrupted
     facts.problems += outcome.problems
     ending = conclude(design, directory, facts)
@@ -220,12 +220,21 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     }
 
 
-def _facts_of_all(plan: RunPlan, totals: Outcome) -> Facts:
+def _facts_of_all(plan: RunPlan, directory: RunDirectory, totals: Outcome) -> Facts:
+    """Returns the facts of nodes that have ended alike, with what their guards have logged."""
     facts = Facts(to_tables(plan.config), plan.honest)
     reason = "interrupted" if totals.interrupted else "finished"
     stop = schema.NodeStopped(reason=reason, iterations=totals.iterations, rounds=totals.rounds)
     for node in plan.system.owners(plan.honest) if plan.algorithm.is_split else plan.honest:
         facts.tell(node, stop)
+    is_judged = False
+    for record in skimmed(directory) if plan.is_watchful and directory.event_files() else ():
+        if isinstance(body := record.body, schema.PeerOutOfLine):
+            is_judged = True
+            # In lockstep, the workers hold the coordinator's model and stand for it.
+            facts.tell(plan.honest[0] if record.node == COORDINATOR else record.node, body)
+        elif isinstance(body, schema.Averaged) and (is_judged or body.left_out):
+            facts.tell(record.node, body)
     return facts
 
 

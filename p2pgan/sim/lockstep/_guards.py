@@ -107,7 +107,7 @@ class WorkerWatch:
 
     def __init__(self, plan: RunPlan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
         self._plan, self._rank, self._exchanged = plan, rank, exchanged
-        self._steps = Steps()
+        self._steps = Steps(is_defended=plan.is_defended)
         self._model: Mapping[Net, Tensor] = {}
 
     def _trained(self, place: int) -> Mapping[Net, Tensor]:

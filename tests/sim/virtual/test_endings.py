@@ -4,6 +4,7 @@ import math
 from functools import partial
 
 import networkx as nx
+import numpy as np
 import pytest
 
 from p2pgan.protocol import events as ev
@@ -42,7 +43,7 @@ def order(monkeypatch):
 
 @pytest.mark.parametrize("seed", range(40))
 def test_all_nodes_with_status_0_hold_one_generator(seed):
-    assert "fails" not in check(seed + 2)
+    assert "succeed" in check(seed + 2)
 
 
 @pytest.mark.slow
@@ -58,7 +59,7 @@ def test_all_nodes_with_status_0_hold_one_generator(seed):
     ],
 )
 def test_a_majority_succeeds_on_slow_and_lossy_links(drawn):
-    assert "fails" not in check(drawn)
+    assert "succeed" in check(drawn)
 
 
 def test_a_node_whose_farewell_is_held_up_by_a_slow_link_has_not_died():
@@ -128,6 +129,29 @@ def test_a_majority_succeeds_without_a_node_that_never_returns():
     played = play(graph, {}, [outage("crash", "2", 3, math.inf)], iterations=24, **QUICK)
     assert statuses(played, graph) == dict.fromkeys("0134", 0)
     assert outcome_at(played, graph, "1").missing == ["2"]
+
+
+@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize(("dies_s", "status"), [(0, 3), (9, 3), (37, 0)])
+def test_all_nodes_miss_the_same_site_however_far_away_it_is(dies_s, status, seed):
+    rng = np.random.default_rng(seed)
+    graph = nx.cycle_graph(2 * int(rng.integers(3, 6)))
+    victim = str(rng.integers(len(graph)))
+    settings = {"membership": {"preset": "off"}, "final": "agree" if seed == 7 else "average"}
+    death = outage("crash", victim, dies_s, math.inf)
+    played = play(graph, {}, [death], iterations=160, seed=seed, **settings, **OPERATED)
+    outcomes = [outcome_at(played, graph, node, "own") for node in played.generators]
+    assert {(one.status, *one.missing) for one in outcomes} == {(status, victim)}
+
+
+@pytest.mark.parametrize("rounds", [2, 12])
+@pytest.mark.parametrize("graph", [nx.cycle_graph(6), nx.complete_graph(5)], ids=["ring", "all"])
+def test_a_broken_site_and_all_others_learn_that_it_was_left_out(graph, rounds):
+    attack = {"kind": "scaled", "strength": 30.0, "members": ["3"]}
+    played = play(graph, iterations=8 * rounds, attack=attack, **QUICK)
+    for node in played.records:
+        problems = outcome_at(played, graph, node).problems
+        assert [(one.code, one.nodes) for one in problems] == [("left_out", ["3"])], node
 
 
 def test_each_component_of_a_disconnected_overlay_has_a_result_of_its_own():
