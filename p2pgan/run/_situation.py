@@ -155,6 +155,7 @@ class Situation:
             "over 10 nodes": (is_gossip or config.exchange.draw == "pairs")
             and self.nodes > _FEW_NODES,
             "many nodes": (config.nodes or 0) > _MANY_NODES,
+            "sparse codec": config.codec.sparse not in ("auto", "none"),
             "period in passes": config.exchange_epochs is not None,
             "conditional": config.train.conditional,
             "hinge or nonsaturating": config.train.loss in ("hinge", "nonsaturating"),

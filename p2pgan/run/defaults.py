@@ -168,6 +168,8 @@ TABLE: Final = (
     _Row(("revision 7", "may pair"), {"exchange.draw": "pairs"}, "a merge uses fresh networks",
         unless=("study",)),
     _Row(("pairs",), {"final": "average"}, _ONE_RESULT, unless=("early stopping",)),
+    _Row(("pairs", "sparse codec", *_MANY_ON_BUILT_IN), {"exchange_every": 32},
+        "frequent sparse merges slow the training", unless=("period in passes", "site model")),
     _Row(("pairs", *_MANY_ON_BUILT_IN), {"exchange_every": _PAIRS_PERIOD}, _MORE_ROUNDS,
         unless=("period in passes", "site model")),
     _Row(("revision 8", "pushes"), {"final": "average"}, _ONE_RESULT,

@@ -254,3 +254,8 @@ def test_a_run_that_needs_pushes_says_why_and_gets_their_best_form(tables, key):
         "none",
         [],
     )
+
+
+@pytest.mark.parametrize(("sparse", "period"), [("none", 12), ("top:0.1", 32)])
+def test_many_paired_nodes_meet_less_often_with_a_sparse_codec(sparse, period):
+    assert resolved_with({"nodes": 16, "codec": {"sparse": sparse}}).config.exchange_every == period
