@@ -125,9 +125,10 @@ FAMILIES: dict[str, dict[str, Any]] = {
         "dataset": "digits",
         "nodes": 3,
         "privacy.epsilon": 50.0,
+        "site.min_patients": None,
     },
 }
-"""Settings that are laid over `ON_SITES`."""
+"""Settings that are laid over `ON_SITES`. `None` takes one away."""
 
 FAMILIES_RESUMED = ("joint", "joint, fl-gan", "joint, md-gan", "parts")
 FAMILIES_RESTARTED = ("joint", "parts", "pixel")
@@ -237,6 +238,7 @@ def _played(case: Case, run: Path) -> Hashes:
 
     simulate = partial(p2pgan.simulate, progress=False)
     settings = (ON_SITES if case.is_on_sites else BASE) | case.settings
+    settings = {key: value for key, value in settings.items() if value is not None}
     if case.is_on_sites:
         _write_sites(Path("sites"))
     if case.is_restarted:
