@@ -305,12 +305,15 @@ def _problems(
 
 
 def _told_by_others(
-    nodes: Mapping[str, NodeFacts], finished: Iterable[str], known: Iterable[Problem]
+    nodes: Mapping[str, NodeFacts], finished: set[str], known: Iterable[Problem]
 ) -> list[Problem]:
     """Returns the missing nodes that came with the votes, unless they are `known` to be missing."""
     named = {node for one in known if kind_of(one.code).is_missing for node in one.nodes}
     votes = (nodes[node].confirmed for node in sorted(finished))
     told = {case for vote in votes if vote and vote.missing for case in vote.missing.items()}
+    # The logs at hand may show that only a link has failed.
+    told -= {(node, "died") for node in finished}
+    told -= {(peer, "absent") for one in nodes.values() for peer in one.heard}
     return [Problem(code=code, nodes=[node]) for node, code in sorted(told) if node not in named]
 
 
