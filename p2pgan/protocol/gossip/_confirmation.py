@@ -91,9 +91,11 @@ class Confirmation:
             self._tell_all()
 
     def _hear_missing(self, reports: Missing) -> None:
-        members = {*self._settings.around, *(row.node for row in self.rows())}
-        if self._missing.hear(one for one in reports if one[0] in members):
+        if self._missing.hear(one for one in reports if self._is_of_run(one[0])):
             self._tell_all()
+
+    def _is_of_run(self, node: str) -> bool:
+        return node in self._settings.around or any(row.node == node for row in self.rows())
 
     @property
     def missing(self) -> Missing:
@@ -333,8 +335,10 @@ class Confirmation:
     def _tell(self, peer: str, *, asks: bool = False) -> None:
         is_busy = self._own.state == "busy"
         idle_s = 0.0 if is_busy else min(self._core.now - self._busy_s, MAX_SECONDS)
-        message = replace(self._own, clock=self._core.tick(), asks=asks, idle_s=idle_s)
-        self._core.emit(Send(peer=peer, message=replace(message, missing=self.missing)))
+        message = replace(
+            self._own, clock=self._core.tick(), asks=asks, idle_s=idle_s, missing=self.missing
+        )
+        self._core.emit(Send(peer=peer, message=message))
 
     # -- the end -----------------------------------------------------------------------------------
 

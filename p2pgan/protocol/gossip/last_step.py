@@ -37,7 +37,7 @@ ENTRY_BYTES = 16
 """The overhead of one name or vote."""
 
 _ROUNDS_REPEATED: Final = 8
-"""In so many rounds, a node repeats to one neighbor who has trained, as the flood may have gaps."""
+"""In so many rounds, a node sends one neighbor its `Trained` again, as a flood may have gaps."""
 
 
 Entry = TypeVar("Entry", bound=tuple[object, ...])
