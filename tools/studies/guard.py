@@ -32,6 +32,7 @@ import torch
 
 import p2pgan
 from p2pgan.config.toml import merge, nested
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Averaged, PeerOutOfLine, VectorMixed
 from tools.studies import gossip
@@ -133,11 +134,14 @@ def cost(options: argparse.Namespace) -> None:
             print(f"{name:32} {ratio:6.2f}  honest arrivals limited: {limited}", flush=True)
 
 
-def honest_run(seed: int, folder: Path) -> Settings:
+def honest_run(seed: int, folder: Path, name: str) -> Settings:
     """Draws a short run of honest nodes on poor links, of which up to two restart."""
     rng = np.random.default_rng(seed)
     nodes, seconds = int(rng.integers(2, 7)), 30.0
-    rows = ["node,on_s,off_s"]
+    rows, links = ["node,on_s,off_s"], {}
+    if algorithm(name).has_coordinator:  # it needs a reliable link to each worker
+        rows.append("coordinator,0,9999")
+        links = {"overlay": "complete", "virtual.loss": 0.0}
     restarting = rng.permutation(nodes)[: rng.integers(3)]
     for node in range(nodes):
         off_s = rng.uniform(0.1, 0.6) * seconds if node in restarting else 9999
@@ -158,19 +162,22 @@ def honest_run(seed: int, folder: Path) -> Settings:
         "virtual.loss": float(rng.choice([0, 0.03, 0.1])),
         "virtual.sessions": f"file:{sessions}",
         **({"minutes": seconds / 60} if rng.random() < 0.5 else {"iterations": 120}),
+        "algorithm": name,
+        **links,
     }
 
 
-def honest_runs(first: int, more: Settings) -> Iterator[tuple[int, Outcome]]:
+def honest_runs(first: int, name: str) -> Iterator[tuple[int, Outcome]]:
     """Plays one seed after another, except those whose smallest shard is too small to train."""
     for seed in itertools.count(first):
         with tempfile.TemporaryDirectory() as folder, suppress(p2pgan.DataError):
-            yield seed, play({**honest_run(seed, Path(folder)), **more}, measure=lambda run: 0.0)
+            yield seed, play(honest_run(seed, Path(folder), name), measure=lambda run: 0.0)
 
 
 def accused(options: argparse.Namespace) -> None:
-    count, limited, way = 0, 0, {"algorithm": options.algorithm}
-    for seed, outcome in itertools.islice(honest_runs(options.seeds[0], way), options.count):
+    count = limited = 0
+    runs = honest_runs(options.seeds[0], options.algorithm)
+    for seed, outcome in itertools.islice(runs, options.count):
         count, limited = count + bool(outcome.named), limited + bool(outcome.limited)
         if outcome.named:
             print(f"seed {seed} names {sorted(outcome.named)}", flush=True)
