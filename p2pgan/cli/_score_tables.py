@@ -19,6 +19,7 @@ from p2pgan.config.scorers import (
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import quality_head
 from p2pgan.library.generators import COPIES_WARNING
+from p2pgan.record._comparable import mean_margin
 from p2pgan.text.wording import count_text, printable
 
 
@@ -43,12 +44,12 @@ def _scores(document: Mapping[str, Any]) -> None:
     scorer, nodes = document["scorer"], document["nodes"]
     metrics = list(metrics_of(scorer))
     rows = [*nodes.items(), *_statistics(document["scores"], metrics)]
-    unsure = [row["uncertainty"]["margin"] for row in nodes.values() if "uncertainty" in row]
-    if unsure and not any(unsure):
+    unsure = [row for row in nodes.values() if "uncertainty" in row]
+    margin = mean_margin([(row["fid"], row["uncertainty"]["margin"]) for row in unsure])
+    if unsure and margin is None:
         typer.echo(f"no scores: {FEW_TESTS}")
         return
-    margins, mean = [*filter(None, unsure)], document["scores"]["fid"]["mean"]
-    intervals = [interval_text(mean, fmean(margins))] if margins else []
+    intervals = [interval_text(document["scores"]["fid"]["mean"], margin)] if margin else []
     print_table(
         ["node", *(titles_of(scorer)[name] for name in metrics)],
         ([title, *(fid_form(scorer).format(row[name]) for name in metrics)] for title, row in rows),
@@ -76,7 +77,12 @@ def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:
 
     def cell(rows: Sequence[Any], whose: str, name: str) -> str:
         means = (fmean(row[whose][when][name] for row in rows) for when in ("before", "after"))
-        return " to ".join(fixed_text(mean, fid_form(scorer)) for mean in means)
+        change = " to ".join(fixed_text(mean, fid_form(scorer)) for mean in means)
+        after = [row[whose]["after"] for row in rows]
+        if not all("margin" in one for one in after):
+            return change
+        margin = mean_margin([(one["fid"], one["margin"]) for one in after])
+        return "too few test images" if margin is None else f"{change} ± {margin:.2f}"
 
     rows = [*((printable(node), [row]) for node, row in nodes.items()), ("mean", [*nodes.values()])]
     print_table(

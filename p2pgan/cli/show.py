@@ -41,6 +41,7 @@ from p2pgan.library.progress import RoundBar as RoundBar
 from p2pgan.library.progress import print_line, split_line
 from p2pgan.library.progress import round_progress as round_progress
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.record._comparable import summary_lacks_tests
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.verdict import RunVerdict
 from p2pgan.run.compatibility import conflicts
@@ -60,7 +61,7 @@ QUALITY_TITLES = {
 }
 """The display name of each quality metric."""
 
-_MORE_TESTS: Final = "a larger `site.test_share` holds out more"
+_MORE_TESTS: Final = "mark more images for tests, or raise `site.test_share` if none are marked"
 
 _LISTED_NODES: Final = 16
 """The most nodes whose iterations are listed one by one."""
@@ -84,7 +85,7 @@ def print_results(
     for line in (*_settings_lines(summary), *_iterations_lines(summary, directory)):
         print_line(console, line)
     console.print()
-    lacks_tests = _lacks_tests(summary)
+    lacks_tests = summary_lacks_tests(summary)
     if lacks_tests:
         for line in (f"no scores: {FEW_TESTS}; {_MORE_TESTS}", *_unheld_lines(summary)):
             print_line(console, line)
@@ -159,11 +160,6 @@ def _iterations_lines(summary: Mapping[str, Any], directory: RunDirectory) -> li
     return [f"iterations by node: {each}"]
 
 
-def _lacks_tests(summary: Mapping[str, Any]) -> bool:
-    unsure = summary.get("uncertainty")
-    return unsure is not None and unsure["margin"] is None and unsure["margin_all"] is None
-
-
 def _margin_lines(summary: Mapping[str, Any]) -> list[str]:
     """Returns a line with the 95 % interval of each final FID, if the scores have one."""
     if not (unsure := summary.get("uncertainty")):
@@ -188,6 +184,8 @@ def _print_sites(sites: Sequence[Mapping[str, Any]]) -> None:
     }
     typer.echo()
     small = [row for row in sites if row.get("tests", TESTS_MIN) < TESTS_MIN]
+    if small:  # a sample counts for the site of its nearest test image, which is rarely theirs
+        del heads["share"]
     rows = [
         [printable(row["name"]), *(f"{row[key]:.0%}" for key in heads)]
         for row in sites

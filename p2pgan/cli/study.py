@@ -357,6 +357,7 @@ def _run(
     while (report := run_site(folder, plan, _say, stop))["state"] == "extended":
         folder, plan = study.resumed(path, sources, {}, unheard)
     if report["digest"] is None or report["state"] != "finished":
+        _say("outcome: interrupted, before the study's result")
         _say(f"stopped; continue with: p2pgan study run {word}{_code_options(sources, CODE_KEYS)}")
         leave_process(EXIT_INTERRUPTED)
     _print_status(study.status(path))

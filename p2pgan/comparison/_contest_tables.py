@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from p2pgan.comparison._cells import aligned_table, metric_text, value_text
-from p2pgan.comparison._contests import COPIES, FALSE_ALARM, SEEDS_MAX, Contest, Entry, Gap
+from p2pgan.comparison._contests import COPIES, FALSE_ALARM, NEGLIGIBLE, Contest, Entry, Gap
 from p2pgan.comparison.read import GridResults
 from p2pgan.text.escaping import markdown_code, markdown_text
 from p2pgan.text.wording import count_text, number_text
@@ -76,8 +76,9 @@ def _table(comparison: GridResults, contest: Contest) -> str:
 
 
 def _gap_text(gap: Gap) -> str:
+    decimals = 1 if abs(gap.mean) < 0.01 else 0
     mean, low, high = (
-        f"{one:+,.0%}" if gap.is_relative else number_text(one)
+        f"{one:+,.{decimals}%}" if gap.is_relative else number_text(one)
         for one in (gap.mean, gap.low, gap.high)
     )
     return f"{mean} ({low} to {high})" if gap.seeds > 1 else mean
@@ -90,7 +91,7 @@ def _verdict(entry: Entry) -> str:
     if gap.is_real:
         return "worse" if gap.mean > 0 else "better on the common seeds"
     if gap.more_seeds is None:
-        return f"too close for {SEEDS_MAX} seeds"
+        return f"equal within {NEGLIGIBLE:.0%}"
     return f"undecided; try {count_text(gap.more_seeds, 'more seed')}"
 
 

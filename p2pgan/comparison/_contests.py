@@ -7,10 +7,10 @@ shards, the first weights and the latents of the scores, so pairing removes much
 
 import math
 import statistics
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
-from p2pgan.comparison.read import GridResults, Group
+from p2pgan.comparison.read import GridResults, Group, Row
 from p2pgan.data.datasets import DATASETS
 from p2pgan.text.wording import figure_text
 
@@ -18,7 +18,10 @@ FALSE_ALARM: Final = 0.05
 """The chance that a contest of equal methods finds a difference. All pairs share it evenly."""
 
 SEEDS_MAX: Final = 100
-"""A difference that would take more seeds than this is too small to matter."""
+"""The most seeds that are suggested for deciding a difference."""
+
+NEGLIGIBLE: Final = 0.1
+"""A difference that so many seeds would not decide is given up once it is surely below this."""
 
 _SEEDS_MIN: Final = 3
 """What to suggest while a single seed gives no spread to estimate from."""
@@ -70,10 +73,11 @@ class Contest(NamedTuple):
 
     @property
     def winner(self) -> Entry | None:
-        """The leader, if it is better beyond chance than every group that may win."""
+        """The leader, if it is better beyond chance than all rivals that may win, and has any."""
         leader, *others = self.entries
         is_ahead = all(one.flaw or (one.gap and one.gap.low > 0) for one in others)
-        return leader if is_ahead and not leader.flaw else None
+        has_rivals = not all(one.flaw for one in others)
+        return leader if is_ahead and has_rivals and not leader.flaw else None
 
     def to_dict(self) -> dict[str, Any]:
         entries = [
@@ -116,6 +120,8 @@ def paired(leader: Mapping[int, float], other: Mapping[int, float], tests: int =
         needed = 0 if abs(mean) > half else next(enough, None)
     ends = [mean, mean - half, mean + half]
     mean, low, high = (_as_share(one) if is_relative else one for one in ends)
+    if needed is None and (max(-low, high) > NEGLIGIBLE if is_relative else half > 0):
+        needed = count  # the gap may only seem small, so the seeds are doubled
     return Gap(count, is_relative, mean, low, high, needed)
 
 
@@ -148,21 +154,28 @@ def contests(comparison: GridResults) -> list[Contest]:
     """
     if lacks_tests(comparison):
         return []
-    found = []
+    found, figure = [], f"{comparison.judged}.fid.mean"
     for axes in (["method", *comparison.manifest.vary], ["nodes"]):
         for axis in axes:
             for among, named in _lines(comparison, axis):
-                alike: dict[object, dict[str, Group]] = {}
-                for name, group in named.items():
-                    alike.setdefault(_yardstick(group, comparison), {})[name] = group
+                names = {group.key: name for name, group in named.items()}
                 found += [
-                    _contest(among, groups, f"{comparison.judged}.fid.mean")
-                    for groups in alike.values()
+                    _contest(among, {names[one.key]: one for one in groups}, figure)
+                    for groups in scored_alike(named.values(), comparison)
                     if len(groups) > 1
                 ]
         if found:
             break
     return found
+
+
+def winners(decided: Iterable[Contest]) -> set[object]:
+    """Returns the keys of the groups that win every contest in which they take part."""
+    won: dict[object, bool] = {}
+    for contest in decided:
+        for entry in contest.entries:
+            won[entry.group.key] = won.get(entry.group.key, True) and entry is contest.winner
+    return {key for key, has_won in won.items() if has_won}
 
 
 def _lines(comparison: GridResults, axis: str) -> Iterator[tuple[dict[str, Any], dict[str, Group]]]:
@@ -188,9 +201,28 @@ def _is_part(some: Mapping[str, Any], whole: Mapping[str, Any]) -> bool:
     return all(key in whole and whole[key] == value for key, value in some.items())
 
 
-def _yardstick(group: Group, comparison: GridResults) -> object:
-    """Returns what two groups must share for their FIDs to compare."""
-    row, is_thorough = group.whole[0], comparison.judged == "quality"
+def scored_alike(groups: Iterable[Group], comparison: GridResults) -> list[list[Group]]:
+    """Divides finished groups into those whose FIDs compare.
+
+    A seed chooses a user's test images, so only runs with the same seed can tell groups apart.
+    """
+    classes: list[tuple[dict[int, object], list[Group]]] = []
+    for group in groups:
+        scored = (row for row in group.whole if row.state != "diverged")
+        own = {row.cell.seed: _yardstick(row, comparison) for row in scored}
+        for known, members in classes:
+            if all(own[seed] == known[seed] for seed in own.keys() & known.keys()):
+                known.update(own)
+                members.append(group)
+                break
+        else:
+            classes.append((own, [group]))
+    return [members for _, members in classes]
+
+
+def _yardstick(row: Row, comparison: GridResults) -> object:
+    """Returns what two runs must share for their FIDs to compare."""
+    is_thorough = comparison.judged == "quality"
     dataset, scorer = row.settings.get("dataset"), row.settings.get("scorer")
     samples = row.figures.get("quality.samples" if is_thorough else "scores.fid.samples")
     # Models of other sizes see a user's test images differently, which shows in their own FID.

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from p2pgan.comparison._cells import aligned_table, has_costs, median_text, metric_text, share_text
-from p2pgan.comparison._contests import COPIES, flaw_of, lacks_tests
+from p2pgan.comparison._contests import COPIES, flaw_of, lacks_tests, scored_alike
 from p2pgan.comparison._pooling import ALONE, is_pool, with_pools
 from p2pgan.comparison.panels import samples_of
 from p2pgan.comparison.read import GridResults, Group, median_of
@@ -146,13 +146,9 @@ class _Ranking:
 
     def _tested_alike(self) -> list[list[Group]]:
         """Divides the groups by the FID of real images, which scorer and test set decide."""
-        path, seed = _FID.real.format(self._prefix), self._comparison.axis("seed")[0]
-        by_fid: dict[str, list[Group]] = {}
-        for group in self._groups if self._is_judged else ():
-            for row in group.whole:
-                if row.cell.seed == seed and row.figures.get(path) is not None:
-                    by_fid.setdefault(figure_text(row.figures[path]), []).append(group)
-        return [*by_fid.values()]
+        path = _FID.real.format(self._prefix)
+        scored = (group for group in self._groups if self._is_judged and group.median(path))
+        return scored_alike(scored, self._comparison)
 
 
 def _model_of(group: Group) -> str:

@@ -22,7 +22,7 @@ from p2pgan.comparison._cells import (
     share_text,
     value_text,
 )
-from p2pgan.comparison._contests import COPIES
+from p2pgan.comparison._contests import COPIES, lacks_tests
 from p2pgan.comparison._pooling import with_pools
 from p2pgan.comparison.directory import decides_runs
 from p2pgan.comparison.panels import samples_of
@@ -150,6 +150,8 @@ def _parts(comparison: GridResults, costs: str, first: str) -> Iterator[str]:
     yield _reading_words(comparison)
     yield first or overview(comparison)
     yield costs
+    if lacks_tests(comparison):
+        return
     yield f"## All figures at the end{_on_samples(comparison)}"
     yield _full_table(with_pools(comparison))
     if some := [name for name in comparison.axis("algorithm") if name in COORDINATED]:

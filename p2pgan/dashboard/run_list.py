@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from p2pgan.comparison._contests import COPIES, contests
+from p2pgan.comparison._contests import COPIES, contests, winners
 from p2pgan.comparison._pooling import is_pool, with_pools
 from p2pgan.comparison.read import Group, median_of, read
 from p2pgan.config._sites import dataset_text
@@ -242,9 +242,9 @@ class Overview:
         begun = {cell: at[place] for cell, place in places.items() if place in at}
         is_whole = _read(begun.values())
         pooled = with_pools(comparison)
-        winners = {one.winner.group.key for one in contests(pooled) if one.winner}
+        best = winners(contests(pooled))
         groups = [
-            _group(group, begun, comparison.judged) | {"is_winner": group.key in winners}
+            _group(group, begun, comparison.judged) | {"is_winner": group.key in best}
             for group in pooled.groups
         ]
         return {"groups": groups, "is_whole": is_whole}

@@ -26,6 +26,7 @@ from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.run import compatibility
+from p2pgan.run._known_failures import foreseen_failure
 from p2pgan.run.defaults import KEYS, with_settings
 from p2pgan.run.images import Say, unheard
 from p2pgan.run.prepare import prepare_all, with_model
@@ -139,7 +140,10 @@ class Planner:
             shortest = min(grid.vary.get("iterations", [run.config.iterations]))
             config = with_settings(run.config, {"iterations": shortest})
             found = resolved(config, self.sources, "all nodes", warn, given=given)
-        return with_defaults(run, found.values)
+        tuned = with_defaults(run, found.values)
+        if line := foreseen_failure(tuned.config, run.config, "lockstep", data_dir()):
+            warn(line.replace("--set algorithm=", "--algorithms "))
+        return tuned
 
     def _scored_alike(self, new: Groups) -> Groups:
         """Gives all runs on a user's images the scoring of the stored ones, or else the best."""

@@ -17,6 +17,7 @@ from p2pgan.config.scorers import titles_of
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.library.progress import STOPPING, RoundBar, print_line
 from p2pgan.library.tracking import Tracking
+from p2pgan.record._comparable import summary_lacks_tests
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.text.wording import count_text, number_text
 
@@ -93,7 +94,8 @@ class GridProgress:
         on = f" on {samples:,} samples" if samples else ""
         took = f"{summary['speed']['wall_s']:.0f} s, about {timedelta(seconds=round(left_s))} left"
         title = titles_of(summary.get("scorer", ""))["fid"]
-        self._say(f"{head} {title} {number_text(fid.get('mean'))}{on}; {took}")
+        score = f"{title} {number_text(fid.get('mean'))}{on}"
+        self._say(f"{head} {'no scores' if summary_lacks_tests(summary) else score}; {took}")
 
     def noted(self, line: str) -> None:
         self._say(line)

@@ -1,27 +1,25 @@
 """Starts a run of all nodes, for commands and functions alike: its settings and simulator."""
 
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
-from p2pgan.errors import P2PGanError
 from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library.paths import data_dir
 from p2pgan.library.progress import round_progress, virtual_progress
 from p2pgan.library.sources import Sources, check_clock
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._known_failures import failure_warning, is_at_risk
+from p2pgan.run._known_failures import foreseen_failure
 from p2pgan.run._overlay_defaults import with_overlay_properties
 from p2pgan.run.compatibility import check
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
-from p2pgan.run.prepare import prepare_all, with_model
+from p2pgan.run.prepare import with_model
 
 if TYPE_CHECKING:
     from p2pgan.sim.lockstep.simulation import Simulation
@@ -46,10 +44,8 @@ def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> R
     check(with_model(tuned), clock)
     if line := sources.unread(tuned, clock):
         say(line)
-    if tuned.virtual.train == "networks" and is_at_risk(with_model(tuned)):
-        with suppress(P2PGanError):  # the run's start reports it, with its notes on the images
-            if line := failure_warning(prepare_all(tuned, data_dir()), config, clock):
-                say(line)
+    if line := foreseen_failure(tuned, config, clock, data_dir()):
+        say(line)
     return tuned
 
 

@@ -84,33 +84,52 @@ def lack_tests(scores: Collection[Scores]) -> bool:
     return unsure is not None and unsure.margin is None
 
 
-def mean_uncertainty(scores: Collection[Scores]) -> Uncertainty | None:
-    """Returns the uncertainty of the nodes' mean FID, or `None` if a node's scores have none.
+def summary_lacks_tests(summary: Mapping[str, Any]) -> bool:
+    """Returns whether that holds for all scores in `summary.json`, even on pooled test images."""
+    unsure = summary.get("uncertainty")
+    return unsure is not None and unsure["margin"] is None and unsure["margin_all"] is None
 
-    The nodes share their latents and often their test images, so their errors do not average out.
-    """
-    each = [one.uncertainty for one in scores if one.uncertainty is not None]
+
+def mean_uncertainty(scores: Collection[Scores]) -> Uncertainty | None:
+    """Returns the uncertainty of the nodes' mean FID, or `None` if a node's scores have none."""
+    each = [(one.fid, one.uncertainty) for one in scores if one.uncertainty is not None]
     if not each or len(each) < len(scores):
         return None
-    names = ("margin", "of_samples", "of_tests", "margin_all")
-    means = {name: _mean(getattr(one, name) for one in each) for name in names}
-    return Uncertainty(draws=min(one.draws for one in each), **means)
+    return Uncertainty(
+        draws=min(one.draws for _, one in each),
+        margin=mean_margin([(fid, one.margin) for fid, one in each]),
+        of_tests=mean_margin([(fid, one.of_tests) for fid, one in each]),
+        of_samples=_mean(one.of_samples for _, one in each),
+        margin_all=_mean(one.margin_all for _, one in each),
+    )
+
+
+def mean_margin(scores: Collection[tuple[float | None, float | None]]) -> float | None:
+    """Returns the margin of a mean, given each FID and its margin; `None` if none has one.
+
+    Nodes share their latents and often their test images, so their errors do not average out. An
+    FID from too few test images is uncertain by its whole size.
+    """
+    if all(margin is None for _, margin in scores):
+        return None
+    return _mean(fid if margin is None else margin for fid, margin in scores)
 
 
 def with_standing(
-    best: dict[str, Any] | None, last: Collection[Scores], *, all_sites: bool
+    best: dict[str, Any] | None, last: Mapping[str, Scores], *, all_sites: bool
 ) -> dict[str, Any] | None:
     """Adds `is_better` to the summary of the best checkpoint, if the `last` scores have margins.
 
-    It says whether that checkpoint's FID lies below the interval of their mean.
+    It says whether that checkpoint beats the last one of the same node beyond chance.
     """
-    if best is None or (unsure := mean_uncertainty(last)) is None:
+    if best is None or (own := last.get(best["node"])) is None or own.uncertainty is None:
         return best
+    unsure = own.uncertainty
     of_all = all_sites and unsure.margin_all is not None  # as the checkpoints were chosen
-    fid = _mean(one.fid_all if of_all else one.fid for one in last)
-    margin = unsure.margin_all if of_all else unsure.margin
-    is_better = fid is not None and margin is not None and is_lower(best["fid"], 0, fid, margin)
-    return best | {"is_better": is_better}
+    fid, margin = (own.fid_all, unsure.margin_all) if of_all else (own.fid, unsure.margin)
+    if fid is None or margin is None:
+        return best | {"is_better": False}
+    return best | {"is_better": is_lower(best["fid"], margin, fid, margin)}
 
 
 def initial_fid(scores: Collection[Scores]) -> float | None:

@@ -48,7 +48,7 @@ KINDS: Final = {
         "start such a node with `--resume`, together with a neighbor that has finished; or else "
         "resume all nodes with the same, slightly longer training"),
     "lacks_site": Kind(3, 3, "nothing has arrived from {}",
-        "check their links, and train for longer", True),
+        "mend any other problem of those sites, check their links, and train for longer", True),
     "outdated_site": Kind(3, 3, "a site's slot of the generator holds other images than its own",
         "start all nodes anew"),
     "left_out": Kind(0, 0, "the networks of {} were out of line, and were left out",

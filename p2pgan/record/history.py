@@ -13,6 +13,7 @@ from p2pgan.config._metrics import shown_metrics
 from p2pgan.config.scorers import scorer_of
 from p2pgan.record import schema, verdict
 from p2pgan.record._comparable import (
+    BY_CHANCE,
     Comparability,
     initial_fid,
     lack_tests,
@@ -257,10 +258,13 @@ class RunHistory:
         detail += f"; real images score {figure_text(real_fid)}" if has_floor else ""
         if last and not any(scores.samples for scores in last.values()):
             trend, tone, title, has_diverged, fids = "unknown", "", "No networks trained", False, []
-        if lack_tests(last.values()) and not has_diverged:
+        if lacks_tests := lack_tests(last.values()) and not has_diverged:
             trend, tone, title, fids, is_noise = "unknown", "", _FEW_TESTS, [], False
-        unranked, (has_best, has_worst) = self.comparability.obstacle(last), stand_apart(last)
+        unranked = self.comparability.obstacle(last)
         ranked, advice = [] if unranked else self._ranked(sound, last), ""
+        as_ranked = {one.id: replace(last[one.id], fid=one.fid) for one in ranked}
+        has_best, has_worst = stand_apart(as_ranked)
+        unranked = unranked if has_best or has_worst else BY_CHANCE
         if tone in ("warn", "bad") or (is_noise and standing != "running"):
             shards = self.shards()[1].values()
             advice = verdict.remedy(
@@ -276,6 +280,7 @@ class RunHistory:
             fid=spread([scores.fid for scores in last.values()]) if last else None,
             ms=spread([scores.ms for scores in last.values()]) if last else None,
             margin=margin,
+            lacks_tests=lacks_tests,
             first_fid=fids[0] if len(fids) > 1 else None,
             lowest_fid=min(fids, default=None),
             real_fid=real_fid,

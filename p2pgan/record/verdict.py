@@ -7,6 +7,7 @@ from typing import Any, Final, Literal
 import msgspec
 import numpy as np
 
+from p2pgan.config._uncertainty import is_lower
 from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.record._skew import class_skew, minds_skew
 from p2pgan.record.schema import Shard
@@ -99,6 +100,8 @@ class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
     ms: Spread | None = None
     margin: float | None = None
     """Half the width of the 95 % interval around the mean FID, if the scores have one."""
+    lacks_tests: bool = False
+    """Whether the nodes have too few test images for their own scores to mean anything."""
     first_fid: float | None = None
     """The FID from which the trend starts: that before any training, if the log has it."""
     lowest_fid: float | None = None
@@ -128,7 +131,7 @@ def trend(
         fids: in training order, and about evenly spaced.
         real_fid: the FID of real images, which serves as a baseline.
         initial: the FID before any training. Without it, the first of `fids` stands in.
-        margin: the uncertainty of the last FID, within which it is neither better nor worse.
+        margin: the uncertainty of the last FID, which stands for that of the others too.
     """
     if fids and not math.isfinite(fids[-1]):
         return "diverged"
@@ -138,9 +141,9 @@ def trend(
     first, last = fids[0] if initial is None else initial, fids[-1]
     best = min(first, *fids)
     has_lost_half = last > (min(first, fids[0]) + best) / 2  # of the gain since the first score
-    if last > max(best * (1 + 2 * NOISE), best + margin) and has_lost_half:
+    if last > best * (1 + 2 * NOISE) and is_lower(best, margin, last, margin) and has_lost_half:
         return "worse"
-    if last > min(first * (1 - NOISE), first - margin):
+    if last > first * (1 - NOISE) or not is_lower(last, margin, first, margin):
         return "plateau" if real_fid and last < NEAR_REAL * real_fid else "flat"
     later = fids[len(fids) // 3 :]
     half = len(later) // 2

@@ -9,7 +9,7 @@ Shape letters: P values of a network, K generated images, Z values of a latent, 
 import hashlib
 import math
 from collections.abc import Callable, Hashable, Mapping
-from typing import Final, Literal, TypeVar
+from typing import Final, TypeVar
 
 import numpy as np
 import torch
@@ -82,7 +82,7 @@ class Draws:
 
         def measure() -> Quality:
             count = self._plan.config.score.final_samples
-            images_KCHW = self._images(generators, self._drawn("quality", count, 0))
+            images_KCHW = self._images(generators, self._drawn(count, 0))
             return yardstick.quality(images_KCHW, _classes=self._classes)
 
         return _kept(self._qualities, self._key(generators), measure, _SCORES_KEPT)
@@ -96,17 +96,17 @@ class Draws:
         self, generators: Generators, key: Hashable, count: int, draw: int
     ) -> tuple[Tensor, Tensor] | None:
         def measure() -> tuple[Tensor, Tensor] | None:
-            images_KCHW = self._images(generators, self._drawn("scores", count, draw))
+            images_KCHW = self._images(generators, self._drawn(count, draw))
             return activations(self._scorer, images_KCHW) if images_KCHW.sum().isfinite() else None
 
         return _kept(self._activations, (key, count, draw), measure, DRAWS_MAX)
 
-    def _drawn(self, purpose: Literal["scores", "quality"], count: int, draw: int) -> Tensor:
+    def _drawn(self, count: int, draw: int) -> Tensor:
         def make() -> Tensor:
-            rng = stream(self._plan.config.seed, f"draw {draw}", purpose)
+            rng = stream(self._plan.config.seed, f"draw {draw}", "scores")
             return even_latents(self._plan.model, count, rng, self._classes)
 
-        return _kept(self._latents, (purpose, count, draw), make, DRAWS_MAX + 2)
+        return _kept(self._latents, (count, draw), make, DRAWS_MAX + 2)
 
     def _images(self, generators: Generators, z_KZ: Tensor) -> Tensor:
         if len(generators) == 1 or len(self._key(generators)) == 1:

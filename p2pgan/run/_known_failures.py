@@ -1,5 +1,7 @@
 """Warns before a run trains if runs like it are known to fail, and names the remedy."""
 
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 import numpy as np
@@ -7,12 +9,14 @@ from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, SITES
+from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import is_single
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record._skew import class_skew, minds_skew
 from p2pgan.run.compatibility import conflicts
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.prepare import prepare_all, with_model
 
 SKEW_MAX: Final = 0.3
 """The `class_skew` above which averaging fails (`docs/methods/uneven-data.md`)."""
@@ -34,6 +38,14 @@ def is_at_risk(config: RunConfig) -> bool:
     is_mended = config.train.tracking or config.replay.share
     may_differ = source == SITES or (source != OWN and config.partition != "iid")
     return is_plain and is_averaged and may_differ and not is_mended
+
+
+def foreseen_failure(config: RunConfig, asked: RunConfig, clock: Clock, data_dir: Path) -> str:
+    """Does as `failure_warning` for a run whose images have not been read yet."""
+    with suppress(P2PGanError):  # the run's start reports it, with its notes on the images
+        if config.virtual.train == "networks" and is_at_risk(with_model(config)):
+            return failure_warning(prepare_all(config, data_dir), asked, clock)
+    return ""
 
 
 def failure_warning(plan: Experiment, asked: RunConfig, clock: Clock) -> str:

@@ -1,6 +1,7 @@
 """What the commands say of final scores, in daemons and in both simulators."""
 
 import json
+import re
 
 import pytest
 import torch
@@ -10,6 +11,7 @@ from p2pgan.cli.app import app
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.results.saved import Run
+from p2pgan.text.wording import figure_text
 from tests.sites import write_sites
 
 pytestmark = pytest.mark.slow
@@ -35,6 +37,8 @@ def test_one_generator_gets_one_score_with_its_interval(tmp_path, shell, algorit
     assert {one.uncertainty.draws for one in last.values()} == {3}
     assert f"FID {fid:.2f} ± {summary['uncertainty']['margin']:.2f}" in text
     assert "best networks" not in text
+    interval = f"FID {figure_text(fid)} ± {figure_text(summary['uncertainty']['margin'])}"
+    assert interval in said("logs", "summary", out)
     assert summary["verdict"]["trend"] not in ("flat", "unknown")
     if algorithm == "gossip":
         assert summary["together"]["fid"] == pytest.approx(fid, rel=1e-5)
@@ -57,6 +61,7 @@ def test_too_few_test_images_give_a_sentence_instead_of_a_table(tmp_path):
     text = said("simulate", *data, *SHORT, "--out", out)
     assert "too few test images" in text
     assert not any(word in text for word in ("real data", "covered", "best networks", "verdict"))
+    assert not re.search(r"FID +\d", said("logs", "summary", out))
     for more in ([], ["--quality", "--samples", 50]):
         assert said("score", out, *more).count("no scores: too few test images") == 1
 

@@ -7,7 +7,7 @@ import pytest
 from scipy import stats
 
 from p2pgan.comparison._contest_tables import contests_text
-from p2pgan.comparison._contests import contests, paired
+from p2pgan.comparison._contests import contests, paired, winners
 from p2pgan.comparison._pooling import with_pools
 from p2pgan.comparison._ranking import ranking_text
 from p2pgan.comparison.directory import Cell, Manifest
@@ -94,8 +94,9 @@ def test_the_suggested_seeds_usually_decide():
     [
         ([10.0], "one seed cannot tell"),
         ([10, 22, 33], "more seeds"),
-        ([10.5, 19, 30.2], "too close for 100 seeds"),
-        ([10, 20, 30], "too close for 100 seeds"),
+        ([10.1, 19.8, 30.02], "equal within 10%"),
+        ([15, 14, 29], "try 3 more seeds"),
+        ([10, 20, 30], "equal within 10%"),
     ],
 )
 def test_an_open_contest_says_what_would_decide_it(theirs, words):
@@ -169,11 +170,33 @@ def test_scores_of_different_scorers_never_meet():
     assert not contests(results(runs("gossip", [1, 1]), runs("fl-gan", [9, 9], scorer="random")))
 
 
+@pytest.mark.parametrize("lacking", range(4))
+def test_a_missing_seed_keeps_no_method_out_of_the_contest(lacking):
+    ways = [runs(name, [fid] * 4) for name, fid in {"gossip": 9, "fl-gan": 90, "md-gan": 1}.items()]
+    for row in (row for way in ways for row in way):
+        row.settings["dataset"], row.figures["quality.real.fid"] = "sites:here", 1 + row.cell.seed
+    del ways[2][lacking]
+    assert judged(*ways)[0] == "md-gan"
+
+
+def test_a_method_without_a_sound_rival_wins_nothing():
+    winner, text = judged(runs("gossip", [500]), runs("fl-gan", [10], copies=0.3))
+    assert winner is None
+    assert "Only `gossip`" in text
+
+
+def test_the_winner_of_a_grid_wins_along_every_axis():
+    fids = {("gossip", 5): 10, ("gossip", 20): 20, ("fl-gan", 5): 100, ("fl-gan", 20): 200}
+    grid = results(*(runs(a, [f, f], vary={"exchange_every": e}) for (a, e), f in fids.items()))
+    assert winners(contests(grid)) == {grid.groups[0].key}
+
+
 def test_too_few_test_images_leave_only_the_costs():
     few = {"uncertainty.margin": None, "iterations": 40}
     comparison = results(runs("gossip", [1, 1], more=few), runs("fl-gan", [9, None], more=few))
     assert not contests(comparison)
     assert "FID" not in ranking_text(comparison)
+    assert "All figures" not in to_markdown(comparison)
     assert "fl-gan, 1 diverged" in ranking_text(comparison)
     assert "iterations" in ranking_text(comparison)
 

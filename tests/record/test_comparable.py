@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from p2pgan.config._uncertainty import FEW_TESTS, Uncertainty
-from p2pgan.record._comparable import BY_CHANCE, stand_apart, with_standing
+from p2pgan.record._comparable import BY_CHANCE, mean_margin, stand_apart, with_standing
 from p2pgan.record.history import RunHistory
 from p2pgan.record.schema import NodeStarted, NodeStopped, RunStarted, Scores
 
@@ -63,10 +63,16 @@ def test_pooled_scores_are_ranked_by_their_own_margins():
 
 @pytest.mark.parametrize(
     ("fid", "all_sites", "is_better"),
-    [(14.0, False, True), (16.0, False, False), (37.0, True, True), (39.0, True, False)],
+    [(9.0, False, True), (11.0, False, False), (35.0, True, True), (37.0, True, False)],
 )
-def test_a_checkpoint_is_better_only_below_the_final_interval(fid, all_sites, is_better):
-    last = [scores(20.0, 5.0, 2.0, fid_all=40.0)]
-    assert with_standing({"fid": fid}, last, all_sites=all_sites)["is_better"] is is_better
-    older = [Scores(round=1, iterations=10, fid=20.0, samples=50)]
-    assert with_standing({"fid": fid}, older, all_sites=all_sites) == {"fid": fid}
+def test_a_checkpoint_is_better_only_beyond_chance_at_its_own_node(fid, all_sites, is_better):
+    best = {"node": "0", "fid": fid}
+    last = {"0": scores(20.0, 5.0, 2.0, fid_all=40.0), "1": scores(99.0, 5.0, 2.0, fid_all=99.0)}
+    assert with_standing(best, last, all_sites=all_sites)["is_better"] is is_better
+    older = {"0": Scores(round=1, iterations=10, fid=20.0, samples=50)}
+    assert with_standing(best, older, all_sites=all_sites) == best
+
+
+def test_a_score_from_too_few_test_images_widens_the_margin_of_the_mean():
+    assert mean_margin([(20.0, 4.0), (300.0, None)]) == 152
+    assert mean_margin([(20.0, None), (300.0, None)]) is None

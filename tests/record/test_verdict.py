@@ -112,9 +112,9 @@ def test_a_trend_starts_from_the_untrained_generator(fids, without, tendency):
 
 
 def test_nothing_is_better_or_worse_within_the_margin():
-    assert trend([20.0, 30.0], initial=2000.0, margin=9.0) == "worse"
-    assert trend([20.0, 30.0], initial=2000.0, margin=11.0) == "plateau"
-    assert trend([20.0], initial=30.0, margin=9.0) == "learning"
-    assert trend([20.0], initial=30.0, margin=11.0) == "flat"
+    assert trend([20.0, 30.0], initial=2000.0, margin=4.0) == "worse"
+    assert trend([20.0, 30.0], initial=2000.0, margin=6.0) == "plateau"
+    assert trend([20.0], initial=30.0, margin=4.0) == "learning"
+    assert trend([20.0], initial=30.0, margin=6.0) == "flat"
     assert judged([500.0, 110.0], 10.0, is_over=True)[0] == "failed"
     assert judged([500.0, 110.0], 10.0, is_over=True, margin=20.0)[0] == "far"

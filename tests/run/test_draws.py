@@ -165,3 +165,10 @@ def test_equal_generators_have_one_quality_with_a_margin_and_a_share_of_copies()
     assert plan.scoring._pool_quality(dict.fromkeys("012", vector)) == quality
     assert 0 < quality.margin < quality.fid
     assert (quality.copies, quality.copies_limit) == (0, 5 / 61)
+
+
+@pytest.mark.parametrize("generators", [2, 4, 16])
+def test_every_generator_of_a_pool_gets_unbiased_latents(generators):
+    latents = even_latents(model("mlp-digits"), 500 * generators, np.random.default_rng(0), 0)
+    dealt = owners(len(latents), generators, 0)
+    assert max(latents[dealt == one].mean(0).abs().max() for one in range(generators)) < 0.2

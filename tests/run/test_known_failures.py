@@ -1,9 +1,11 @@
 """A run that is known to fail says so before it trains, and names a remedy that works."""
 
 import re
+from unittest.mock import Mock
 
 import pytest
 
+import p2pgan
 from p2pgan.config.toml import config_from
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config
@@ -40,3 +42,16 @@ def test_averaging_with_one_class_a_node_is_warned_of_and_its_remedy_is_not(cloc
 )
 def test_runs_that_are_not_known_to_fail_are_left_alone(settings):
     assert not warnings_of(**ONE_CLASS | settings)
+
+
+def test_small_shards_hide_no_skew_and_feign_none():
+    assert warnings_of(**ONE_CLASS | {"nodes": 64, "partition": "by-class:5"})
+    assert not warnings_of(**ONE_CLASS | {"nodes": 64, "partition": "dirichlet:100"})
+
+
+def test_a_comparison_warns_once_for_each_method(tmp_path, monkeypatch):
+    monkeypatch.setattr("p2pgan.comparison.play.compare", Mock(side_effect=InterruptedError))
+    ways = {"algorithms": ["gossip", "gossip-swap"], "seeds": 2, "partition": "by-class"}
+    with pytest.warns(UserWarning, match="probably fail") as said, pytest.raises(InterruptedError):
+        p2pgan.compare(out=tmp_path / "grid", progress=False, **ways)
+    assert ["`--algorithms gossip-swap`" in str(one.message) for one in said] == [True]

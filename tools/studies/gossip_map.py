@@ -32,7 +32,7 @@ from p2pgan.run.prepare import prepare_all
 from tools.studies.headline import HARDWARE
 
 ALONE, STOPPED = "alone, pooled", "alone, stopped early"
-WAYS = ("gossip", "alone", "fl-gan", "md-gan")
+WAYS = ("gossip", "alone", "fl-gan", "md-gan", "gossip-swap")
 IMAGES = {"digits": 1600, "mnist": 60_000}
 """The training images of each data set. Cells that need more are left out."""
 
@@ -105,8 +105,9 @@ def alone(settings: dict[str, Any], minutes: float) -> Iterator[Result]:
         figures = {"fid": quality.fid, "copies": quality.copies}
         course.append({**figures, "mb": 0.0, "iterations": stop * step})
     yield {"way": ALONE, **course[-1]}
-    if clean := [one for one in course if one["copies"] <= COPIES_MAX]:
-        yield {"way": STOPPED, **min(clean, key=lambda one: one["fid"])}
+    clean = [one for one in course if one["copies"] <= COPIES_MAX]
+    never = course[0] | {"fid": None}
+    yield {"way": STOPPED, **min(clean, key=lambda one: one["fid"], default=never)}
 
 
 def measure(options: argparse.Namespace) -> None:
@@ -188,7 +189,7 @@ def draw(results: Results, path: Path) -> None:
 
     from p2pgan import paper
 
-    ways = ("gossip", "fl-gan", "md-gan", STOPPED, ALONE)
+    ways = ("gossip", "fl-gan", "md-gan", STOPPED, ALONE, "gossip-swap")
     panels = {"fid": "FID (lower is better)", "copies": "copies (%)", "mb": "MB sent per node"}
     caption = "Where gossip pays: medians over seeds, at equal virtual time"
     with paper.styled():
@@ -198,9 +199,9 @@ def draw(results: Results, path: Path) -> None:
             for place, way in enumerate(ways):
                 rows = [(row, of[way]) for row, of in enumerate(results.values()) if way in of]
                 values = [median(runs, name) * (100 if name == "copies" else 1) for _, runs in rows]
-                heights = [row + 0.12 * (place - 2) for row, _ in rows]
+                heights = [row + 0.12 * (place - 2.5) for row, _ in rows]
                 if rows:
-                    axes.plot(values, heights, "osD^v"[place], color=f"C{place}", label=way)
+                    axes.plot(values, heights, "osD^vP"[place], color=f"C{place}", label=way)
             axes.set_xlabel(title)
             for row in range(0, len(results), 2):
                 axes.axhspan(row - 0.5, row + 0.5, color="0.95", zorder=0)
@@ -212,7 +213,7 @@ def draw(results: Results, path: Path) -> None:
         first.set_yticks(range(len(results)), names)
         first.set_ylim(len(results) - 0.5, -0.5)
         first.set_ylabel("nodes × images at each")
-        figure.legend(*first.get_legend_handles_labels(), loc="outside upper center", ncols=5)
+        figure.legend(*first.get_legend_handles_labels(), loc="outside upper center", ncols=3)
         paper.publish(figure, path)
 
 
@@ -224,7 +225,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser.add_argument("--datasets", nargs="+", choices=IMAGES, default=[*IMAGES])
     parser.add_argument("--nodes", nargs="+", type=int, default=[4, 16, 64])
     parser.add_argument("--each", nargs="+", type=int, default=[25, 100, 400, 1000])
-    parser.add_argument("--shards", nargs="+", default=["iid", "dirichlet:0.5", "by-class:2"])
+    parser.add_argument("--shards", nargs="+", default=["iid", "by-class:3"])
     parser.add_argument("--ways", nargs="*", choices=WAYS, default=WAYS, help="none: only draw")
     parser.add_argument("--seeds", nargs="+", type=int, default=[41, 42, 43, 44, 45])
     parser.add_argument("--minutes", type=float, default=2.0, help="of virtual time, for each run")

@@ -60,6 +60,8 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     tone: str = ""
     fid: float | None
     """The mean over the nodes that count."""
+    margin: float | None = None
+    """That of `fid`. Older runs have none, and their nodes are ranked without one."""
     first_fid: float | None
     lowest_fid: float | None
     real_fid: float | None
@@ -111,6 +113,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         verdict="No networks trained" if run.timeline.is_stand_in else verdict.title,
         tone=verdict.tone,
         fid=verdict.fid.mean if verdict.fid and math.isfinite(verdict.fid.mean) else None,
+        margin=verdict.margin,
         first_fid=verdict.first_fid,
         lowest_fid=verdict.lowest_fid,
         real_fid=verdict.real_fid,

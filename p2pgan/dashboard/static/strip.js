@@ -4,7 +4,7 @@ import { asking, nodeButton, renew } from "./asking.js";
 import { element } from "./dom.js";
 import { count, many, number, titled } from "./words.js";
 
-const NOISE = 1.3; // equal generators differ by up to this factor on 500 samples
+const NOISE = 1.3; // in runs without margins, equal generators differ by up to this factor on 500 samples
 const NAMED = 3; // the most nodes to name for one kind of problem
 const SILENCE_MS = 5000; // a run that hangs sends no frames
 
@@ -48,7 +48,7 @@ export class Strip {
   }
 
   _ranks() {
-    const { best, worst, unranked, is_shared, fid, trend, troubles } = this.glance;
+    const { best, worst, unranked, is_shared, fid, margin, trend, troubles } = this.glance;
     const name = troubles.dead ? "Worst living node" : "Worst node";
     if (is_shared) return { name: "Generator", big: ["Shared"], note: ["all nodes use the coordinator's generator"] };
     if (unranked) return { name: "Nodes", big: ["Not ranked"], note: [unranked] };
@@ -57,7 +57,7 @@ export class Strip {
       const unscored = trend === "diverged" ? "no node has a finite score" : "no scores to compare";
       return { name, big: ["–"], note: [fid === null ? unscored : "only one node has a score"] };
     }
-    if (best && worst.fid < NOISE * best.fid) return { name, big: ["None"], note: ["the scores differ only by sampling noise"] };
+    if (best && !margin && worst.fid < NOISE * best.fid) return { name, big: ["None"], note: ["the scores differ only by sampling noise"] };
     return {
       name: trend === "diverged" ? "Worst of the other nodes" : name,
       big: [nodeButton(this.page, worst.id, this.page.run.titleOf(worst.id)), element("small", {}, titled(` FID ${number(worst.fid)}`))],

@@ -46,7 +46,11 @@ def _normal_points(count: int, size: int, rng: np.random.Generator) -> Tensor:
 def owners(count: int, generators: int, classes: int) -> Tensor:
     """Deals `count` latents of `even_latents` to several generators; returns each one's owner.
 
-    Every generator gets the same share of any first part of the latents, and all classes.
+    Every generator gets the same share of any first part of the latents, and all classes. Their
+    order keeps changing, since every second point of the sequence lies in the same half-space.
     """
-    places_K = torch.arange(count)
-    return (places_K + places_K // math.lcm(generators, max(1, classes))) % generators
+    places_K, period = np.arange(count), max(1, classes)
+    turns_K = (places_K + places_K // math.lcm(generators, period)) % generators
+    block = generators * period
+    orders = np.random.default_rng(0).random((math.ceil(count / block), generators)).argsort(1)
+    return torch.from_numpy(orders[places_K // block, turns_K])

@@ -102,7 +102,7 @@ class Tile(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     value: str
     deviation: str = ""
-    """Standard deviation over the nodes."""
+    """The margin of the value, which is half the width of its 95 % interval."""
     notes: list[str]
     """Lines of small print."""
 
@@ -116,7 +116,7 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
     of_all = Metric("fid_all", "FID (all)", "lower")
     metrics = shown_metrics(summary.scorer, summary.metrics) | {"fid_all": of_all}
     for name, score in summary.scores.items():
-        if name not in metrics:
+        if name not in metrics or (summary.verdict.lacks_tests and name != "fid_all"):
             continue
         notes = [metrics[name].better, *([f"scorer: {summary.scorer}"] if summary.scorer else [])]
         if math.isnan(score["mean"]):
@@ -125,8 +125,10 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
             notes.append(f"nodes: {figure_text(score['min'])} to {figure_text(score['max'])}")
         if (real := figure_in(result, "real", name)) and figure_in(result, "real", "samples"):
             notes.append(f"real images: {figure_text(real)}")
-        mean = figure_text(score["mean"])
-        deviation = like(score["std"], mean) if score["std"] > 0 else ""
+        if name == "fid" and (copies := figure_in(result, "quality", "copies", "mean")):
+            notes.append(f"copies of training images: {copies:.1%}")
+        mean, margin = figure_text(score["mean"]), summary.verdict.margin
+        deviation = like(margin, mean) if margin and name == "fid" else ""
         headlines.append(
             Tile(name=metrics[name].title, value=mean, deviation=deviation, notes=notes)
         )

@@ -157,12 +157,13 @@ def _scores(summary: RunSummary) -> Iterator[str]:
     if not samples:  # stand-ins for networks generate no images
         labels = {"fid": ("distance", "from the mean of all optima")}
     for name, (title, meaning) in labels.items():
-        if name in summary.scores:
+        if name in summary.scores and not summary.verdict.lacks_tests:
             about = f"{meaning}, {samples} samples" if samples else meaning
             yield f"{title:<9} {_spread(summary, name)} ({about})"
     for name, row in summary.metrics.items():
         if summary.scorer not in OF_SINGLE or name != main_metric(summary.metrics):
-            yield f"{printable(name):<9} {figure_text(row['mean'])} ± {figure_text(row['std'])}"
+            mean, deviation = figure_text(row["mean"]), figure_text(row["std"])
+            yield f"{printable(name):<9} {mean} ± {deviation} over nodes"
     if (of_all := summary.scores.get("fid_all")) is not None:
         whose = f"{of_all['images']:,} test images of {of_all['nodes']} nodes"
         yield f"{'FID (all)':<10}{_spread(summary, 'fid_all')} (against {whose})"
@@ -177,23 +178,25 @@ def _scores(summary: RunSummary) -> Iterator[str]:
         both = f"of G {figure_text(last.g)}, of D {figure_text(last.d)}"
         distances = both if "d" in networks_of(summary.scorer) else figure_text(last.g)
         yield f"{'consensus':<10}distance {distances}"
-    if summary.quality is not None:
+    if summary.quality is not None and not summary.verdict.lacks_tests:
         yield from quality_lines(summary.quality)
 
 
 def _spread(summary: RunSummary, name: str) -> str:
-    """Formats the mean and deviation of the score `name`, and its lowest and highest node."""
+    """Formats the mean and any margin of the score `name`, and its lowest and highest node."""
     spread, column = summary.scores[name], Column(name, name)
     if not math.isfinite(spread["mean"]):
         return "not finite"
+    margin = summary.verdict.margin if name == "fid" else None
+    mean = figure_text(spread["mean"]) + (f" ± {figure_text(margin)}" if margin else "")
     if not spread["std"]:
-        return f"{figure_text(spread['mean'])} of each node"
+        return f"{mean} of each node"
     if not _is_ranked(summary, name):
-        return f"{figure_text(spread['mean'])} ± {figure_text(spread['std'])}"
+        return f"{mean}, nodes from {figure_text(spread['min'])} to {figure_text(spread['max'])}"
     (least, one), (most, other) = _ends(summary.counted, column)
     one, other = (_site_names(summary).get(node, node) for node in (one, other))
     return (
-        f"{figure_text(spread['mean'])} ± {figure_text(spread['std'])}, "
+        f"{mean}, "
         f"{figure_text(least)} (`{printable(one)}`) to {figure_text(most)} (`{printable(other)}`)"
     )
 
@@ -306,6 +309,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
         for column in COLUMNS
         if any(column.of(node) is not None for node in nodes)
         and (summary.has_ms or column.field != "ms")
+        and not (summary.verdict.lacks_tests and column.field in ("fid", "ms"))
         and not (summary.study and column.of_traffic and not summary.sent)
     ]
     if summary.is_timed:

@@ -176,6 +176,8 @@ def quality_lines(quality: Mapping[str, Any]) -> Iterator[str]:
             f"  {name} {number_text(row['mean'])} ± {number_text(row['std'])} over nodes, "
             f"{number_text(row['min'])} to {number_text(row['max'])}"
         )
+    if copies := figure_in(quality, "copies", "mean"):
+        yield f"  {copies:.1%} of the samples are copies of training images"
     shares = " ".join(number_text(share) for share in quality["histogram"])
     yield f"  shares of the classes: {shares}"
     yield f"  {least_share_text(quality)}"

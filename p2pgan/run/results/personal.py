@@ -78,6 +78,7 @@ def personalise(
         rows[node] = {
             whose: {
                 when: {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
+                | ({"margin": scores.uncertainty.margin} if scores.uncertainty else {})
                 for when, networks in (("before", shared), ("after", personal[node]))
                 for scores in [_scored(judge, networks, node)]
             }

@@ -201,7 +201,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "scores": after["scores"],
         **({"uncertainty": msgspec.structs.asdict(unsure)} if unsure else {}),
         **({"metrics": metrics} if metrics else {}),
-        "best": with_standing(best, history.counted().values(), all_sites=config.score.all_sites),
+        "best": with_standing(best, history.counted(), all_sites=config.score.all_sites),
         "sites": _sites(design, directory, best, failures),
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
         "together": everybody.scores(_draws=unsure.draws if unsure else 1) if everybody else None,
