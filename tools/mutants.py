@@ -1,27 +1,78 @@
-"""Plants small faults in a part of the core with mutmut, and shows those that its tests miss.
+"""Plants small faults in the core with mutmut, and shows those that the quick tests miss.
 
-    python -m tools.mutants PART [MUTANT ...]
+    python -m tools.mutants --draw 300 --seed 1
+    python -m tools.mutants checkpoints
 
-It needs `pip install mutmut`, and works on a copy in `dist/mutants/PART`. A MUTANT is a pattern
-such as `*census_of*`, to try only some. Mend a survivor by testing the rule that it breaks.
+It needs `pip install 'mutmut==3.10.*'`, and works on a copy of each part in `dist/mutants/`.
+Mutants that only reword a message are left out. Mend a survivor by testing the rule that it breaks.
 """
 
 import argparse
+import contextlib
+import json
+import multiprocessing
 import os
+import random
 import shutil
-import subprocess
 import sys
+from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, NamedTuple
 
+import libcst
 import tomli_w
+from mutmut.configuration import reset_config
+from mutmut.mutation import file_mutation
+from mutmut.mutation.diff_apply import get_diff_for_mutant
+from mutmut.stats import status_by_exit_code
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 
+_IN_PAIRS: Final = (
+    "protocol/gossip sim/virtual/test_pair_rules.py sim/virtual/test_fresh_pairs.py "
+    "sim/virtual/test_endings.py sim/virtual/test_guard.py"
+)
+
 PARTS: Final = {
-    "step": (
-        "gan/sites/_joint/step.py gan/sites/_joint/momentum.py gan/sites/_joint/rates.py",
-        "gan/sites/joint",
+    "pairs": (
+        (
+            "protocol/gossip/_fresh_pairs.py protocol/gossip/_pace.py protocol/gossip/_progress.py "
+            "protocol/gossip/_claims.py"
+        ),
+        _IN_PAIRS,
+    ),
+    "last-mean": (
+        (
+            "protocol/gossip/_last_mean.py protocol/gossip/_shares.py protocol/gossip/_missing.py "
+            "protocol/gossip/_confirmation.py"
+        ),
+        _IN_PAIRS,
+    ),
+    "guard": (
+        "mixing/_guard.py protocol/_suspicions.py study/_watch.py",
+        (
+            "mixing/test_guard.py protocol/test_suspicions.py study/test_watch.py "
+            "sim/virtual/test_guard.py"
+        ),
+    ),
+    "outcome": (
+        "record/_outcome.py record/_problems.py record/_closing.py",
+        "record/test_outcome.py sim/virtual/test_endings.py",
+    ),
+    "handshake": (
+        "protocol/links/handshake.py protocol/links/_settings.py",
+        "protocol/links protocol/test_identities.py protocol/test_taken_ids.py",
+    ),
+    "mixing": (
+        (
+            "mixing/averaging.py mixing/mixers.py mixing/weights.py mixing/robust.py "
+            "mixing/_pairing.py mixing/_newest.py"
+        ),
+        "mixing",
+    ),
+    "coordinators": (
+        "protocol/coordinator/coordinator.py protocol/coordinator/??_gan.py mixing/??_gan.py",
+        "protocol/coordinator mixing/test_fl_gan.py mixing/test_md_gan.py",
     ),
     "patients": (
         "run/_min_patients.py data/_small_classes.py",
@@ -31,51 +82,134 @@ PARTS: Final = {
         "gan/checkpoint.py protocol/checkpoints.py",
         "gan/test_checkpoint.py protocol/test_checkpoints.py",
     ),
-    "pairs": ("protocol/gossip/_*.py", "protocol/gossip sim/virtual/test_pair_rules.py"),
-    "handshake": ("protocol/links/*.py", "protocol/links"),
-    "mixing": ("mixing/*.py", "mixing"),
-    "coordinators": ("protocol/coordinator/*.py", "protocol/coordinator"),
+    "step": (
+        "gan/sites/_joint/step.py gan/sites/_joint/momentum.py gan/sites/_joint/rates.py",
+        "gan/sites/joint",
+    ),
 }
 """The modules of each part, below `p2pgan/`, and their tests, below `tests/`."""
 
 _BESIDE: Final = ("tools", "topologies", "docs", "examples")
 """The further folders that tests read."""
 
+_CAUGHT: Final = ("killed", "timeout")
 
-def copy_for(part: str) -> Path:
-    """Copies the project, with mutmut's settings for a part, and returns the copy's folder."""
-    folder, (modules, tests) = ROOT / "dist" / "mutants" / part, PARTS[part]
+
+class Mutant(NamedTuple):
+    part: str
+    file: str
+    place: int
+    """Its place among all mutations of the file."""
+
+
+def folder_of(part: str) -> Path:
+    return ROOT / "dist" / "mutants" / part
+
+
+def files_of(part: str) -> list[str]:
+    paths = (path for one in PARTS[part][0].split() for path in ROOT.glob(f"p2pgan/{one}"))
+    return sorted(path.relative_to(ROOT).as_posix() for path in paths)
+
+
+def copy_for(part: str) -> None:
+    """Copies the project, with mutmut's settings for a part."""
+    folder = folder_of(part)
+    shutil.rmtree(folder, ignore_errors=True)
     for name in ("p2pgan", "tests", *_BESIDE):
-        shutil.rmtree(folder / name, ignore_errors=True)
         shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
     settings = {
         "source_paths": ["p2pgan"],
-        "only_mutate": [f"p2pgan/{one}" for one in modules.split()],
+        "only_mutate": files_of(part),
         "also_copy": [*_BESIDE],
         "pytest_add_cli_args": ["--quick"],
-        "pytest_add_cli_args_test_selection": [f"tests/{one}" for one in tests.split()],
+        "pytest_add_cli_args_test_selection": [f"tests/{one}" for one in PARTS[part][1].split()],
+        "timeout_constant": 20.0,
+        "timeout_multiplier": 4.0,
+        "track_dependencies": False,
     }
     project = (ROOT / "pyproject.toml").read_text("utf-8")
     (folder / "pyproject.toml").write_text(
         f"{project}\n{tomli_w.dumps({'tool': {'mutmut': settings}})}", "utf-8"
     )
-    return folder
+
+
+def mutants_of(part: str) -> Iterator[Mutant]:
+    """Yields the mutants of a part that has been copied. A string with a space is a message."""
+    for file in files_of(part):
+        with contextlib.chdir(folder_of(part)):
+            mutations = file_mutation.create_mutations(file, Path(file).read_text("utf-8"))[1]
+        for place, one in enumerate(mutations):
+            node = one.original_node
+            is_string = isinstance(node, libcst.BaseString)
+            is_wording = is_string and " " in libcst.Module([]).code_for_node(node)
+            if one.contained_by_top_level_function and not is_wording:
+                yield Mutant(part, file, place)
+
+
+def run(part: str, mutants: Collection[Mutant], jobs: int) -> None:
+    """Tries some mutants of a part. It imports the copy, and so needs a process of its own."""
+    create = file_mutation.create_mutations
+
+    def only_these(file: str, *more: Any) -> tuple[Any, ...]:
+        module, mutations, *ignored = create(file, *more)
+        chosen = [one for place, one in enumerate(mutations) if (part, file, place) in mutants]
+        return module, chosen, *ignored
+
+    # mutmut has no setting for a sample, and would write and import many thousands of mutants.
+    file_mutation.create_mutations = only_these
+    os.chdir(folder_of(part))
+    reset_config()
+    del sys.modules["tools"]
+    with Path("mutmut.log").open("w") as log:
+        os.dup2(log.fileno(), sys.stdout.fileno())
+    from mutmut.__main__ import cli  # it reads the settings of the current folder
+
+    cli(["run", "--max-children", str(jobs)])
+
+
+def report(part: str) -> tuple[int, int]:
+    """Prints the survivors of a part, and returns how many mutants were caught and tried."""
+    caught = tried = 0
+    with contextlib.chdir(folder_of(part)):
+        for file in files_of(part):
+            results = json.loads(Path("mutants", f"{file}.meta").read_text("utf-8"))
+            for name, code in results["exit_code_by_key"].items():
+                status = status_by_exit_code[code]
+                caught, tried = caught + (status in _CAUGHT), tried + 1
+                if status not in _CAUGHT:
+                    print(f"# {name}: {status}\n{get_diff_for_mutant(name, path=file)}\n")
+    print(f"{part}: the tests catch {caught} of {tried}", flush=True)
+    return caught, tried
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("part", choices=PARTS)
-    parser.add_argument("mutants", nargs="*")
-    parser.add_argument("--jobs", default="1")
+    parser.add_argument("parts", nargs="*", help=f"by default all: {', '.join(PARTS)}")
+    parser.add_argument("--draw", type=int, help="try only so many random mutants of these parts")
+    parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("--jobs", type=int, default=1)
     given = parser.parse_args()
-    folder = copy_for(given.part)
-    # Threads do not survive mutmut's forks, and the tests must import the copy.
-    variables = os.environ | {"OMP_NUM_THREADS": "1", "PYTHONPATH": ""}
-    for words in (["run", "--max-children", given.jobs, *given.mutants], ["results"]):
-        command = [sys.executable, "-m", "mutmut", *words]
-        if status := subprocess.run(command, cwd=folder, env=variables, check=False).returncode:
-            return status
-    print(f"`mutmut show MUTANT` in {folder} shows what one of them has changed")
+    parts = given.parts or [*PARTS]
+    if unknown := {*parts} - PARTS.keys():
+        parser.error(f"there is no part `{min(unknown)}`; choose from {', '.join(PARTS)}")
+    os.environ["OMP_NUM_THREADS"] = "1"  # threads do not survive mutmut's forks
+    for part in parts:
+        copy_for(part)
+    mutants = [one for part in parts for one in mutants_of(part)]
+    count = min(given.draw or len(mutants), len(mutants))
+    drawn = {*random.Random(given.seed).sample(mutants, count)}
+    print(f"trying {count} of {len(mutants)} mutants", flush=True)
+    counts = []
+    for part in sorted({one.part for one in drawn}, key=parts.index):
+        process = multiprocessing.Process(target=run, args=(part, drawn, given.jobs))
+        process.start()
+        process.join()
+        if process.exitcode:
+            print(f"mutmut has failed; see {folder_of(part) / 'mutmut.log'}", file=sys.stderr)
+            return 1
+        counts.append(report(part))
+    caught, tried = map(sum, zip(*counts, strict=True))
+    print(f"in all, the tests catch {caught} of {tried} ({caught / tried:.0%})")
     return 0
 
 

@@ -23,6 +23,7 @@ from p2pgan.config.toml import config_from, merge
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.layers import Linear, Reshape
 from p2pgan.gan.networks import Network
+from p2pgan.node.roles import whole_overlay
 from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Averaged
@@ -30,6 +31,7 @@ from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.run import VirtualRun, physics_of, prepared
 from p2pgan.sim.virtual.standin import stand_in_model
 from p2pgan.sim.virtual.world import MachineStep
+from p2pgan.types import COORDINATOR
 
 PERIOD = 8
 ROUND_S = 2.0
@@ -89,13 +91,15 @@ def play(
         overlay.write_text(json.dumps(nx.node_link_data(graph, edges="edges")))
         links = {"overlay": str(overlay), "virtual": {"bandwidth_mbps": "overlay"}}
         plan = prepared(config_from(merge(BASE, links, settings), at="settings"), Path())
-        plan = replace(plan, model=MODEL)
+        if plan.config.virtual.train != "networks":
+            plan = replace(plan, model=MODEL)
+        whole = whole_overlay(plan)
         physics = replace(
-            physics_of(plan, plan.overlay),
-            iteration_s={node: ROUND_S / PERIOD / speeds.get(node, 1) for node in plan.nodes},
+            physics_of(plan, whole),
+            iteration_s={node: ROUND_S / PERIOD / speeds.get(node, 1) for node in whole.nodes},
             outages=sorted(outages, key=lambda outage: outage.from_s),
         )
-        run = VirtualRun(plan, plan.overlay, physics, directory, "agreement", replay="")
+        run = VirtualRun(plan, whole, physics, directory, "agreement", replay="")
         run.watchers.append(watch)
         run.plan()
         while not run.world.is_over and run.world.step():
@@ -103,12 +107,15 @@ def play(
         assert run.world.is_over, "nodes wait without a timer"
         if run.checkers is not None:
             run.checkers.finish()
-        saved = {node: load(directory.checkpoint(node), plan.model) for node in run.survivors}
+        holders = [
+            node for node in run.survivors if node == COORDINATOR or COORDINATOR not in whole.nodes
+        ]
+        saved = {node: load(directory.checkpoint(node), plan.model) for node in holders}
     return Played(
         seconds=run.world.timeline.now,
         records=records,
         generators={node: one.generator.numpy() for node, one in saved.items()},
-        failures={node: run.world.members[node].ended.failure for node in saved},
+        failures={node: run.world.members[node].ended.failure for node in run.survivors},
     )
 
 

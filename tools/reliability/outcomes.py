@@ -18,6 +18,7 @@ import numpy as np
 from p2pgan.record._outcome import Facts, assess
 from p2pgan.record.schema import RunOutcome
 from p2pgan.sim.virtual.faults import Outage
+from p2pgan.types import COORDINATOR
 from tools.reliability.agreement import Played, drawn_graph, play
 
 PUSH = {"exchange": {"draw": "auto"}}
@@ -36,12 +37,15 @@ WAYS = {
 }
 """The settings of the runs, by their last step."""
 
+COORDINATED = ("fl-gan", "md-gan", "asgd")
+
 ITERATIONS, TRAINING_S = 32, 8.0
 """The length of a run, and its time on a usual machine."""
 
 
 def outcome_at(played: Played, graph: nx.Graph, node: str, dataset: str = "digits") -> RunOutcome:
-    facts = Facts({"dataset": dataset}, map(str, graph), {node: [*map(str, graph[int(node)])]})
+    graph = nx.relabel_nodes(graph, str)
+    facts = Facts({"dataset": dataset}, {*graph} - {COORDINATOR}, {node: [*graph[node]]})
     for _, body in played.records[node]:
         facts.tell(node, body)
     return assess(facts)
@@ -102,14 +106,52 @@ def check(seed: int) -> str:
     return f"{step}: {'some' if content else 'none'} succeed after graver outages"
 
 
+def check_coordinated(seed: int) -> str:
+    """Does as `check` for a run with a coordinator, which alone holds the result.
+
+    Such a run takes no stand-ins, and so trains on the digits.
+    """
+    rng = np.random.default_rng([seed, 2])
+    workers, name = [*map(str, range(rng.integers(2, 6)))], str(rng.choice(COORDINATED))
+    speeds = {node: float(rng.choice([1, 1, 1, 0.8, 0.2])) for node in workers}
+    is_timed = rng.random() < 0.5
+    end_s = TRAINING_S / (1 if is_timed else min(speeds.values()))
+    outages = drawn_outages([*workers, COORDINATOR], end_s, rng)
+    played = play(
+        nx.complete_graph(workers),
+        speeds,
+        outages,
+        seed=seed,
+        algorithm=name,
+        final="none",
+        score={"samples": 20, "times": 1},
+        daemon={"checkpoint_every": int(rng.choice([0, 2]))},
+        virtual={"train": "networks", "latency_s": 0.01, "bandwidth_mbps": 50.0, "check": False},
+        **({"minutes": TRAINING_S / 60} if is_timed else {"iterations": ITERATIONS}),
+        **PUSH,
+    )
+    star = nx.star_graph([COORDINATOR, *workers])
+    content = {node for node in played.failures if not outcome_at(played, star, node).status}
+    assert COORDINATOR in content or not content, f"{name}: workers succeed without a result"
+    if not outages:
+        assert content == {*star}, f"{name}: a healthy run has failed"
+        return "all succeed without outages"
+    rest = {*star} - {node for outage in outages for node in outage.nodes}
+    if COORDINATOR in rest and 2 * (len(rest) - 1) > len(workers):
+        assert rest <= content, f"{name}: an untouched majority has failed"
+        return "an untouched majority succeeds"
+    return f"{'some' if content else 'none'} succeed after graver outages"
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--count", type=int, default=100)
+    parser.add_argument("--coordinated", action="store_true", help="runs with a coordinator")
     options, endings = parser.parse_args(), Counter()
     for seed in range(options.seed, options.seed + options.count):
         try:
-            endings[check(seed)] += 1
+            endings[(check_coordinated if options.coordinated else check)(seed)] += 1
         except Exception as error:  # noqa: BLE001 (one failure must not hide the other seeds)
             endings["failed"] += 1
             print(f"seed {seed}: {type(error).__name__}: {error}", flush=True)
