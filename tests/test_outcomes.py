@@ -3,6 +3,7 @@
 import json
 import math
 import os
+import re
 import signal
 from contextlib import ExitStack
 
@@ -23,7 +24,9 @@ from p2pgan.record.schema import PeerRefused, RunOutcome
 from p2pgan.sim.virtual.faults import Outage
 from tests.daemon.forked import Forked
 from tests.daemon.logs import bodies
+from tests.docs.terminal import done, wait_until
 from tests.sites import write_sites
+from tests.study.processes import free_address
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::UserWarning")]
 
@@ -59,22 +62,23 @@ class Situation(msgspec.Struct):
     """The problems that follow from the others on some images."""
 
 
-EVERYWHERE = "virtual daemons up lockstep python train"
-SIMULATORS = "virtual lockstep"
+EVERYWHERE = "virtual daemons up lockstep python train compare"
+WITH_NODES = "virtual daemons nodes"
+SIMULATORS = "virtual lockstep compare"
 
 SITUATIONS = {
-    "healthy": Situation(set(), (0, 0), EVERYWHERE),
-    "alone": Situation({"alone", "absent"}, (3, 3), nodes=2, absent=("1",)),
+    "healthy": Situation(set(), (0, 0), f"{EVERYWHERE} nodes study"),
+    "alone": Situation({"alone", "absent"}, (3, 3), WITH_NODES, nodes=2, absent=("1",)),
     "alone without a last step": Situation(
         {"alone", "absent"}, (3, 3), nodes=2, settings={"final": "none"}, absent=("1",)
     ),
-    "a minority never comes": Situation({"absent"}, (0, 3), absent=("2",)),
+    "a minority never comes": Situation({"absent"}, (0, 3), WITH_NODES, absent=("2",)),
     "a minority dies early": Situation({"left_early", "died"}, (0, 3), dying={"2": 4}),
     "a minority dies late": Situation({"died"}, (0, 0), dying={"2": LAST - 2}),
     "half die": Situation({"apart", "died"}, (1, 1), nodes=2, dying={"1": LAST - 2}),
     "all die": Situation({"unfinished", "died"}, (1, 1), "virtual", dying=dict.fromkeys("012", 4)),
     "frozen across the end": Situation({"apart"}, (1, 1), frozen="2"),
-    "divergence": Situation({"diverged"}, (1, 1), EVERYWHERE, nodes=2, settings=ABSURD),
+    "divergence": Situation({"diverged"}, (1, 1), f"{EVERYWHERE} nodes", nodes=2, settings=ABSURD),
     "the coordinator gives up": Situation(
         {"failed"}, (1, 1), nodes=2, settings=FL_GAN | ABSURD | {"train.learning_rate": 1e6}
     ),
@@ -113,6 +117,12 @@ def options(settings):
     return [word for key, value in settings.items() for word in ("--set", f"{key}={value}")]
 
 
+def config_file(settings, folder):
+    path = folder / "settings.toml"
+    path.write_text("".join(f"{key} = {json.dumps(settings[key])}\n" for key in settings))
+    return path
+
+
 def command(*words):
     result = CliRunner().invoke(app, [*map(str, words)], catch_exceptions=False)
     return result.exit_code, result.output
@@ -131,7 +141,8 @@ class Group:
         hub = ["--hub"] * self._has_hub
         command("overlay", "new", "complete", *hub, "--hosts", hosts, "--out", overlay)
         waits = {"daemon.wait_s": 120, "daemon.final_wait_s": 3}
-        self._words = ["--overlay", overlay, "--run", "main", *options(waits | settings)]
+        self.overlay, self.settings = overlay, waits | settings
+        self._words = ["--overlay", overlay, "--run", "main", *options(self.settings)]
 
     def start(self, node, *more, struck=None, out=None):
         words = ["node", "start", "--id", node, "--out", out or self.run, *self._words, *more]
@@ -162,6 +173,61 @@ def as_daemons(situation, settings, sites, folder):
         return statuses[worst], daemons[worst].output
 
 
+def wait_for(node):
+    try:
+        node.wait()
+    except p2pgan.P2PGanError:
+        assert node.run.outcome is None or node.run.outcome.status == 1
+
+
+def as_python_nodes(situation, settings, sites, folder):
+    settings = settings | ({"daemon.wait_s": 3} if situation.absent else {})
+    ids = [node for node in map(str, range(situation.nodes)) if node not in situation.absent]
+    with ExitStack() as stack:
+        group = Group(stack, folder, situation.nodes, settings)
+        config = config_file(group.settings, folder)
+        given = {"overlay": group.overlay, "out": group.run, "config": config, "progress": False}
+        nodes = [p2pgan.Node(id, data=sites and sites / id, run="main", **given) for id in ids]
+        for node in nodes:
+            stack.callback(wait_for, node.start())
+    outcome = nodes[0].run.outcome
+    return outcome.status, f"outcome: {outcome.state}"
+
+
+def as_study(settings, paths, run):
+    founding = [
+        "--name",
+        "a",
+        "--data",
+        paths[0],
+        "--address",
+        free_address(),
+        "--sites",
+        len(paths),
+    ]
+    status, said = command("study", "new", run, *founding, *options(settings))
+    assert status == 0, said
+    tickets = [done(f"study invite {run} site{path.name}").strip() for path in paths[1:]]
+    with ExitStack() as stack:
+        founder = stack.enter_context(Forked("-m", "p2pgan", "study", "run", run))
+        wait_until(lambda: "listens at" in founder.output, founder)
+        sites = [founder]
+        for ticket, path in zip(tickets, paths[1:], strict=True):
+            words = ["join", f"{path}-study", ticket, "--data", path, "--address", "none", "--yes"]
+            sites.append(stack.enter_context(Forked("-m", "p2pgan", "study", *words)))
+        return max(site.wait() for site in reversed(sites)), founder.output
+
+
+def as_comparison(settings, data, folder):
+    """Returns the only run of a comparison, and the state that the command gives it."""
+    settings = settings | {"score.final_samples": 0}
+    way = ["--algorithms", settings.pop("algorithm", "gossip")]
+    status, said = command("compare", *data, *way, *options(settings), "--out", folder / "grid")
+    assert status == 0, said
+    (run,) = (folder / "grid" / "runs").iterdir()
+    return run, "finished" if "outcome: 1 " in said else re.search(r"; (\w+):", said)[1]
+
+
 def in_virtual_time(situation, monkeypatch):
     def outage(kind, node, from_s, to_s=math.inf):
         return Outage(kind=kind, nodes=frozenset({node}), from_s=from_s, to_s=to_s)
@@ -179,10 +245,11 @@ CASES = [
     for name, situation in SITUATIONS.items()
     for way in situation.ways.split()
     for is_own in (False, True)
-    if is_own or way != "train"
+    if is_own or way not in ("train", "study")
 ]
 
 
+@pytest.mark.usefixtures("blank_figures")
 @pytest.mark.parametrize(("name", "way", "is_own"), CASES)
 def test_every_command_and_view_tells_the_same(tmp_path, monkeypatch, name, way, is_own):
     situation, run = SITUATIONS[name], tmp_path / "run"
@@ -197,11 +264,18 @@ def test_every_command_and_view_tells_the_same(tmp_path, monkeypatch, name, way,
             status, said = as_daemons(situation, settings, sites, tmp_path)
         case "virtual":
             status, said = command("simulate", *words, *in_virtual_time(situation, monkeypatch))
+        case "nodes":
+            status, said = as_python_nodes(situation, settings, sites, tmp_path)
+        case "study":
+            run = tmp_path / "studies" / "run"
+            status, said = as_study(settings, paths, run)
+        case "compare":
+            run, state = as_comparison(settings, data, tmp_path)
+            status, said = int(state == "failed"), f"outcome: {state}"
         case "train":
             status, said = command("train", *paths, *options(settings), "--out", run)
         case "python":
-            config = tmp_path / "settings.toml"
-            config.write_text("".join(f"{key} = {json.dumps(settings[key])}\n" for key in settings))
+            config = config_file(settings, tmp_path)
             given = {"data": paths} if paths else {"nodes": len(nodes)}
             outcome = p2pgan.simulate(config=config, out=run, progress=False, **given).outcome
             status, said = outcome.status, f"outcome: {outcome.state}"

@@ -133,16 +133,27 @@ def copy_for(part: str) -> None:
     )
 
 
+def _is_prose(node: libcst.CSTNode) -> bool:
+    return isinstance(node, libcst.BaseString) and " " in libcst.Module([]).code_for_node(node)
+
+
+def _rewords(mutation: file_mutation.Mutation) -> bool:
+    """Returns whether a mutation changes a string with spaces, or takes one out of a call."""
+    old, new = mutation.original_node, mutation.mutated_node
+    if isinstance(old, libcst.Call) and isinstance(new, libcst.Call):
+        before, after = (sum(_is_prose(one.value) for one in call.args) for call in (old, new))
+        return after < before
+    return _is_prose(old)
+
+
 def mutants_of(part: str) -> Iterator[Mutant]:
-    """Yields the mutants of a part that has been copied. A string with a space is a message."""
+    """Yields the mutants of a part that has been copied."""
     for file in files_of(part):
         with contextlib.chdir(folder_of(part)):
             mutations = file_mutation.create_mutations(file, Path(file).read_text("utf-8"))[1]
         for place, one in enumerate(mutations):
-            node = one.original_node
-            is_string = isinstance(node, libcst.BaseString)
-            is_wording = is_string and " " in libcst.Module([]).code_for_node(node)
-            if one.contained_by_top_level_function and not is_wording:
+            function = one.contained_by_top_level_function
+            if isinstance(function, libcst.FunctionDef) and not _rewords(one):
                 yield Mutant(part, file, place)
 
 

@@ -292,6 +292,8 @@ def _problems(
         else:  # the group has done without this node, whatever its error was
             reported += [Problem(code="died", nodes=[node])]
             reported += (problem for problem in found if problem.code == "diverged")
+    if COORDINATOR in nodes:  # its own log says how it has ended
+        reported = [problem for problem in reported if problem.code != "unconfirmed"]
     reported += _told_by_others(nodes, finished, reported)
     yield from _without_consequences(reported)
     if facts.is_interrupted:

@@ -8,10 +8,13 @@ the result. `docs/reference/defaults.md` is generated from the table.
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Literal, NamedTuple
 
+import msgspec
+
 from p2pgan.config._model_kind import TRAITS
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import config_from, merge, nested, to_tables
+from p2pgan.config.values import Table
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
 from p2pgan.gan.models import RESIDUAL
 from p2pgan.run._situation import LONG_ITERATIONS, Situation, has_own_images
@@ -256,8 +259,11 @@ KEYS: Final = tuple(dict.fromkeys(key for row in TABLE for key in row.values))
 
 def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
     """Returns the configuration with new values for some dotted keys."""
-    changes = (nested(key, value) for key, value in values.items())
-    return config_from(merge(to_tables(config), *changes), at="defaults")
+    changes = merge(*(nested(key, value) for key, value in values.items()))
+    # Checking all tables again would take most of the time in which a run finds its settings.
+    fields = msgspec.structs.asdict(config).items()
+    kept = {name: one for name, one in fields if isinstance(one, Table) and name not in changes}
+    return config_from(merge(to_tables(config) | kept, changes), at="defaults")
 
 
 def is_built_in(config: RunConfig) -> bool:

@@ -131,8 +131,11 @@ def check_coordinated(seed: int) -> str:
         **PUSH,
     )
     star = nx.star_graph([COORDINATOR, *workers])
-    content = {node for node in played.failures if not outcome_at(played, star, node).status}
-    assert COORDINATOR in content or not content, f"{name}: workers succeed without a result"
+    outcomes = {node: outcome_at(played, star, node) for node in played.failures}
+    content = {node for node, outcome in outcomes.items() if not outcome.status}
+    for node in () if COORDINATOR in content else content:
+        codes = {problem.code for problem in outcomes[node].problems}
+        assert "unconfirmed" in codes, f"{name}: a worker is sure of a result that does not exist"
     if not outages:
         assert content == {*star}, f"{name}: a healthy run has failed"
         return "all succeed without outages"

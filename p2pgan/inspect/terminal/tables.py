@@ -15,6 +15,7 @@ from p2pgan.inspect.vectors.exchanges import (
     What,
     matrix_of,
 )
+from p2pgan.record.history import figure_in
 from p2pgan.record.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
 from p2pgan.record.traffic import Direction, Prediction, TrafficRow
 from p2pgan.text.wording import bytes_text, count_text, natural, number_text, printable

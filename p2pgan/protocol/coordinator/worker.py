@@ -17,6 +17,7 @@ from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.messages import Chunk, Done, Elapsed, Member, Message, Refuse
 from p2pgan.protocol.phases import Cause, Phase
+from p2pgan.record.schema import Problem
 
 ALONE_TIMER: Final = "alone"
 
@@ -27,7 +28,7 @@ HOPELESS: Final = ("protocol", "run", "images", "classes", "architecture", "scor
 class WorkerMachine(Machine):
     """The base state machine of a worker, a node that acts only on its coordinator's requests."""
 
-    __slots__ = ("_address", "_alone", "_boot", "_coordinator", "_limit", "_settings")
+    __slots__ = ("_address", "_alone", "_boot", "_coordinator", "_is_unsure", "_limit", "_settings")
 
     def __init__(self, settings: WorkerSettings) -> None:
         super().__init__(settings, self)
@@ -37,6 +38,8 @@ class WorkerMachine(Machine):
         """The coordinator's last known boot."""
         self._alone = False
         """Whether the timer for an unreachable coordinator is running."""
+        self._is_unsure = False
+        """Whether it has ended by its own clock, without the coordinator's word."""
         self._limit = TimeLimit(settings.limit_s)
         self._address = settings.address
         self._neighborhood.own = self._own
@@ -100,6 +103,7 @@ class WorkerMachine(Machine):
         if is_alone and not self._alone:
             self._set_timer(ALONE_TIMER, self._settings.alone_s)
             if self._limit.is_over(self._core.now) and not self._coordinator.left:
+                self._is_unsure = True
                 self._finish()  # on a slow link, `Done` may have been stuck behind a transfer
         elif self._alone and not is_alone:
             self._core.emit(do.CancelTimer(name=ALONE_TIMER))
@@ -111,6 +115,9 @@ class WorkerMachine(Machine):
             self._failure = f"coordinator gone: `{coordinator}` was unreachable for {wait_s:g} s"
             self._hint = f"restart `{coordinator}`, then restart this node"
             self._stop("coordinator gone")
+
+    def _problems(self) -> list[Problem]:
+        return [Problem(code="unconfirmed", nodes=[self._core.us.node])] if self._is_unsure else []
 
     def _waits_for(self) -> list[str]:
         return [self._coordinator.peer] if self.phase is Phase.WAITING else []

@@ -12,7 +12,7 @@ from p2pgan.record.schema import Averaged, Confirmed, RoundFinished
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.run import VirtualRun
 from tools.reliability.agreement import play
-from tools.reliability.outcomes import PUSH, check, outcome_at
+from tools.reliability.outcomes import PUSH, check, check_coordinated, outcome_at
 
 QUICK = {"daemon": {"final_round_s": 2.0, "final_wait_s": 10.0}}
 OPERATED = QUICK | {"virtual": {"check": False}}
@@ -44,6 +44,11 @@ def order(monkeypatch):
 @pytest.mark.parametrize("seed", range(40))
 def test_all_nodes_with_status_0_hold_one_generator(seed):
     assert "succeed" in check(seed + 2)
+
+
+@pytest.mark.parametrize("seed", range(42, 48))
+def test_no_worker_is_sure_of_a_result_that_its_coordinator_lacks(seed):
+    assert "succeed" in check_coordinated(seed)
 
 
 @pytest.mark.slow
