@@ -35,12 +35,12 @@ def with_names(outcome: RunOutcome, names: Mapping[str, str]) -> RunOutcome:
 
 def outcome_lines(outcome: RunOutcome) -> list[str]:
     """Returns the lines with which every command and view tells an outcome."""
-    work = count_text(outcome.iterations, "iteration")
+    work = _iterations_text(outcome.iterations)
     if outcome.asked_s:
         trained_s = min(outcome.trained_s or 0.0, outcome.asked_s)
         work += f" in {duration_text(trained_s)} of {duration_text(outcome.asked_s)}"
     elif outcome.iterations_asked:
-        work = f"{outcome.iterations:,} of {count_text(outcome.iterations_asked, 'iteration')}"
+        work = f"{outcome.iterations:,} of {_iterations_text(outcome.iterations_asked)}"
     everybody = count_text(len(outcome.sites) + len(outcome.missing), "site")
     sites = f", without {names_text(outcome.missing)}" if outcome.missing else ""
     lines = [f"outcome: {outcome.state}, after {work} at {everybody}{sites}"]
@@ -48,6 +48,10 @@ def outcome_lines(outcome: RunOutcome) -> list[str]:
         holders = f", held by {names_text(outcome.confirmed)}" if outcome.confirmed else ""
         lines.append(f"fingerprint: {printable(outcome.fingerprint)}{holders}")
     return lines
+
+
+def _iterations_text(count: int) -> str:
+    return "1 iteration" if count == 1 else f"{count:,} iterations"
 
 
 def next_command(outcome: RunOutcome, run: Path, model: str) -> str:

@@ -409,7 +409,9 @@ def _fetch_weights(values: Mapping[str, Any], fetch: Fetch | None) -> None:
 
 def _check_conflicts(resolved: Resolved, changed: RunConfig) -> None:
     """Notes the conflicts that are new in `changed`, and raises a `ConfigError` for the first."""
-    new = sorted(_conflicts(changed) - _conflicts(resolved.config))
+    if not (found := _conflicts(changed)):
+        return
+    new = sorted(found - _conflicts(resolved.config))
     resolved.conflicting |= {key for _, key in new}
     rules = [compatibility.ROWS[place] for place, _ in new]
     try:

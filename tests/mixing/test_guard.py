@@ -106,3 +106,64 @@ def test_a_worker_s_step_is_its_distance_unless_its_networks_are_unrelated():
     site = Site()
     assert step_of({"G": site.at(3)}, {"G": site.own}) == pytest.approx(3, rel=1e-4)
     assert step_of({"G": -site.own}, {"G": site.own}) == math.inf
+
+
+def usual_distance(site):
+    """Returns the distance that the guard finds usual, without making it meet anyone."""
+    return 1e4 / site.guard.admit("probe", {"G": site.at(1e4)}, apart=0.0).excess
+
+
+@pytest.mark.parametrize(
+    ("step", "shortfall", "usual"),
+    [(3, 1, 6), (3, 0.5, 6), (1, 16, 16), (0.1, 1, 1.7), (0.9, 1, 1.8), (0, 1, 2)],
+    ids=["longer", "long round", "short round", "fading", "shorter", "none"],
+)
+def test_the_usual_distance_is_twice_a_whole_round_s_step_without_merges(step, shortfall, usual):
+    site = Site()
+    site.own += 5 * direction(site.rng)
+    site.guard.merged()
+    site.own += step * direction(site.rng)
+    site.guard.trained(shortfall)
+    assert usual_distance(site) == pytest.approx(usual, rel=1e-3)
+
+
+def test_a_hundredth_of_the_norm_is_always_usual():
+    assert usual_distance(Site(step=0.01)) == pytest.approx(1, rel=1e-3)
+
+
+def test_a_partner_s_distance_counts_without_its_lag_and_only_for_the_others():
+    site = Site()
+    assert site.meet("B", site.at(24), apart=15.0) == pytest.approx((1, 12), rel=1e-3)
+    assert site.guard.admit("B", {"G": site.at(9)}, apart=0.0) == pytest.approx((0, 4.5), rel=1e-3)
+    assert usual_distance(site) == pytest.approx(3, rel=1e-3)
+
+
+@pytest.mark.parametrize(("distance", "passes"), [(63, True), (65, False)])
+@pytest.mark.parametrize("turn", [1, 3])
+def test_sixteen_missed_turns_allow_eight_times_the_distance_and_then_less(distance, passes, turn):
+    site = Site()
+    site.meet("B", site.at(2), after=turn, turn=turn)
+    assert bool(site.meet("B", site.at(distance), after=16 * turn, turn=turn).factor) == passes
+    assert site.guard.admit("B", {"G": site.at(distance)}, apart=0.0).factor == passes
+    assert bool(site.meet("B", site.at(distance - 7), turn=turn).factor) == passes
+
+
+def test_only_the_latest_partners_are_remembered():
+    site = Site()
+    for peer in range(40 + 16):
+        assert usual_distance(site) == pytest.approx(2, rel=1e-3)
+        site.meet(str(peer), site.at(1 if peer < 40 else 3))
+    assert usual_distance(site) == pytest.approx(3, rel=1e-3)
+
+
+@pytest.mark.parametrize("factor", [0, 0.3, 1])
+def test_a_verdict_scales_the_share_of_an_arrival(factor):
+    weight = Verdict(factor).weight(6.0, own=2.0)
+    assert weight / (2 + weight) == pytest.approx(factor * 6 / 8)
+
+
+@pytest.mark.parametrize(("cosine", "are_related"), [(0.04, False), (0.06, True)])
+def test_one_unrelated_network_of_two_is_enough(cosine, are_related):
+    ours = dict.fromkeys("GD", torch.tensor([3.0, 0.0]))
+    theirs = ours | {"D": 7 * torch.tensor([cosine, math.sqrt(1 - cosine**2)])}
+    assert math.isfinite(step_of(theirs, ours)) == are_related

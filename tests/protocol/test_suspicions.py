@@ -49,3 +49,25 @@ def test_steps_are_compared_with_the_others_and_no_one_is_left_out(step, is_name
 def test_a_single_member_has_nothing_to_be_compared_with():
     steps = Steps()
     assert not any(steps.note({"A": (1e6, 1)}, round_) for round_ in range(5))
+
+
+def test_one_strike_makes_a_suspect_until_the_next_good_arrival_even_after_a_restart():
+    before, after = Suspicions(leaves_out=True), Suspicions(leaves_out=True)
+    news = [before.note(peer, 7, "norm") for peer in "BCCC"]
+    assert (news[-1].peer, news[-1].reason) == ("C", "norm")
+    after.recall(before.strikes, before.named)
+    assert (after.suspects, after.named) == ({"B", "C"}, ["C"])
+    after.note("B", 8, None)
+    assert (after.suspects, after.strikes["B"]) == ({"C"}, 0.875)
+
+
+@pytest.mark.parametrize(
+    ("step", "is_named"), [((2.4, 1), False), ((2.5, 1), True), ((4.9, 2), False)]
+)
+def test_steps_that_come_one_by_one_are_compared_with_the_latest_finite_ones(step, is_named):
+    steps = Steps(is_defended=True)
+    for usual in (9.0, 0.5, 0.0, math.inf):
+        steps.note({"A": (usual, 1)}, 0)
+    news = [one for round_ in range(3) for one in steps.note({"C": step}, round_)]
+    said = [(one.round, one.reason, one.is_left_out) for one in news]
+    assert said == [(2, "distance", True)] * is_named

@@ -2,9 +2,11 @@
 
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from msgspec.structs import replace
 
 from p2pgan.record._closing import outcome_lines
 from p2pgan.record._outcome import Facts, assess
@@ -12,6 +14,7 @@ from p2pgan.record._problems import KINDS, is_lasting, status_of, warnings_of
 from p2pgan.record.schema import (
     Averaged,
     Confirmed,
+    FaultInjected,
     NodeStarted,
     NodeStopped,
     PeerJoined,
@@ -293,3 +296,129 @@ def test_a_node_is_not_absent_if_its_networks_have_come_by_another_way(middle, m
         ):
             facts.tell(node, body)
     assert assess(facts).missing == missing
+
+
+def facts_of(stories, neighbors=None, **settings):
+    """The facts of a log in which every record is written at second 50."""
+    facts = Facts(settings, stories.keys() - {"coordinator"}, neighbors)
+    for node, story in stories.items():
+        for body in story:
+            facts.add(SimpleNamespace(node=node, body=body, time_s=50.0))
+    return facts
+
+
+def named_in(outcome):
+    return {problem.code: "".join(problem.nodes) for problem in outcome.problems}
+
+
+@pytest.mark.parametrize(
+    ("duration_s", "state"),
+    [(0, "interrupted"), (1, "finished"), (50, "finished"), (51, "interrupted")],
+)
+def test_a_simulation_may_stop_its_nodes_at_its_planned_end(duration_s, state):
+    facts = facts_of({"a": [START, stop("stopped")]}, virtual={"duration_s": duration_s})
+    assert assess(facts).state == state
+
+
+@pytest.mark.parametrize(("fault", "status", "nodes"), [("attack", 0, "a"), ("freeze", 1, "ab")])
+def test_a_simulated_attacker_has_no_say(fault, status, nodes):
+    odd = [START, FaultInjected(fault=fault), stop("diverged")]
+    outcome = assess(facts_of({"a": [START, stop()], "b": odd}))
+    assert (outcome.status, [*outcome.sites, *outcome.missing]) == (status, [*nodes])
+
+
+@pytest.mark.parametrize(("used_s", "state"), [(119.0, "interrupted"), (120.0, "finished")])
+def test_a_timed_run_counts_its_seconds(used_s, state):
+    last = RoundFinished(round=1, iterations=90, used_s=used_s)
+    stories = {"a": [START, last, stop(), START, stop("terminated")]}
+    outcome = assess(facts_of(stories, minutes=2, iterations=5))
+    assert (outcome.state, outcome.trained_s, outcome.asked_s) == (state, used_s, 120)
+    assert outcome.iterations_asked is None
+    stories["a"].insert(-1, outcome)
+    assert assess(facts_of(stories, minutes=1)) == outcome, "the log outweighs `run.toml`"
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_a_run_without_records_has_done_nothing(is_interrupted):
+    facts = Facts({"minutes": 1})
+    facts.is_interrupted = is_interrupted
+    outcome = assess(facts)
+    assert (outcome.iterations, outcome.trained_s, outcome.fingerprint) == (0, 0, None)
+    ending = (130, []) if is_interrupted else (1, ["unfinished", "untrained"])
+    assert (outcome.status, [*named_in(outcome)]) == ending
+
+
+@pytest.mark.parametrize(("voted", "holders"), [("11", ["2", "9", "10"]), ("22", ["9"])])
+def test_votes_confirm_only_the_generator_that_was_saved(voted, holders):
+    votes = replace(confirmed("10", "2", "9"), fingerprint=voted)
+    facts = facts_of({"9": [START, votes, stop()]})
+    facts.fingerprints["9"] = "11"
+    outcome = assess(facts)
+    assert outcome.confirmed == outcome.sites == holders
+    assert assess(facts_of({"9": [START, votes, outcome, stop()]})) == outcome
+
+
+@pytest.mark.parametrize(
+    ("report", "others", "named"),
+    [
+        ("died", {}, {"died": "c"}),
+        ("absent", {}, {"absent": "c"}),
+        ("died", {"c": [START, stop()]}, {}),
+        ("left_out", {"c": [START, stop()]}, {"left_out": "c"}),
+        ("absent", {"b": [START, *rounds(1, 1, "c"), stop()]}, {}),
+        ("left_early", {"c": [START]}, {"died": "c"}),
+    ],
+)
+def test_a_report_on_a_missing_node_holds_unless_a_log_knows_better(report, others, named):
+    votes = replace(confirmed(*"ab"), missing={"c": report})
+    assert named_in(assess(facts_of({"a": [START, votes, stop()], **others}))) == named
+
+
+def test_a_node_that_has_finished_is_not_dead_because_its_link_is():
+    stories = {"a": [*WHOLE, LOST, stop()], "c": [START, stop()]}
+    assert named_in(assess(facts_of(stories, {"a": "bc"}))) == {}
+
+
+@pytest.mark.parametrize(
+    ("settings", "status"),
+    [({}, 3), ({"membership": {"views": "partial"}}, 0), ({"dataset": "mnist"}, 0)],
+)
+def test_a_neighbor_is_needed_if_it_has_own_images_and_was_expected(settings, status):
+    story = [START, PeerJoined(peer="b"), *rounds(1, 30, "b"), stop()]
+    outcome = assess(facts_of({"a": story}, {"a": "bc"}, **{"dataset": "sites:x"} | settings))
+    assert (outcome.status, outcome.sites) == (status, ["a", "b"])
+
+
+@pytest.mark.parametrize(
+    ("ending", "named"),
+    [
+        ([mean(a=0.5, b=0.33, c=0.17)], {}),
+        ([mean(a=0.5, b=0.34, c=0.16)], {"small_share": "c"}),
+        ([mean(a=0.5, b=0.5)], {"small_share": "c"}),
+        ([mean(a=1.0)], {}),
+        ([mean(a=0.5, b=0.5), confirmed(*"abc", is_fetched=True)], {}),
+        ([replace(mean(a=0.5, b=0.5), left_out=["b", "c"])], {"left_out": "c"}),
+        (
+            [out_of_line("b"), replace(confirmed(*"abc"), missing={"a": "left_out"})],
+            {"left_out": "a"},
+        ),
+        ([out_of_line("c", is_left_out=False)], {"out_of_line": "c"}),
+        ([replace(confirmed(*"ab"), members=4)], {"apart": "a"}),
+    ],
+)
+def test_the_last_step_names_the_nodes_that_count_too_little_or_too_much(ending, named):
+    assert named_in(outcome_of([*WHOLE, *ending, stop()])) == named
+
+
+@pytest.mark.parametrize("others", [{}, {"coordinator": [START, stop()]}])
+def test_a_worker_s_doubt_stands_only_without_the_coordinator_s_log(others):
+    worker = [START, stop("finished", Problem(code="unconfirmed", nodes=["a"]))]
+    assert bool(assess(facts_of({"a": worker, **others})).problems) == (not others)
+
+
+def test_a_study_has_own_images_and_misses_no_neighbor():
+    facts = facts_of({"a": ALONE}, {"a": "bc"})
+    facts.is_study, facts.problems = True, [Problem(code="lacks_site", nodes=["b"])]
+    assert (assess(facts).status, named_in(assess(facts))) == (0, {"lacks_site": "b"})
+    facts.problems.append(Problem(code="collapsed"))
+    assert assess(facts).status == 1

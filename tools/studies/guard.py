@@ -224,7 +224,8 @@ def sites(options: argparse.Namespace) -> None:
 
         with tempfile.TemporaryDirectory() as folder:
             gossip.write_sites(training, shards, Path(folder), has_labels=True)
-            run = {"dataset": f"sites:{folder}", **given}
+            # With ten classes, many would have too few images at a site.
+            run = {"dataset": f"sites:{folder}", "site.min_patients": 4, **given}
             score = row(name, run | {"score.samples": 32}, options.seeds, sound, distance)
         if name == "sound":
             sound = score

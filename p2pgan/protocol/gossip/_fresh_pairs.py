@@ -299,14 +299,18 @@ class FreshPairs(Strategy):
             return late < _LATE_MAX
         if not self._is_slow(partner):
             return late <= _LATE_MAX
-        if min(partner.transfers_s) > self._pace.left_s:  # it would only delay the last step
+        if self._outlasts_run(partner):
             return False
         owed = [
             other
             for other, one in self._partners.items()
-            if other[1] == key[1] and one.owed_until > self.round
+            if other[1] == key[1] and one.owed_until > self.round and not self._outlasts_run(one)
         ]
         return not late and (key in owed or not owed)
+
+    def _outlasts_run(self, partner: _Partner) -> bool:
+        """Returns whether another transfer with a partner would only delay the last step."""
+        return min(partner.transfers_s, default=0.0) > self._pace.left_s
 
     def _pass(self, key: _Key) -> None:
         """Tells a neighbor that the node meets no one before the end of its next round."""

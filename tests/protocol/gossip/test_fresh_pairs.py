@@ -7,7 +7,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.gossip._progress import ROUND
-from p2pgan.protocol.messages import Offer
+from p2pgan.protocol.messages import Offer, Speed
 from tests.protocol.cores import Node, arrival_from
 
 
@@ -251,3 +251,165 @@ def test_a_slow_link_is_not_awaited_and_carries_changes_on_request():
     assert not node.pairs.is_waiting
     assert node.said("B")[-1].is_slow
     assert node.pairs.slowest_transfer_s == node.pace.transfer_s == 3.0
+
+
+def with_links(transfers_s, **choices):
+    """Returns a node that has met each neighbor once, in a transfer of so many seconds."""
+    node = Paired(**choices)
+    for round_, (node.partner, seconds) in enumerate(zip("BCD", transfers_s, strict=True), 1):
+        node.meet(round_)
+        node.wait(seconds)
+        node.receive(round_)
+        node.pairs.take(round_)
+    return node
+
+
+def begins_transfer(node, partner, round_):
+    node.partner = partner
+    sent = node.meet(round_)
+    node.wait(0.5)
+    node.pairs.take(round_)
+    return bool(sent)
+
+
+@pytest.mark.parametrize(
+    ("transfers_s", "choices", "begun"),
+    [
+        ((0.25, 0.25, 0.25), {}, "BCD"),
+        ((3, 3, 0.25), {}, "BD"),
+        ((4, 3, 3), {"limit_s": 3.0}, "C"),
+    ],
+    ids=["fast", "one slow transfer at a time", "none that outlasts the run"],
+)
+def test_slow_links_limit_the_open_transfers(transfers_s, choices, begun):
+    node = with_links(transfers_s, **choices)
+    sent = [peer for round_, peer in enumerate("BCD", 4) if begins_transfer(node, peer, round_)]
+    assert sent == [*begun]
+
+
+@pytest.mark.parametrize(
+    ("partner", "round_", "begins"), [("C", 6, True), ("D", 10, False), ("D", 11, True)]
+)
+def test_a_neighbor_that_found_the_node_busy_has_the_next_turn_for_two_cycles(
+    partner, round_, begins
+):
+    node = with_links((3, 3, 3))
+    assert [begins_transfer(node, "B", 4), begins_transfer(node, "C", 5)] == [True, False]
+    node.partner = "B"
+    node.receive(4)
+    node.pairs.take_late()
+    assert begins_transfer(node, partner, round_) == begins
+
+
+def test_a_waiting_node_wakes_every_second_and_at_the_end_of_its_wait():
+    node = Paired()
+    node.core.now = 10.0
+    node.seek(1)
+    assert node.timer("meeting") == 11.0
+    node.wait(1.0)
+    assert node.timer("meeting") == 12.0
+    node.offer(1)
+    assert node.timer("meeting") == 11.5
+    node.pairs.take(1)
+    assert do.CancelTimer(name="meeting") in node.told(do.CancelTimer)
+
+
+def timed(iteration_s=0.2):
+    node = Paired(limit_s=600.0)
+    node.pace.begin(0.0)
+    node.pace.trained(10, 10 * iteration_s)
+    return node
+
+
+@pytest.mark.parametrize(
+    ("iteration_s", "round_", "patience_s"), [(0.125, 1, 1.875), (0.125, 2, 3.75), (0.01, 1, 0.75)]
+)
+def test_a_timed_node_waits_for_a_round_and_a_half_or_twice_that_if_it_is_early(
+    iteration_s, round_, patience_s
+):
+    node = timed(iteration_s)
+    node.seek(1)
+    node.offer(round_, "training")
+    node.wait(patience_s - 0.125)
+    assert node.pairs.is_waiting
+    node.wait(0.125)
+    assert not node.pairs.is_waiting
+
+
+@pytest.mark.parametrize(("iteration_s", "is_awaited"), [(4.3, True), (4.5, False)])
+def test_a_partner_whose_iteration_outlasts_two_rounds_is_not_awaited(iteration_s, is_awaited):
+    node = timed()
+    for round_ in range(1, 5):
+        node.seek(round_)
+        node.offer(round_, "training", iteration_s=iteration_s)
+        assert (node.pairs.is_waiting, node.pairs.round) == (is_awaited, round_)
+        node.pairs.hurry()
+        assert node.offers()[-1] == ("training", round_ + 1)
+    node.pairs.trained(20)
+    assert node.pairs.progress == [ROUND / 2 if is_awaited else ROUND], "it has missed no meeting"
+
+
+def test_offers_pass_on_the_node_s_speed_and_the_fastest_that_it_knows():
+    node, fastest = timed(), Speed("E", 1, 0.01, 12)
+    node.offer(1, iteration_s=0.1, length=15)
+    assert node.said("B")[-1].fastest == Speed("B", 1, 0.1, 15)
+    node.offer(1, fastest=fastest)
+    told = node.said("B")[-1]
+    assert (told.iteration_s, told.length, told.fastest, told.is_slow) == (0.2, 10, fastest, False)
+
+
+@pytest.mark.parametrize(
+    ("theirs", "state", "joined"), [(7, "ready", 7), (7, "training", 3), (2, "ready", 3)]
+)
+def test_a_timed_node_that_is_out_of_step_joins_a_neighbor_that_waits(theirs, state, joined):
+    node = timed()
+    node.offer(theirs, state)
+    node.seek(3)
+    assert (node.pairs.round, bool(node.sent())) == (joined, joined == theirs)
+
+
+def test_a_node_skips_ahead_four_times_at_most_before_it_trains_again():
+    node = Paired()
+    node.seek(1)
+    for round_ in range(2, 7):
+        node.offer(round_, "training")
+    assert (node.pairs.round, node.pairs.is_waiting) == (5, False)
+
+
+def test_a_partner_that_waits_in_an_earlier_round_is_told_the_node_s_round():
+    node = Paired()
+    node.seek(3)
+    node.offer(2)
+    assert (node.offers(), node.sent()) == ([("ready", 3)] * 2, [])
+
+
+def test_no_neighbor_is_left_waiting_in_vain():
+    node = Paired()
+    node.offer(1)
+    node.partner = "C"
+    node.offer(2)
+    node.partner = "D"
+    node.seek(1)
+    assert [(one.state, one.round) for one in node.said("B")] == [("training", 1), ("training", 2)]
+    node.pairs.finish()
+    assert [(one.peer, one.message.state) for one in node.told(do.Send)] == [("C", "away")]
+
+
+@pytest.mark.parametrize(("lead", "is_kept"), [(1, True), (2, False)])
+def test_a_node_that_has_caught_up_gives_up_its_older_transfers(lead, is_kept):
+    node = Paired()
+    assert begins_transfer(node, "C", 1)
+    node.partner = "B"
+    node.meet(2)
+    node.receive(2, number=lead * ROUND)
+    node.pairs.take(2)
+    assert node.pairs.unwanted(arrival_from("C")) == ("" if is_kept else "late")
+
+
+def test_networks_that_are_not_merged_are_logged_with_the_reason():
+    node = Paired()
+    node.meet(1)
+    node.receive(1)
+    assert node.pairs.held_bytes() == 12
+    node.pairs.finish()
+    assert [one["reason"] for one in node.logged("vector_dropped")] == ["finished"]

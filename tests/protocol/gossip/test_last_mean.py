@@ -14,10 +14,23 @@ WAIT_S = 20.0
 class Summing(Node):
     """A node that has finished training."""
 
-    def __init__(self, peers="BC", progress=ROUND, *, wait_s=WAIT_S, trained_s=0.0, transfer_s=0.0):
+    def __init__(
+        self,
+        peers="BC",
+        progress=ROUND,
+        *,
+        wait_s=WAIT_S,
+        trained_s=0.0,
+        transfer_s=0.0,
+        members="",
+    ):
         super().__init__(peers)
         step = LastStepSettings(
-            name="average", groups=self.settings.groups, around={}, rounds=1, wait_s=wait_s
+            name="average",
+            groups=self.settings.groups,
+            around=dict.fromkeys(members, frozenset()),
+            rounds=1,
+            wait_s=wait_s,
         )
         self.mean = LastMean(self.core, step, self.neighborhood, self.exchanges)
         self.mean.begin(progress, trained_s, transfer_s)

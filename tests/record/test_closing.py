@@ -1,0 +1,72 @@
+"""The lines with which every command tells an outcome."""
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from p2pgan.record._closing import next_command, outcome_lines, with_names
+from p2pgan.record._problems import KINDS, warnings_of, worded
+from p2pgan.record.schema import Problem, RunOutcome
+
+OUTCOME = RunOutcome(
+    state="finished",
+    status=0,
+    fingerprint="ab12",
+    confirmed=["0"],
+    sites=["0", "2"],
+    missing=["1"],
+    iterations=1200,
+    problems=[Problem(code="disagrees", nodes=["1"], text="class `0` of `1` differs")],
+)
+
+
+@pytest.mark.parametrize(
+    ("length", "work"),
+    [
+        ({}, "1,200 iterations"),
+        ({"iterations_asked": 1500}, "1,200 of 1,500 iterations"),
+        ({"asked_s": 30.0, "trained_s": 20.0}, "1,200 iterations in 20.0 s of 30.0 s"),
+        ({"asked_s": 30.0, "trained_s": 31.0}, "1,200 iterations in 30.0 s of 30.0 s"),
+    ],
+)
+def test_they_set_the_training_against_what_was_asked_for(length, work):
+    assert outcome_lines(replace(OUTCOME, confirmed=[], **length)) == [
+        f"outcome: finished, after {work} at 3 sites, without `1`",
+        "fingerprint: ab12",
+    ]
+
+
+def test_sites_get_their_names_and_classes_keep_theirs():
+    named = with_names(OUTCOME, {"0": "north", "1": "south"})
+    assert (named.confirmed, named.sites, named.missing) == (["north"], ["north", "2"], ["south"])
+    (problem,) = named.problems
+    assert (problem.nodes, problem.text) == (["south"], "class `0` of `south` differs")
+    assert with_names(OUTCOME, {}) == OUTCOME
+
+
+@pytest.mark.parametrize(
+    ("changes", "model", "start"),
+    [
+        ({}, "mlp-digits", "sample 'my run' --count"),
+        ({}, "nets.py:pair", "sample 'my run' --model"),
+        ({}, "", "logs summary 'my run'"),
+        ({"state": "incomplete"}, "mlp-digits", "logs summary"),
+        ({"fingerprint": None}, "mlp-digits", "logs summary"),
+    ],
+)
+def test_only_a_finished_generator_is_offered_for_sampling(changes, model, start):
+    command = next_command(replace(OUTCOME, **changes), Path("my run"), model)
+    assert command.startswith(f"p2pgan {start}")
+
+
+def test_each_problem_is_told_once_with_its_nodes_and_remedy_and_the_worst_first():
+    reports = [
+        Problem(code="of a newer version", text="first"),
+        Problem(code="of a newer version", text="second", remedy="wait"),
+        *(Problem(code="counts_little", nodes=["3"], text=text) for text in ("a half", "a third")),
+        *(Problem(code="failed", nodes=[node]) for node in ("10", "9", "10")),
+    ]
+    assert worded(reports)[0].nodes == ["9", "10"]
+    failed = f"`9` and `10` stopped with an error; {KINDS['failed'].remedy}"
+    assert warnings_of(reports) == [failed, "a half", "first", "second; wait"]
