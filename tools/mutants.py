@@ -80,7 +80,7 @@ PARTS: Final = {
     ),
     "checkpoints": (
         "gan/checkpoint.py protocol/checkpoints.py",
-        "gan/test_checkpoint.py protocol/test_checkpoints.py",
+        "gan/test_checkpoint.py protocol/test_checkpoints.py daemon/test_local.py",
     ),
     "step": (
         "gan/sites/_joint/step.py gan/sites/_joint/momentum.py gan/sites/_joint/rates.py",
@@ -123,6 +123,7 @@ def copy_for(part: str) -> None:
         "also_copy": [*_BESIDE],
         "pytest_add_cli_args": ["--quick"],
         "pytest_add_cli_args_test_selection": [f"tests/{one}" for one in PARTS[part][1].split()],
+        "pytest_add_cli_args_clean_run": ["--collect-only"],  # they have just passed while timed
         "timeout_constant": 20.0,
         "timeout_multiplier": 4.0,
         "track_dependencies": False,

@@ -203,3 +203,25 @@ def test_replaced_weights_do_not_count_as_training_for_the_radius():
     own_P += 1
     mixes(own_P, [Incoming(torch.zeros(1))])
     assert (mixes.radius, own_P.item()) == (2.0, pytest.approx(101 - 2 / 2))
+
+
+@pytest.mark.parametrize("rule", ["mean", "clipped-gossip:100", "median"])
+@pytest.mark.parametrize("gate", [0.0, 2.0])
+@pytest.mark.parametrize(("own", "total"), [((), 6), ((5.0,), 10)])
+def test_every_mixer_weighs_arrivals_against_an_own_weight_of_one_by_default(
+    rule, gate, own, total
+):
+    start_P, *came = vectors(0, 3)
+    mixes = mixer(RobustConfig(generator=rule, score_gate=gate), "G", start_P, lambda _: 1.0)
+    incoming = [Incoming(came[0], 2.0), Incoming(came[1], 3.0)]
+    assert mixes(trained(start_P, 1.0), incoming, *own) == pytest.approx([2 / total, 3 / total])
+
+
+def test_a_restarted_node_that_trains_no_more_clips_a_late_arrival_s_change_as_before():
+    start_P, base_P = vectors(0, 2)
+    own_P, before, after = trained(start_P, 0.5), ClippedGossip(start_P), ClippedGossip(start_P)
+    before(own_P, [])
+    after.recall(before.memory())
+    late = Incoming(trained(base_P, 4.0), 1.0, base_P)
+    assert after(own_P, [late]) == pytest.approx([1 / 8], rel=1e-4)
+    assert torch.allclose(own_P, trained(start_P, 1.0), atol=1e-5)

@@ -207,3 +207,5 @@ def test_a_worker_that_loses_its_coordinator_after_the_time_limit_has_finished(s
     star.settle()
     close = star.members["w0"].close
     assert (close.reason, close.failure) == ("finished", "")
+    (problem,) = star.members["w0"].kinds("node_stopped")[0]["problems"]
+    assert (problem.code, problem.nodes) == ("unconfirmed", ["w0"])

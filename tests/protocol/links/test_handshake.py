@@ -177,3 +177,27 @@ def test_a_new_run_and_a_finished_one_refuse_each_other(ours, theirs):
     message = hello(settings=SETTINGS, **({"stage": theirs} if theirs else {}))
     is_refused = {ours, theirs} in ({"new", "trained"}, {"new", "done"})
     assert (other_run(message, us, ours, is_newcomer=False) is not None) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("theirs", "code", "named", "blames_the_seed"),
+    [
+        ({"protocol": 99}, "protocol", ["99"], False),
+        ({"run": "other"}, "run", [], True),
+        ({"run": "other", "settings": (("seed", "1"),)}, "run", ["`--run`", "other"], False),
+        ({"images": "9 x 9"}, "images", ["image shape", "8 x 8", "9 x 9"], True),
+        ({"classes": "abc"}, "classes", ["names of the classes"], False),
+        ({"scorer": "dinov2"}, "scorer", ["`score.scorer`", "random", "dinov2"], False),
+        ({"architecture": "same+views"}, "architecture", ["table", "partial"], False),
+        ({"architecture": "other"}, "architecture", ["`A`", "`B`"], True),
+        ({"outline": b"12"}, "architecture", ["built-in"], False),
+        ({"node": "A", "boot": "our boot"}, "own_address", [], False),
+        ({"node": "A"}, "identity_taken", ["`A`"], False),
+        ({}, "not_neighbor", ["`B`"], False),
+    ],
+)
+def test_a_refusal_names_only_what_can_have_caused_it(theirs, code, named, blames_the_seed):
+    us = replace(US, images="8 x 8", scorer="random", settings=(("seed", "1"),))
+    refusal = check_hello(hello(**{"settings": (("seed", "2"),)} | theirs), us, None)
+    assert (refusal.code, "seed" in refusal.text) == (code, blames_the_seed)
+    assert all(word in refusal.text for word in named), refusal.text
