@@ -72,15 +72,15 @@ PARTS: Final = {
     ),
     "coordinators": (
         "protocol/coordinator/coordinator.py protocol/coordinator/??_gan.py mixing/??_gan.py",
-        "protocol/coordinator mixing/test_fl_gan.py mixing/test_md_gan.py",
+        "protocol/coordinator mixing/test_fl_gan.py mixing/test_md_gan.py sim/test_slow_workers.py",
     ),
     "patients": (
         "run/_min_patients.py data/_small_classes.py",
-        "run/test_min_patients.py data/test_small_classes.py",
+        "run/test_min_patients.py run/test_mask_settings.py data/test_small_classes.py",
     ),
     "checkpoints": (
         "gan/checkpoint.py protocol/checkpoints.py",
-        "gan/test_checkpoint.py protocol/test_checkpoints.py daemon/test_local.py",
+        "gan/test_checkpoint.py protocol/test_checkpoints.py",
     ),
     "step": (
         "gan/sites/_joint/step.py gan/sites/_joint/momentum.py gan/sites/_joint/rates.py",

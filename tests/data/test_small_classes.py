@@ -47,3 +47,20 @@ def test_a_patient_counts_once_in_each_class_of_a_shard():
 def test_the_small_classes_of_six_sites_are_named_and_further_sites_are_counted():
     text = classes_text({"none": [], **{site: ["x"] for site in "abcdefgh"}})
     assert text.split("; ") == [*(f"`x` at `{site}`" for site in "abcdef"), "some at 2 more sites"]
+
+
+def test_a_small_table_has_a_cell_for_each_site_and_group():
+    labels = Census({"a": {"mask": 12}, "b": {}}, 10, True, True, "patient")
+    classes = {"a": {"c10": 1200, "c9": 3}, "b": {"c10": 4}}
+    assert Census(classes, 10, True, True, "patient", labels).table() == [
+        "patients  a              b         the generator",
+        "c9        3 left out     -         lacks it",
+        "c10       1,200 trained  4 pooled  learns it",
+        "mask      12 trained     -         learns it",
+    ]
+
+
+def test_a_wide_table_shows_the_sites_with_small_classes():
+    sites = {site: {"x": 1 if site == "j" else 10} for site in "abcdefghij"}
+    head, _, hint = Census(sites, 10, True, True, "patient").table()
+    assert (head.split()[1:-2], "--json" in hint) == ([*"abcdefgj"], True)

@@ -336,3 +336,12 @@ def test_the_first_layer_in_which_a_users_model_differs_is_named(path, layers, s
     with pytest.raises(CheckpointError, match=f"`{saved}` where the code has `{named}`") as caught:
         load(path, own_model("own", *layers))
     assert caught.value.at == "nets.py"
+
+
+@pytest.mark.parametrize(("step", "local"), [("own", b"state"), ("", b"")])
+def test_a_task_s_local_state_comes_back_and_an_outcome_stays_in_the_header(path, step, local):
+    task = own_model("task", "Linear")
+    task.step = step
+    save(path, dataclasses.replace(some_checkpoint(), local=b"state", outcome={"status": 3}), task)
+    loaded = load(path, task)
+    assert (loaded.local, loaded.outcome, about_of(path).outcome) == (local, None, {"status": 3})

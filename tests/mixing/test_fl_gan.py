@@ -10,7 +10,18 @@ from hypothesis import strategies as st
 from torch import Tensor
 
 from p2pgan.mixing.averaging import mix, mixing_rows
-from p2pgan.mixing.fl_gan import Server, asked, count, mean, mean_rows, select, shares
+from p2pgan.mixing.fl_gan import (
+    Server,
+    asked,
+    count,
+    fair,
+    mean,
+    mean_rows,
+    robust_mean,
+    select,
+    shares,
+    stretch,
+)
 from p2pgan.mixing.peer_selection import everyone
 from p2pgan.seeds import EVERYONE, stream
 
@@ -185,3 +196,37 @@ def test_the_step_size_scales_the_step_of_what_is_trained(momentum, deltas):
         v = momentum * v + change
         x, buffer = x + 0.25 * v, buffer + change
         assert server.model_P.tolist() == pytest.approx([x, buffer])
+
+
+@pytest.mark.parametrize(
+    ("losses", "q", "expected"),
+    [
+        ([1, 3], 0, [0.75, 0.25]),
+        ([1, 3], 1, [0.5, 0.5]),
+        ([0.1, 0.3], 2, [0.25, 0.75]),
+        ([np.nan, -1], 1, [0.75, 0.25]),
+        ([1, np.inf], 20, [0, 1]),
+    ],
+)
+def test_fair_weights_grow_with_a_power_of_the_loss(losses, q, expected):
+    assert fair([3, 1], losses, q).tolist() == pytest.approx(expected)
+
+
+@pytest.mark.parametrize(("own", "expected"), [([8.0, 0.0], [5, 3]), ([8.0, np.nan], [4, 4])])
+def test_a_worker_keeps_a_part_of_its_own_networks_if_they_are_finite(own, expected):
+    model_E = torch.full((2,), 4.0)
+    stretch(model_E, torch.tensor(own), kept=0.25)
+    assert model_E.tolist() == expected
+
+
+@pytest.mark.parametrize("are_changes", [False, True])
+def test_a_robust_rule_sees_a_network_and_each_of_its_moments_apart(are_changes, monkeypatch):
+    def rule_applied(rule, rows, weights, centre):
+        return rule(weights.float() @ rows) + (0 if centre is None else centre)
+
+    monkeypatch.setattr("p2pgan.mixing.fl_gan.aggregate", rule_applied)
+    begun_E, first, second = vectors(3)
+    begun = None if are_changes else begun_E
+    found = robust_mean(lambda x: x / x.norm(), [first, second], np.array([0.0, 1.0]), begun, 3)
+    expected = torch.cat([part / part.norm() for part in second.split(3)])
+    assert torch.allclose(found, expected if are_changes else expected + begun_E)

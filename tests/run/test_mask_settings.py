@@ -166,6 +166,7 @@ def test_the_findings_stay_bounded_and_have_no_field_without_masks():
 
 @pytest.mark.usefixtures("no_forecasts")
 @pytest.mark.parametrize("named", [[], ["model=joint-16"], ["model=joint-16-masks3"]])
+@pytest.mark.slow
 def test_daemons_agree_on_the_labels_whether_they_meet_come_late_or_join(monkeypatch, named):
     words, charters, starts = {}, [], []
 

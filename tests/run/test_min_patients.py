@@ -403,3 +403,57 @@ def test_images_keep_their_labels_and_patients_when_unlisted_classes_are_dropped
 def test_a_site_trains_on_a_small_class_only_if_it_pools(small, names):
     config = with_settings(configured("joint-24", 3), {"site.small_groups": small, "data": "scans"})
     assert trained_classes(config, labeled([0, 0, 0, 1, 1]), "vwxyz") == names
+
+
+def of_sites(counts, **settings):
+    """Returns what a run says of sites with so many images in each class, at a limit of four."""
+    labels = [np.repeat(range(len(own)), own) for own in counts]
+    places = np.split(np.arange(sum(map(sum, counts))), np.cumsum([*map(sum, counts)])[:-1])
+    config, said = with_settings(configured("joint-24", 4), settings), []
+    shards = dict(zip("ab", places, strict=True))
+    protected(config, labeled(np.concatenate(labels)), shards, (), said.append)
+    return "\n".join(said)
+
+
+POOLS = {"site.small_groups": "pool"}
+
+
+@pytest.mark.parametrize(
+    ("others", "settings", "said"),
+    [
+        (0, {}, {"lacking"}),
+        (1, {}, {"lacking", "advice"}),
+        (4, {}, {"advice"}),
+        (0, {"dataset": "own"}, {"advice"}),
+        (1, POOLS, {"lacking"}),
+        (2, POOLS, {"pooled"}),
+    ],
+)
+def test_a_warning_says_what_is_lost_and_advises_pooling_where_it_can_help(others, settings, said):
+    text = of_sites([(4, 2), (4, others)], **settings)
+    words = {"lacking": "will lack `1`", "advice": "small_groups=pool", "pooled": "once all sites"}
+    assert {name for name in words if words[name] in text} == said
+    assert text.startswith("training images")
+    assert all(part in text for part in ("fewer than 4 training images", "`1` at `a`"))
+
+
+@pytest.mark.parametrize(
+    ("counts", "settings", "kind", "words"),
+    [
+        ([(3,), (1,)], {}, DataError, r"4 training images.*`b` has 1.*=1`.*site\.together.*=pool"),
+        ([(0, 2), (4,)], POOLS, DataError, r"`a` has 2.*=2` if they are not private; or else add"),
+        ([(2, 2), (4, 4)], {}, DataError, r"every class at `a` has fewer than 4"),
+        ([(2, 2), (4, 0)], {}, NoLargeClassError, r"every class at `a`.*conditional=false"),
+    ],
+)
+def test_the_smallest_site_without_images_is_named_with_a_remedy(counts, settings, kind, words):
+    with pytest.raises(DataError, match=words) as caught:
+        of_sites(counts, **settings)
+    assert (caught.type, caught.value.at) == (kind, "site.min_patients")
+
+
+def test_images_keep_their_masks_when_unlisted_classes_are_dropped():
+    data, masks = labeled([1, 0, 1]), np.arange(3, dtype=np.uint8).reshape(3, 1, 1)
+    tests = {"test_images": data.images, "test_labels": np.array([0, 1, 0]), "test_masks": masks}
+    kept = _of_first_classes(replace(data, masks=masks, **tests), 1)
+    assert (kept.masks.ravel().tolist(), kept.test_masks.ravel().tolist()) == ([1], [0, 2])
