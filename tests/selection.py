@@ -43,12 +43,13 @@ def examples(count):
 
 
 def pytest_collection_modifyitems(config, items):
-    if not config.option.quick:
-        return
     functions = defaultdict(list)
     for item in items:
         functions[item.nodeid.partition("[")[0]].append(item)
-    kept = {case for name, cases in functions.items() for case in quick_cases(name, cases)}
+    kept = set()
+    for name, cases in functions.items():
+        is_thinned = config.option.quick or cases[0].get_closest_marker("thinned")
+        kept.update(quick_cases(name, cases) if is_thinned else cases)
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])
     items[:] = [item for item in items if item in kept]
 

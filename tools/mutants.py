@@ -123,7 +123,6 @@ def copy_for(part: str) -> None:
         "also_copy": [*_BESIDE],
         "pytest_add_cli_args": ["--quick"],
         "pytest_add_cli_args_test_selection": [f"tests/{one}" for one in PARTS[part][1].split()],
-        "pytest_add_cli_args_clean_run": ["--collect-only"],  # they have just passed while timed
         "timeout_constant": 20.0,
         "timeout_multiplier": 4.0,
         "track_dependencies": False,
@@ -180,7 +179,7 @@ def run(part: str, mutants: Collection[Mutant], jobs: int) -> None:
 
 
 def report(part: str) -> tuple[int, int]:
-    """Prints the survivors of a part, and returns how many mutants were caught and tried."""
+    """Prints survivors and timeouts, and returns how many mutants were caught and tried."""
     caught = tried = 0
     with contextlib.chdir(folder_of(part)):
         for file in files_of(part):
@@ -188,7 +187,7 @@ def report(part: str) -> tuple[int, int]:
             for name, code in results["exit_code_by_key"].items():
                 status = status_by_exit_code[code]
                 caught, tried = caught + (status in _CAUGHT), tried + 1
-                if status not in _CAUGHT:
+                if status != "killed":
                     print(f"# {name}: {status}\n{get_diff_for_mutant(name, path=file)}\n")
     print(f"{part}: the tests catch {caught} of {tried}", flush=True)
     return caught, tried

@@ -150,13 +150,13 @@ def _parts(comparison: GridResults, costs: str, first: str) -> Iterator[str]:
     yield _reading_words(comparison)
     yield first or overview(comparison)
     yield costs
-    if lacks_tests(comparison):
-        return
     yield f"## All figures at the end{_on_samples(comparison)}"
     yield _full_table(with_pools(comparison))
     if some := [name for name in comparison.axis("algorithm") if name in COORDINATED]:
         note = "messages and bytes per node include the coordinator's, divided among the nodes"
         yield f"{', '.join(some)}: {note}."
+    if lacks_tests(comparison):
+        return
     yield from _last_step(comparison)
     for key in comparison.manifest.vary:
         if len(comparison.values(key)) > 1:
@@ -297,7 +297,8 @@ def _where(combination: Mapping[str, Any]) -> str:
 
 def _full_table(comparison: GridResults) -> str:
     prefix = f"{comparison.judged}."
-    figures = [path for path in comparison.figures if _is_of_end(path, prefix)]
+    scores = () if lacks_tests(comparison) else comparison.figures
+    figures = [path for path in scores if _is_of_end(path, prefix)]
     figures.sort(key=lambda path: not path.startswith((f"{prefix}fid.", COPIES)))
     figures += [path for path in ALWAYS if path in comparison.figures]
     figures = [path for path in figures if is_telling(comparison, path)]
@@ -318,7 +319,7 @@ def _full_table(comparison: GridResults) -> str:
 def _real_images(comparison: GridResults) -> Iterator[str]:
     """Yields the label of the table row that scores real images as a baseline, if runs have one."""
     prefix = _prefix_of_real(comparison)
-    if f"{prefix}fid" in comparison.figures:
+    if f"{prefix}fid" in comparison.figures and not lacks_tests(comparison):
         path = f"{prefix}samples"
         counts = sorted({row.figures[path] or 0 for row in comparison.rows if path in row.figures})
         on = " or ".join(f"{count:,.0f}" for count in counts)

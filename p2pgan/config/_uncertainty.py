@@ -55,3 +55,8 @@ def of_numbers(numbers: Sequence[float]) -> Uncertainty | None:
 def is_lower(fid: float, margin: float, other: float, other_margin: float) -> bool:
     """Returns whether an FID is lower than another beyond chance: their intervals do not meet."""
     return fid + margin < other - other_margin
+
+
+def has_risen(earlier: float, last: float, margin: float) -> bool:
+    """Applies `is_lower` where only the `last` FID's margin is known. Margins grow with the FID."""
+    return is_lower(earlier, margin * earlier / last if last > 0 else margin, last, margin)

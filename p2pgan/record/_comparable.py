@@ -4,7 +4,7 @@ import math
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
-from p2pgan.config._uncertainty import FEW_TESTS, Uncertainty, is_lower
+from p2pgan.config._uncertainty import FEW_TESTS, Uncertainty, has_risen, is_lower
 from p2pgan.record.schema import Agreed, Averaged, Record, RunStarted, Scores
 
 SAME_GENERATOR: Final = "all nodes hold the same generator"
@@ -115,6 +115,16 @@ def mean_margin(scores: Collection[tuple[float | None, float | None]]) -> float 
     return _mean(fid if margin is None else margin for fid, margin in scores)
 
 
+def plus_minus(margin: float | None, name: str, deviation: float) -> float:
+    """Returns what follows `±` after the score `name`, given the `margin` of the run's FID.
+
+    In a run with margins, that sign means nothing else. Others show the `deviation` over the nodes.
+    """
+    if margin is None:
+        return deviation
+    return margin if name == "fid" else 0.0
+
+
 def with_standing(
     best: dict[str, Any] | None, last: Mapping[str, Scores], *, all_sites: bool
 ) -> dict[str, Any] | None:
@@ -129,7 +139,7 @@ def with_standing(
     fid, margin = (own.fid_all, unsure.margin_all) if of_all else (own.fid, unsure.margin)
     if fid is None or margin is None:
         return best | {"is_better": False}
-    return best | {"is_better": is_lower(best["fid"], margin, fid, margin)}
+    return best | {"is_better": has_risen(best["fid"], fid, margin)}
 
 
 def initial_fid(scores: Collection[Scores]) -> float | None:

@@ -7,7 +7,7 @@ from typing import Any, Final, Literal
 import msgspec
 import numpy as np
 
-from p2pgan.config._uncertainty import is_lower
+from p2pgan.config._uncertainty import has_risen, is_lower
 from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.record._skew import class_skew, minds_skew
 from p2pgan.record.schema import Shard
@@ -141,7 +141,7 @@ def trend(
     first, last = fids[0] if initial is None else initial, fids[-1]
     best = min(first, *fids)
     has_lost_half = last > (min(first, fids[0]) + best) / 2  # of the gain since the first score
-    if last > best * (1 + 2 * NOISE) and is_lower(best, margin, last, margin) and has_lost_half:
+    if last > best * (1 + 2 * NOISE) and has_risen(best, last, margin) and has_lost_half:
         return "worse"
     if last > first * (1 - NOISE) or not is_lower(last, margin, first, margin):
         return "plateau" if real_fid and last < NEAR_REAL * real_fid else "flat"

@@ -196,7 +196,6 @@ def _other_algorithms(config: RunConfig, clock: Clock | None, key: str, others: 
 
 
 @cache
-@cache
 def key_of(term: str) -> str:
     """Returns the configuration key that a test refers to: `final` for `final=agree`."""
     return re.split("[!=>]", term)[0]

@@ -196,7 +196,7 @@ def test_too_few_test_images_leave_only_the_costs():
     comparison = results(runs("gossip", [1, 1], more=few), runs("fl-gan", [9, None], more=few))
     assert not contests(comparison)
     assert "FID" not in ranking_text(comparison)
-    assert "All figures" not in to_markdown(comparison)
+    assert "FID" not in to_markdown(comparison).split("All figures")[1]
     assert "fl-gan, 1 diverged" in ranking_text(comparison)
     assert "iterations" in ranking_text(comparison)
 

@@ -26,6 +26,7 @@ def tensors(values):
 
 @pytest.mark.parametrize("bits", [2, 5, 8])
 @pytest.mark.parametrize("share", [0.001, 0.1, 0.5, 1.0])
+@pytest.mark.thinned
 def test_each_tensor_keeps_its_largest_values_rounded(share, bits):
     codec, change = SparseCodec(SHAPES, 3, bits, share), noise(SIZE + 3)
     data = codec.encode(change)

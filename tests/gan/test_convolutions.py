@@ -97,6 +97,7 @@ def check_vjp(layer: Convolution, tensors: Sequence[Tensor], x: Tensor) -> None:
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.parametrize("nodes", [1, 2, 5])
 @pytest.mark.parametrize("dtype", [torch.float64, torch.float32])
+@pytest.mark.thinned
 def test_pullback_is_autograds_of_each_node(name: str, nodes: int, dtype: torch.dtype) -> None:
     layer, sides = CASES[name]
     check_vjp(layer, *random_case(layer, sides, nodes, dtype))
@@ -122,6 +123,7 @@ def test_pullback_for_any_geometry(data: st.DataObject) -> None:
 
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
+@pytest.mark.thinned
 def test_gradients_only_as_wanted(name: str) -> None:
     """What is not asked for is not computed, and the rest does not depend on it."""
     layer, sides = CASES[name]
@@ -139,6 +141,7 @@ def test_gradients_only_as_wanted(name: str) -> None:
 
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
+@pytest.mark.thinned
 def test_first_derivatives_of_apply_are_the_pullbacks(name: str) -> None:
     layer, sides = CASES[name]
     tensors, x = random_case(layer, sides)
@@ -173,6 +176,7 @@ def test_apply_can_be_differentiated_twice(layer: Convolution, sides: tuple[int,
 
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
+@pytest.mark.thinned
 def test_nodes_never_mix(name: str) -> None:
     """A node's outputs and gradients keep every bit when all of another node changes."""
     layer, sides = CASES[name]
@@ -195,6 +199,7 @@ def test_nodes_never_mix(name: str) -> None:
 
 @pytest.mark.usefixtures("route")
 @pytest.mark.parametrize("name", CASES)
+@pytest.mark.thinned
 def test_inputs_and_gradients_in_any_layout(name: str) -> None:
     """Images that came transposed, channels last, or as rows of something larger."""
     layer, sides = CASES[name]

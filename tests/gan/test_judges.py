@@ -45,6 +45,7 @@ def joint_loss(rule: str, name: str, logits_JB: Tensor, weights_J: Tensor) -> Te
 
 @pytest.mark.parametrize("rule", RULES)
 @pytest.mark.parametrize("name", LOSSES)
+@pytest.mark.thinned
 def test_coefficients_are_the_joint_losss_derivative(rule: Any, name: str) -> None:
     rng = torch.Generator().manual_seed(1)
     logits_JB = 2 * torch.randn(4, 7, generator=rng, dtype=torch.float64)

@@ -126,6 +126,7 @@ def own_vjp(
 
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.parametrize("dtype", [torch.float64, torch.float32], ids=str)
+@pytest.mark.thinned
 def test_pullbacks_are_the_gradients_of_each_node(name: str, dtype: torch.dtype) -> None:
     """What training uses against autograd over the plain computation, in either precision."""
     layer, sample, reference = CASES[name]

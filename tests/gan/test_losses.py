@@ -224,6 +224,7 @@ def test_an_unknown_loss_names_the_nearest() -> None:
 
 @pytest.mark.parametrize("name", LOSSES)
 @pytest.mark.parametrize("share", [0.0, 0.8])
+@pytest.mark.thinned
 def test_a_share_of_what_is_real_may_be_generated(name: str, share: float) -> None:
     """The loss where real images and the same generated ones are mixed and called real."""
     usual, game = loss(name), relative(loss(name), share)

@@ -151,6 +151,7 @@ def check_gradient(system: System, k: int, dtype: torch.dtype) -> None:
 @pytest.mark.parametrize("dtype", BOUND, ids=str)
 @pytest.mark.parametrize("setup", SETUPS)
 @pytest.mark.parametrize("kind", PAIRS)
+@pytest.mark.thinned
 def test_the_generators_gradient_is_that_of_the_whole(
     kind: str, setup: str, dtype: torch.dtype
 ) -> None:

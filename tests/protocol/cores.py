@@ -56,13 +56,13 @@ class Node:
         """The arguments that every strategy takes."""
         return self.core, self.settings, self.neighborhood, self.exchanges
 
-    def connect(self, peer, boot="boot"):
+    def connect(self, peer, boot="boot", round_=0):
         """Completes the handshakes in both directions, and returns the link."""
         link, names = self.neighborhood.links[peer], {"clock": 0, "node": peer, "boot": boot}
         hello = Hello(protocol=PROTOCOL_VERSION, run="run", architecture="same", **names)
         self.neighborhood.greet(peer)
         self.neighborhood.answer_hello(peer.encode(), hello, round=0, is_leaving=False)
-        self.neighborhood.welcomed(link, Welcome(round=0, **names))
+        self.neighborhood.welcomed(link, Welcome(round=round_, **names))
         return link
 
     def disconnect(self, peer):

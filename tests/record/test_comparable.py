@@ -63,7 +63,7 @@ def test_pooled_scores_are_ranked_by_their_own_margins():
 
 @pytest.mark.parametrize(
     ("fid", "all_sites", "is_better"),
-    [(9.0, False, True), (11.0, False, False), (35.0, True, True), (37.0, True, False)],
+    [(11.0, False, True), (13.0, False, False), (35.0, True, True), (37.0, True, False)],
 )
 def test_a_checkpoint_is_better_only_beyond_chance_at_its_own_node(fid, all_sites, is_better):
     best = {"node": "0", "fid": fid}

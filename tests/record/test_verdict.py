@@ -113,6 +113,7 @@ def test_a_trend_starts_from_the_untrained_generator(fids, without, tendency):
 
 def test_nothing_is_better_or_worse_within_the_margin():
     assert trend([20.0, 30.0], initial=2000.0, margin=4.0) == "worse"
+    assert trend([11.0, 60.0], initial=2000.0, margin=30.0) == "worse"
     assert trend([20.0, 30.0], initial=2000.0, margin=6.0) == "plateau"
     assert trend([20.0], initial=30.0, margin=4.0) == "learning"
     assert trend([20.0], initial=30.0, margin=6.0) == "flat"

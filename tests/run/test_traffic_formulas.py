@@ -84,6 +84,7 @@ def test_who_judges_together_sends_logits_as_well() -> None:
 
 @pytest.mark.parametrize("share", [0.07, 1 / 3, 2 / 3, 0.3, 1e-9, 0.999, 0.123456])
 @pytest.mark.parametrize("batch", [1, 7, 16, 100])
+@pytest.mark.thinned
 def test_as_many_values_are_predicted_as_are_kept(share: float, batch: int) -> None:
     """They are counted in two ways, which have to agree."""
     settings = config(md=SplitConfig(share=share), batch_size=batch)

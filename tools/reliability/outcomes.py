@@ -136,6 +136,8 @@ def check_coordinated(seed: int) -> str:
     for node in () if COORDINATOR in content else content:
         codes = {problem.code for problem in outcomes[node].problems}
         assert "unconfirmed" in codes, f"{name}: a worker is sure of a result that does not exist"
+    if content and COORDINATOR not in content:
+        return "only workers succeed, and warn that they cannot know the result"
     if not outages:
         assert content == {*star}, f"{name}: a healthy run has failed"
         return "all succeed without outages"

@@ -37,6 +37,7 @@ from p2pgan.inspect.report.verdict import diverged_of, state_of, verdict
 from p2pgan.inspect.summary import RunSummary, result_of, summarise
 from p2pgan.inspect.vectors.exchanges import VectorTally
 from p2pgan.record._closing import outcome_lines
+from p2pgan.record._comparable import plus_minus
 from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
 from p2pgan.record.recognition import FORGOTTEN
@@ -102,7 +103,7 @@ class Tile(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     value: str
     deviation: str = ""
-    """The margin of the value, which is half the width of its 95 % interval."""
+    """The margin of the value, or in a run without margins its deviation over the nodes."""
     notes: list[str]
     """Lines of small print."""
 
@@ -127,8 +128,9 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
             notes.append(f"real images: {figure_text(real)}")
         if name == "fid" and (copies := figure_in(result, "quality", "copies", "mean")):
             notes.append(f"copies of training images: {copies:.1%}")
-        mean, margin = figure_text(score["mean"]), summary.verdict.margin
-        deviation = like(margin, mean) if margin and name == "fid" else ""
+        mean = figure_text(score["mean"])
+        margin = plus_minus(summary.verdict.margin, name, score["std"])
+        deviation = like(margin, mean) if margin > 0 else ""
         headlines.append(
             Tile(name=metrics[name].title, value=mean, deviation=deviation, notes=notes)
         )

@@ -17,6 +17,7 @@ from p2pgan.inspect._study import as_trained, sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
 from p2pgan.record._closing import outcome_lines
+from p2pgan.record._comparable import plus_minus
 from p2pgan.text.wording import (
     bytes_text,
     count_text,
@@ -178,7 +179,8 @@ def _scores(summary: RunSummary) -> Iterator[str]:
         both = f"of G {figure_text(last.g)}, of D {figure_text(last.d)}"
         distances = both if "d" in networks_of(summary.scorer) else figure_text(last.g)
         yield f"{'consensus':<10}distance {distances}"
-    if summary.quality is not None and not summary.verdict.lacks_tests:
+    is_judged = of_all is not None or not summary.verdict.lacks_tests
+    if summary.quality is not None and is_judged:
         yield from quality_lines(summary.quality)
 
 
@@ -187,12 +189,12 @@ def _spread(summary: RunSummary, name: str) -> str:
     spread, column = summary.scores[name], Column(name, name)
     if not math.isfinite(spread["mean"]):
         return "not finite"
-    margin = summary.verdict.margin if name == "fid" else None
+    margin = plus_minus(summary.verdict.margin, name, spread["std"])
     mean = figure_text(spread["mean"]) + (f" ± {figure_text(margin)}" if margin else "")
     if not spread["std"]:
         return f"{mean} of each node"
     if not _is_ranked(summary, name):
-        return f"{mean}, nodes from {figure_text(spread['min'])} to {figure_text(spread['max'])}"
+        return mean
     (least, one), (most, other) = _ends(summary.counted, column)
     one, other = (_site_names(summary).get(node, node) for node in (one, other))
     return (

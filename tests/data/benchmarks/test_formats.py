@@ -182,6 +182,7 @@ def test_a_wrong_row_is_named(tmp_path, last, got):
 @pytest.mark.parametrize("protocol", range(6))
 @pytest.mark.parametrize("order", "CF")
 @pytest.mark.parametrize("key", [str, str.encode])
+@pytest.mark.thinned
 def test_pickled_batches(tmp_path, protocol, order, key):
     batch = {key("labels"): LABELS, key("data"): DATA.copy(order), key("filenames"): [b"a.png"]}
     (tmp_path / "cifar-10-batches-py").mkdir()

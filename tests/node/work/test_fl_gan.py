@@ -12,7 +12,7 @@ from p2pgan.config.coordinator import FederatedConfig
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
-from p2pgan.config.training import ScoreConfig
+from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.cohort import Losses
 from p2pgan.mixing.averaging import mix, mixing_rows
@@ -312,3 +312,13 @@ def test_an_asynchronous_coordinator_goes_on_alike_from_its_checkpoint(tmp_path)
     assert (
         load(second.save(b""), plan.model).kept["G.pushes"].equal(saved.checkpoint.kept["G.pushes"])
     )
+
+
+def test_the_saved_generator_is_the_moving_average_of_the_rounds_models(tmp_path):
+    team, models = Team(experiment_of(tmp_path, train=TrainConfig(ema=0.9)), tmp_path), []
+    for _ in range(3):
+        team.play_round()
+        models.append(floats(team.coordinator.snapshot()["G"]).copy())
+    saved = load(team.coordinator.save(b"state"), team.experiment.model)
+    expected = np.average(models, 0, weights=[0.9**8, 0.9**4, 1])
+    np.testing.assert_allclose(saved.generator, expected, atol=1e-6)

@@ -89,8 +89,8 @@ def test_a_node_that_knows_that_it_is_late_believes_one_of_two_neighbors(event, 
     node = Guarded(limit_s=60.0)
     node.pace.begin(0.0)
     node.disconnect("D")
-    node.neighborhood.links["B"].round = 7
-    event(node.pairs, node.neighborhood.links["B"])
+    node.disconnect("B")
+    event(node.pairs, node.connect("B", round_=7))
     node.offer(7, "training", used_s=30.0)
     assert node.pace.limit.used_s(0.0) == 30 * is_late
 

@@ -36,9 +36,10 @@ def timed_lengths(speeds, transfer):
     return [max(1, min(longest, math.floor(SLACK * longest * speed))) for speed in speeds]
 
 
-def weights_in_pairs(rounds, partners):
+def weights_in_pairs(rounds, partners, *, needs_second_claim):
     """Returns the partner's weight in each merge, by node and round, for rounds of `PERIOD`."""
     progress, missed, weights = defaultdict(float), defaultdict(int), {}
+    claims = defaultdict(dict)
     for number in sorted({number for own in rounds.values() for number in own}):
         for node in (node for node in rounds if number in rounds[node]):
             gain = min(1, rounds[node][number] / (PERIOD / 2))
@@ -47,6 +48,12 @@ def weights_in_pairs(rounds, partners):
         sent = dict(progress)
         for node in (node for node in rounds if (node, number) in partners):
             own, other = sent[node], sent[partners[node, number]]
+            heard = claims[node]
+            heard.pop(partners[node, number], None)
+            confirmed = [claim + min(2, number - when) for claim, when in heard.values()]
+            heard[partners[node, number]] = other, number
+            if needs_second_claim:
+                other = min(other, max([own, *confirmed]))
             of_own, of_other = (1 / (1 + max(own, other) - one) ** 2 for one in (own, other))
             weights[node, number] = weight = of_other / (of_own + of_other)
             progress[node], missed[node] = (1 - weight) * own + weight * other, 0
@@ -88,10 +95,11 @@ def test_a_timed_round_has_the_iterations_that_fit_into_the_fastest_machines(spe
     ],
     ids=["a slow machine", "a ring of unequal machines", "an absence"],
 )
-def test_networks_count_by_their_progress_in_revision_7(graph, speeds, frozen_s):
+@pytest.mark.parametrize("revision", [7, 8])
+def test_networks_count_by_their_progress(graph, speeds, frozen_s, revision):
     outage = Outage(kind="freeze", nodes=frozenset("1"), from_s=5, to_s=5 + frozen_s)
     outages, minutes = [outage] if frozen_s else [], (18 + frozen_s) / 60
-    played = play(graph, speeds, outages, minutes=minutes, revision=7)
+    played = play(graph, speeds, outages, minutes=minutes, revision=revision)
     rounds = {node: lengths(played, node) for node in played.generators}
     merges = {
         (node, one.round): one
@@ -99,7 +107,8 @@ def test_networks_count_by_their_progress_in_revision_7(graph, speeds, frozen_s)
         for one in played.of(node, VectorMixed)
         if one.round in rounds[node]
     }
-    wanted = weights_in_pairs(rounds, {key: one.peer for key, one in merges.items()})
+    partners = {key: one.peer for key, one in merges.items()}
+    wanted = weights_in_pairs(rounds, partners, needs_second_claim=revision > 7 and len(graph) > 2)
     assert {key: one.weight for key, one in merges.items()} == pytest.approx(wanted, abs=0.002)
     assert len(wanted) >= 5 * len(rounds)
     assert min(wanted.values()) < 0.35

@@ -31,6 +31,7 @@ def test_all_nodes_together_make_the_same_iterations_under_every_condition() -> 
 
 @pytest.mark.parametrize("condition", CONDITIONS)
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
+@pytest.mark.thinned
 def test_every_combination_is_a_configuration(algorithm: str, condition: str) -> None:
     config = config_of(algorithm, condition, BASE)
     assert config.algorithm == ALGORITHMS[algorithm]["algorithm"]
