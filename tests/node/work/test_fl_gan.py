@@ -315,10 +315,10 @@ def test_an_asynchronous_coordinator_goes_on_alike_from_its_checkpoint(tmp_path)
 
 
 def test_the_saved_generator_is_the_moving_average_of_the_rounds_models(tmp_path):
-    team, models = Team(experiment_of(tmp_path, train=TrainConfig(ema=0.9)), tmp_path), []
-    for _ in range(3):
+    team = Team(experiment_of(tmp_path, train=TrainConfig(ema=0.5)), tmp_path)
+    expected = floats(team.coordinator.snapshot()["G"]).astype(float)
+    for decay in (4 / 13, 8 / 17, 0.5):  # after `t` iterations, it is at most `t / (t + 9)`
         team.play_round()
-        models.append(floats(team.coordinator.snapshot()["G"]).copy())
+        expected += (1 - decay**4) * (floats(team.coordinator.snapshot()["G"]) - expected)
     saved = load(team.coordinator.save(b"state"), team.experiment.model)
-    expected = np.average(models, 0, weights=[0.9**8, 0.9**4, 1])
     np.testing.assert_allclose(saved.generator, expected, atol=1e-6)
