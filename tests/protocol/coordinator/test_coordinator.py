@@ -138,6 +138,13 @@ def test_what_is_owed_was_asked_and_questions_are_bounded(steps: list[tuple[str,
         assert len(debtor.open) <= MAX_OPEN
 
 
+def test_only_the_latest_requests_stay_open():
+    debtor, keys = WorkerRequests(), [(round_, 0) for round_ in range(MAX_OPEN + 1)]
+    for key in keys:
+        debtor.ask(key, 0.0)
+    assert [*debtor.open] == keys[1:]
+
+
 def test_silence_lasts_over_new_questions() -> None:
     debtor = WorkerRequests()
     debtor.ask((1, 0), 5.0)

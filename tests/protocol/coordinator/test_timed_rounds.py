@@ -7,6 +7,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.coordinator import CoordinatorState
 from p2pgan.protocol.coordinator.settings import Pacing
+from p2pgan.protocol.messages import Elapsed
 from tests.protocol.star import Star
 
 
@@ -19,7 +20,7 @@ class Timed(Star):
         overrides = {"coordinator": {"pacing": Pacing(), **dict(coordinator)}}
         super().__init__(len(seconds), "fl", overrides=overrides, **usual | choices)
         self.asked, self.orders = {worker: [] for worker in seconds}, []
-        self.now = 100.0
+        self.now, self.times_told = 100.0, []
         self.start()
 
     def _obey(self, node, member, instruction):
@@ -29,6 +30,8 @@ class Timed(Star):
             member.done_s = self.now + self.seconds[node] * instruction.iterations / 8
         elif node == "coordinator":
             self.orders.append(instruction)
+        elif isinstance(instruction, do.Send) and isinstance(instruction.message, Elapsed):
+            self.times_told.append(instruction.message.used_s)
 
     def tell(self, node, event):
         if isinstance(event, ev.TrainingDone):
@@ -133,3 +136,35 @@ def test_a_worker_whose_updates_keep_failing_the_gate_is_named_as_left_out(is_wa
     star = Diverging({"w0": 1, "w1": 1}, {"is_watchful": is_watchful}).play(rounds=4)
     news = {"peer": "w1", "round": 3, "is_out": True, "is_left_out": True, "reason": "not_finite"}
     assert star.coordinator.kinds("peer_out_of_line") == [news] * is_watchful
+
+
+def test_the_time_in_which_a_coordinator_was_frozen_is_not_counted():
+    star = Timed({"w0": 1}).play(rounds=4)
+    star.now += 5
+    star.tell("coordinator", ev.Thawed(lost_s=5.0))
+    assert star.play().field("round_finished", "used_s") == [*range(1, 11)]
+
+
+class Tampered(Timed):
+    """Its worker answers a round that was never asked for."""
+
+    def _send_vector(self, node, order, data):
+        later = msgspec.structs.replace(order, round=order.round + 7 * (node == "w1"))
+        super()._send_vector(node, later, data)
+
+
+def test_an_update_that_was_not_asked_for_is_not_even_received():
+    star = Tampered({"w0": 1, "w1": 1}).play(rounds=2)
+    assert {*star.field("vector_received", "peer")} == {"w0"}
+
+
+def test_a_worker_tells_its_training_time_apart_from_its_link_s():
+    star = Timed({"w0": 2}).play(rounds=3)
+    assert star.times_told == [2, 2, 2]
+
+
+def test_a_model_that_a_worker_never_loads_is_accounted_for():
+    star = Timed({"w0": 1})
+    star.settle(until=lambda: star.members["w0"].phase == "adopting")
+    star.tell("w0", ev.Abort(reason="aborted"))
+    assert [one["reason"] for one in star.members["w0"].kinds("vector_dropped")] == ["aborted"]

@@ -305,3 +305,29 @@ def test_a_question_is_answered_unless_the_node_is_held_up(asks, answers, replie
     node = Summing()
     node.mean.hear("B", Branch(clock=1, state="summing", root="B", asks=asks), answers=answers)
     assert len(node.said("B")) == replies
+
+
+def test_a_node_that_still_trains_puts_off_a_branch():
+    node = Summing()
+    early = LastMean(node.core, node.mean.settings, node.neighborhood, node.exchanges)
+    assert early.unwanted(arrival_from("B", "average")) == "busy"
+
+
+def test_without_a_wait_a_neighbor_that_still_trains_is_left_behind():
+    node = Summing("B", wait_s=0.0)
+    node.hear("B", "B", "training")
+    node.advance()
+    assert node.mean.participants == 1
+
+
+def test_a_parent_waits_only_for_the_children_that_are_not_summed():
+    node = Summing()
+    node.hear("B", "A", "summed", parent="A", nodes=1)
+    node.hear("C", "A", parent="A")
+    assert node.mean.waits_for() == ["C"]
+
+
+def test_a_node_that_has_the_greatest_mean_asks_for_no_other():
+    node = Summing()
+    node.adopt(nodes=3)
+    assert node.said("B")[-1].parent == ""

@@ -4,7 +4,14 @@ import pytest
 
 from p2pgan.protocol import frames
 from p2pgan.protocol.gossip._progress import ROUND
-from p2pgan.protocol.gossip._shares import Record, blend, credible_weight, is_listable, listed
+from p2pgan.protocol.gossip._shares import (
+    Record,
+    blend,
+    composition_of,
+    credible_weight,
+    is_listable,
+    listed,
+)
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import MAX_NAME_CHARS
 from tests.protocol.cores import arrival_from
@@ -71,3 +78,9 @@ def test_the_longest_list_of_shares_fits_into_a_header(chars):
     ((chunk, payload),) = frames.split(bytes(4), order, chunk_bytes=4)
     assert len(frames.encode(chunk, payload)[0]) < frames.MAX_HEADER_BYTES
     assert len(chunk.shares) == len(names)
+
+
+def test_listed_shares_count_only_among_members_and_sum_to_one():
+    listing = (("B", 0.375), ("C", 0.125), ("D", 0.0), ("stranger", 0.5))
+    assert composition_of(arrival_from("B", shares=listing), [*"ABCD"]) == {"B": 0.75, "C": 0.25}
+    assert composition_of(arrival_from("B"), [*"ABCD"]) == {"B": 1.0}

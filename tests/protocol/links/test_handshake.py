@@ -1,6 +1,7 @@
 """The rules of the handshake, as a table."""
 
 from dataclasses import replace
+from itertools import product
 
 import pytest
 
@@ -170,8 +171,7 @@ def test_a_name_does_not_make_two_runs_one(theirs, may_differ, since, named):
     assert named in refusal.text if named else refusal is None
 
 
-@pytest.mark.parametrize("ours", ["", "new", "trained", "done"])
-@pytest.mark.parametrize("theirs", ["", "new", "trained", "done"])
+@pytest.mark.parametrize(("ours", "theirs"), [*product(["", "new", "trained", "done"], repeat=2)])
 def test_a_new_run_and_a_finished_one_refuse_each_other(ours, theirs):
     us = replace(US, settings=SETTINGS, may_differ=())
     message = hello(settings=SETTINGS, **({"stage": theirs} if theirs else {}))
