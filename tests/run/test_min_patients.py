@@ -379,6 +379,13 @@ def test_a_site_that_keeps_a_small_class_to_itself_sees_the_table_and_the_option
     assert any("small_groups=pool" in line for line in said)
 
 
+def test_a_large_class_that_the_run_lacks_is_never_dropped_as_a_small_one(site, tmp_path):
+    values = {"data": str(site("a", {0: 30, 1: 30, 2: 30})), "classes": ["0", "1"], "nodes": 1}
+    config = with_settings(sources("model=pixel-24-gray").config(), values)
+    with pytest.raises(P2PGanError, match="`2`"):
+        prepare(with_settings(config, {"train.conditional": True}), tmp_path, print)
+
+
 @pytest.mark.slow
 def test_an_audit_does_not_clear_a_site_that_could_spare_no_test_image(tmp_path):
     images, run = write_shaded(tmp_path / "north", "dark", 16, side=8), tmp_path / "run"

@@ -77,10 +77,8 @@ def personalise(
             judges["everybody"] = replace(whole, tests={})
         rows[node] = {
             whose: {
-                when: {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
-                | ({"margin": scores.uncertainty.margin} if scores.uncertainty else {})
+                when: _figures(_scored(judge, networks, node))
                 for when, networks in (("before", shared), ("after", personal[node]))
-                for scores in [_scored(judge, networks, node)]
             }
             for whose, judge in judges.items()
         }
@@ -89,6 +87,11 @@ def personalise(
     document = {"scorer": run.config.scorer, "iterations": iterations, "nodes": rows}
     write_text_atomic(run.directory.path / "personal.json", to_json(worded(document)))
     return document
+
+
+def _figures(scores: Scores) -> dict[str, float | None]:
+    margin = {"margin": scores.uncertainty.margin} if scores.uncertainty else {}
+    return {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples, **margin}
 
 
 def _scored(judge: Experiment, networks: Checkpoint, node: str) -> Scores:
