@@ -1,7 +1,7 @@
 """Where does gossip pay? Maps it by nodes, images at each node, and how unlike the nodes are.
 
     python -m tools.studies.gossip_map OUT
-    python -m tools.studies.gossip_map OUT --datasets digits --nodes 16 --each 100 --shards iid
+    python -m tools.studies.gossip_map OUT --datasets mnist --nodes 16 --each 100 --seeds 1 2 3
 
 Gossip, FL-GAN and MD-GAN run the daemons' code for equal virtual time with default settings. Their
 rival is the pool of samples from nodes that train alone, both at the end of that time and stopped
@@ -35,6 +35,14 @@ ALONE, STOPPED = "alone, pooled", "alone, stopped early"
 WAYS = ("gossip", "alone", "fl-gan", "md-gan", "gossip-swap")
 IMAGES = {"digits": 1600, "mnist": 60_000}
 """The training images of each data set. Cells that need more are left out."""
+
+RECIPE = (
+    "--nodes 16 64 --each 25 100 --ways gossip alone fl-gan --seeds 51 52 53 54 55",
+    "--nodes 4 16 64 --each 25 100 400",
+    "--nodes 16 --each 100 --shards by-class:3 --ways gossip alone fl-gan md-gan gossip-swap",
+    "--nodes 4 --each 25 1000 --datasets mnist",
+)
+"""The options that make the manual's map. They apply if no others are given."""
 
 SAMPLES = 5000
 COPIES_MAX = 0.02
@@ -222,17 +230,22 @@ def main(arguments: Sequence[str] | None = None) -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("out", type=Path)
-    parser.add_argument("--datasets", nargs="+", choices=IMAGES, default=[*IMAGES])
+    parser.add_argument("--datasets", nargs="+", choices=IMAGES, default=["digits"])
     parser.add_argument("--nodes", nargs="+", type=int, default=[4, 16, 64])
     parser.add_argument("--each", nargs="+", type=int, default=[25, 100, 400, 1000])
-    parser.add_argument("--shards", nargs="+", default=["iid", "by-class:3"])
-    parser.add_argument("--ways", nargs="*", choices=WAYS, default=WAYS, help="none: only draw")
-    parser.add_argument("--seeds", nargs="+", type=int, default=[41, 42, 43, 44, 45])
+    parser.add_argument("--shards", nargs="+", default=["iid"])
+    parser.add_argument(
+        "--ways", nargs="*", choices=WAYS, default=WAYS[:-1], help="none: only draw"
+    )
+    parser.add_argument("--seeds", nargs="+", type=int, default=[51])
     parser.add_argument("--minutes", type=float, default=2.0, help="of virtual time, for each run")
     parser.add_argument("--set", action="append", default=[], help="a setting as a line of TOML")
     options = parser.parse_args(arguments)
     options.out.mkdir(parents=True, exist_ok=True)
-    measure(options)
+    out = str(options.out)
+    recipe = [parser.parse_args([out, *line.split()]) for line in RECIPE]
+    for part in recipe if options == parser.parse_args([out]) else [options]:
+        measure(part)
     if results := read(options.out / "results.jsonl"):
         (options.out / "table.md").write_text(table(results))
         draw(results, options.out / "map.png")
