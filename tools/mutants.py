@@ -92,8 +92,6 @@ PARTS: Final = {
 _BESIDE: Final = ("tools", "topologies", "docs", "examples")
 """The further folders that tests read."""
 
-_CAUGHT: Final = ("killed", "timeout")
-
 
 class Mutant(NamedTuple):
     part: str
@@ -121,7 +119,7 @@ def copy_for(part: str) -> None:
         "source_paths": ["p2pgan"],
         "only_mutate": files_of(part),
         "also_copy": [*_BESIDE],
-        "pytest_add_cli_args": ["--quick"],
+        "pytest_add_cli_args": ["--quick", "-k", "not cores"],  # threads hang in a fork
         "pytest_add_cli_args_test_selection": [f"tests/{one}" for one in PARTS[part][1].split()],
         "timeout_constant": 20.0,
         "timeout_multiplier": 4.0,
@@ -179,14 +177,14 @@ def run(part: str, mutants: Collection[Mutant], jobs: int) -> None:
 
 
 def report(part: str) -> tuple[int, int]:
-    """Prints survivors and timeouts, and returns how many mutants were caught and tried."""
+    """Prints what no test has failed on, and returns how many mutants were caught and tried."""
     caught = tried = 0
     with contextlib.chdir(folder_of(part)):
         for file in files_of(part):
             results = json.loads(Path("mutants", f"{file}.meta").read_text("utf-8"))
             for name, code in results["exit_code_by_key"].items():
                 status = status_by_exit_code[code]
-                caught, tried = caught + (status in _CAUGHT), tried + 1
+                caught, tried = caught + (status == "killed"), tried + 1
                 if status != "killed":
                     print(f"# {name}: {status}\n{get_diff_for_mutant(name, path=file)}\n")
     print(f"{part}: the tests catch {caught} of {tried}", flush=True)

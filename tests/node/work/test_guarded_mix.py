@@ -6,10 +6,12 @@ import numpy as np
 import pytest
 
 from p2pgan.config.toml import config_from
+from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.protocol import instructions as do
 from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS
-from tests.node.work.test_gossip import arrival, daemon_work, numbers
+from tests.node.seats import seat_of
+from tests.protocol.cores import arrival_from
 
 PERIOD = 4
 
@@ -20,7 +22,8 @@ class Site:
     def __init__(self, path):
         settings = {"nodes": 3, "revision": 8, "exchange_every": PERIOD, "device": "cpu"}
         settings |= {"exchange": {"draw": "pairs"}, "train": {"learning_rate": 0.003}}
-        self.work = daemon_work(prepare(config_from(settings, at="test"), Path()), "1", path)
+        plan = prepare(config_from(settings, at="test"), Path())
+        self.work = CohortWork(plan, seat_of("1", path), own_cohort(plan, "1"))
         self.step = 0.0
         for _ in range(3):
             self.train()
@@ -28,7 +31,7 @@ class Site:
         self.train()
 
     def weights(self):
-        return np.concatenate([numbers(self.work, net) for net in NETS])
+        return np.concatenate([np.frombuffer(self.work.snapshot()[net], "<f4") for net in NETS])
 
     def train(self):
         before = self.weights()
@@ -38,7 +41,8 @@ class Site:
     def at(self, steps):
         """Returns networks that are so many of the node's steps away."""
         own = self.weights()
-        return arrival("x", NETS, own + steps * self.step / np.sqrt(len(own)))
+        theirs = own + steps * self.step / np.sqrt(len(own))
+        return arrival_from("0", exchange="x", data=theirs.astype("<f4").tobytes())
 
     def merge(self, came, weight=1.0, apart=0.0):
         order = do.GuardedMix(arrivals=(came,), weights=(weight,), apart=(apart,), turn=2)

@@ -4,50 +4,10 @@ import pytest
 
 from p2pgan.mixing.weights import BySamples
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
-from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.gossip._progress import ROUND
-from p2pgan.protocol.messages import Offer, Speed
-from tests.protocol.cores import Node, arrival_from
-
-
-class Paired(Node):
-    """A node whose `partner` is set by the test. A round has ten iterations."""
-
-    def __init__(self, **choices):
-        self.partner = "B"
-        super().__init__("BCD", pairing=lambda overlay: lambda *_: self.partner, **choices)
-        self.pace = Pace(self.settings)
-        self.pairs = FreshPairs(*self.parts, self.pace)
-
-    def offer(self, round_, state="ready", *, is_away=False, **fields):
-        offer = Offer(clock=0, state=state, round=round_, **fields)
-        return self.pairs.offered(self.partner, offer, is_away=is_away)
-
-    def seek(self, round_):
-        self.pairs.send(self.neighborhood.ready(), round_)
-
-    def meet(self, round_, **fields):
-        """Ends a round at which the partner is ready, and returns the vectors that were sent."""
-        self.seek(round_)
-        self.offer(round_, **fields)
-        return self.sent()
-
-    def receive(self, round_, **fields):
-        came = arrival_from(self.partner, round=round_, **{"weight": 1.0} | fields)
-        assert self.pairs.unwanted(came) == ""
-        self.pairs.keep(came)
-        return came
-
-    def wait(self, seconds):
-        self.core.now += seconds
-        self.pairs.fired("meeting")
-
-    def offers(self):
-        return [(one.state, one.round) for one in self.said(self.partner)]
-
-    def forgotten(self):
-        return [one.exchange for one in self.told(do.Forget)]
+from p2pgan.protocol.messages import Speed
+from tests.protocol.cores import arrival_from
+from tests.protocol.gossip.nodes import Paired
 
 
 def test_networks_are_sent_when_both_are_ready_and_the_round_waits_for_the_return():

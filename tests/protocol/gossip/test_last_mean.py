@@ -5,57 +5,8 @@ import pytest
 from p2pgan.protocol.gossip._last_mean import LastMean
 from p2pgan.protocol.gossip._progress import ROUND
 from p2pgan.protocol.messages import Branch
-from p2pgan.protocol.settings import LastStepSettings
-from tests.protocol.cores import Node, arrival_from
-
-WAIT_S = 20.0
-
-
-class Summing(Node):
-    """A node that has finished training."""
-
-    def __init__(
-        self,
-        peers="BC",
-        progress=ROUND,
-        *,
-        wait_s=WAIT_S,
-        trained_s=0.0,
-        transfer_s=0.0,
-        members="",
-    ):
-        super().__init__(peers)
-        step = LastStepSettings(
-            name="average",
-            groups=self.settings.groups,
-            around=dict.fromkeys(members, frozenset()),
-            rounds=1,
-            wait_s=wait_s,
-        )
-        self.mean = LastMean(self.core, step, self.neighborhood, self.exchanges)
-        self.mean.begin(progress, trained_s, transfer_s)
-
-    def hear(self, peer, root, state="summing", **fields):
-        fields = {"clock": self.core.tick(), "progress": ROUND} | fields
-        self.mean.hear(peer, Branch(state=state, root=root, **fields), answers=True)
-
-    def advance(self, now=None):
-        self.core.now = now or self.core.now
-        return self.mean.advance(round=9)
-
-    def lose(self, peer):
-        self.disconnect(peer)
-        self.mean.lost(peer)
-
-    def weights_sent(self):
-        return [(one.peer, one.weight) for one in self.sent()]
-
-    def adopt(self, nodes):
-        """Takes the mean of so many nodes from its root `B`."""
-        self.hear("B", "B", "done", nodes=nodes)
-        self.advance()
-        self.mean.keep(arrival_from("B", "adopt", origin="B", number=nodes), round=9)
-        self.advance()
+from tests.protocol.cores import arrival_from
+from tests.protocol.gossip.nodes import WAIT_S, Summing
 
 
 def leaf():

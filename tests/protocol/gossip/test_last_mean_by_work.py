@@ -6,7 +6,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip._progress import ROUND
 from p2pgan.protocol.gossip._shares import Record
 from tests.protocol.cores import arrival_from
-from tests.protocol.gossip.test_last_mean import WAIT_S, Summing
+from tests.protocol.gossip.nodes import WAIT_S, Summing
 
 RUN = 100 * ROUND
 

@@ -6,7 +6,7 @@ from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.gossip._progress import ROUND
 from p2pgan.protocol.gossip._shares import Record
 from p2pgan.protocol.messages import Standing
-from tests.protocol.gossip.test_fresh_pairs import Paired
+from tests.protocol.gossip.nodes import Paired
 
 
 class Guarded(Paired):

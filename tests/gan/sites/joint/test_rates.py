@@ -67,3 +67,14 @@ def test_the_warp_rests_where_edges_of_many_patients_stay_in_place():
 
     assert softness(range(40), heeds_edges=True) == 0 < softness(range(40))
     assert softness([0, 1] * 20, heeds_edges=True) > 0
+
+
+@pytest.mark.parametrize(
+    ("groups", "alike", "shift", "looseness"),
+    [(3, 5, 3, 0), (3, 4, 3, 1), (3, 5, 4, 1), (1, 4, 0, 1)],
+    ids=["firm", "too few alike", "shifted too far", "too few images"],
+)
+def test_edges_are_firm_if_four_other_images_match_within_a_tenth(groups, alike, shift, looseness):
+    patterns = torch.randn(groups, 1, 33, 33)
+    images = torch.cat([patterns.roll(shift * (copy % 2), 3) for copy in range(alike)])
+    assert rates.looseness_of(images) == looseness
