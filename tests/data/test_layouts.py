@@ -143,6 +143,7 @@ def test_a_split_is_found_at_any_depth(root, rng, folders, counts, classes):
         ("real/a real/b valid/a valid/b", "site.split=valid", (20, 20), "a b"),
     ],
 )
+@pytest.mark.sampled
 def test_two_readings_need_the_setting_that_is_named(root, rng, folders, setting, counts, classes):
     with pytest.raises(DataError, match=f"`{setting}`"):
         Read(fill(root, rng, *folders.split()))
@@ -192,6 +193,7 @@ def labels(rng):
         ("case_{}/image.png", "case_{}/kidney.png"),
     ],
 )
+@pytest.mark.sampled
 def test_a_mask_is_known_by_its_pair_and_its_content(root, rng, image, mask, make):
     fill(fill(root, rng, image), rng, mask, make=make)
     assert (sum(Read(root).counts), sum(Read(root, **{"site.keep_masks": True}).counts)) == (10, 20)

@@ -169,6 +169,7 @@ def test_a_mask_lies_on_its_image_in_any_layout_size_and_fit(seed):
 
 @pytest.mark.parametrize("orientation", range(2, 9))
 @pytest.mark.parametrize("way", ["stored", "tagged", "upright"])
+@pytest.mark.sampled
 def test_a_mask_is_turned_with_its_image(rng, orientation, way):
     exif = Image.Exif()
     exif[274] = orientation
@@ -261,6 +262,7 @@ def volumes(rng, name, names, mask_affine=None):
         (["volume-{n}"], "segmentation-{n}"),
     ],
 )
+@pytest.mark.sampled
 def test_the_channels_of_a_scan_share_its_mask(rng, images, mask):
     for n in range(4):
         pixels, labels = map(np.stack, zip(drawn(rng), drawn(rng), strict=True))
@@ -338,6 +340,7 @@ def test_each_page_has_its_own_mask(rng, kind):
         lambda masks: np.eye(4)[masks][..., 1:].transpose(0, 3, 1, 2),
     ],
 )
+@pytest.mark.sampled
 def test_arrays_in_a_file_and_in_python(rng, encode):
     images, masks = map(np.stack, zip(*(drawn(rng, (40, 60)) for _ in range(8)), strict=True))
     np.savez("a.npz", images=images, masks=encode(masks))
@@ -386,6 +389,7 @@ def polygons(ending):
         (lambda: polygons(".txt"), "COCO or YOLO"),
     ],
 )
+@pytest.mark.sampled
 def test_a_faulty_mask_is_never_taken_for_an_empty_one(rng, spoil, message):
     site(rng)
     read("a")  # the cache must not hide the change

@@ -193,6 +193,7 @@ def particles(rng, count, side=192):
 
 
 @pytest.mark.parametrize("form", ["16 bits", "8 bits", "colors", "without background"])
+@pytest.mark.sampled
 def test_maps_of_many_instances_are_masks(tmp_path, form):
     rng = np.random.default_rng(0)
     for number in range(6):

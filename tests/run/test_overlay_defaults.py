@@ -135,6 +135,7 @@ def test_a_run_in_virtual_time_keeps_its_tuned_defaults(measured: str, is_measur
         ("packet_loss", 0.5, "loss", 0.5),
     ],
 )
+@pytest.mark.sampled
 def test_usual_names_of_columns_are_read_in_their_units(column, cell, name, value, tmp_path):
     path = tmp_path / "links.csv"
     path.write_text(f"source,target,{column}\na,b,{cell}\nb,c,{cell}\n")
