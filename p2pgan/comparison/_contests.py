@@ -21,7 +21,7 @@ SEEDS_MAX: Final = 100
 """The most seeds that are suggested for deciding a difference."""
 
 NEGLIGIBLE: Final = 0.1
-"""A difference that so many seeds would not decide is given up once it is surely below this."""
+"""Methods count as equal if `SEEDS_MAX` seeds would not decide, and their gap is below this."""
 
 _SEEDS_MIN: Final = 3
 """What to suggest while a single seed gives no spread to estimate from."""

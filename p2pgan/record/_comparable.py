@@ -85,7 +85,7 @@ def lack_tests(scores: Collection[Scores]) -> bool:
 
 
 def summary_lacks_tests(summary: Mapping[str, Any]) -> bool:
-    """Returns whether that holds for all scores in `summary.json`, even on pooled test images."""
+    """Returns whether a `summary.json` rests on too few test images, even if they are pooled."""
     unsure = summary.get("uncertainty")
     return unsure is not None and unsure["margin"] is None and unsure["margin_all"] is None
 
