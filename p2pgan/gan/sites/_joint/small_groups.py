@@ -64,10 +64,26 @@ class SmallGroups:
         masks = (whole.masks[index].ravel() for index in whole.shard)
         return np.array([np.bincount(mask, minlength=numbers)[1:] > 0 for mask in masks])
 
-    @cached_property
-    def _label_shares_L(self) -> Tensor:
-        patients = [len(np.unique(self.whole.patients[shows_M])) for shows_M in self._shows_ML.T]
+    def _kept_M(self, waiting: _Waiting) -> np.ndarray:
+        is_of_class_M = np.isin(self.whole.labels[self.whole.shard], waiting.classes)
+        kept_M: np.ndarray = ~is_of_class_M & ~self._shows_ML[:, waiting.mask_labels].any(1)
+        return kept_M
+
+    def _label_shares_L(self, waiting: _Waiting) -> Tensor:
+        """Returns the site's share of each mask label, among the images that are not waiting."""
+        shows_LM = self._shows_ML.T & self._kept_M(waiting)
+        patients = [len(np.unique(self.whole.patients[shows_M])) for shows_M in shows_LM]
         return (torch.tensor(patients) / self.whole.least).clamp(max=1)
+
+    @cached_property
+    def _whole_shares_L(self) -> Tensor:
+        return self._label_shares_L(_Waiting())
+
+    def _short_labels(self, own_L: Tensor, shares_SL: Tensor) -> tuple[int, ...]:
+        """Returns the site's mask labels whose `own_L` shares and the others' sum to below 1."""
+        known_SL = shares_SL.clamp(max=0) / JointGenerator.SHARE
+        is_short_L = known_SL.sum(0) - known_SL[self._slot] + own_L < 0.999
+        return tuple((is_short_L & (own_L > 0)).nonzero().flatten().tolist())
 
     def announce(self, sizes_KS: Tensor) -> None:
         """Replaces the image counts of the small classes in the site's row by their shares."""
@@ -76,31 +92,36 @@ class SmallGroups:
 
     def announce_labels(self, shares_SL: Tensor) -> None:
         """Writes the site's share of each mask label. Only a site that pools tells a small one."""
-        own_L = self._label_shares_L
-        shares_SL[self._slot] = JointGenerator.SHARE * (
-            own_L if self.whole.pools else own_L.floor()
-        )
+        own_L = self._whole_shares_L
+        if not self.whole.pools:
+            own_L = own_L.floor()
+        elif short := self._short_labels(own_L, shares_SL):
+            # Small labels keep their shares, or two that occur together would wait for each other.
+            own_L = own_L.where(own_L < 1, self._label_shares_L(_Waiting((), short)))
+        shares_SL[self._slot] = JointGenerator.SHARE * own_L
 
     def admitted(self, sizes_KS: Tensor, shares_SL: Tensor | None = None) -> Examples | None:
         """Returns the images of the groups of which all sites together have enough, if any."""
         whole, is_offered_K = self.whole, JointGenerator.offered(sizes_KS).sum(1) > 0
         waiting = _Waiting(tuple(label for label in whole.shares if not is_offered_K[label]))
-        if whole.pools and shares_SL is not None:
-            is_short_L = shares_SL.clamp(max=0).sum(0) / JointGenerator.SHARE < 0.999
-            short = (is_short_L & (self._label_shares_L > 0)).nonzero().flatten()
-            waiting = waiting._replace(mask_labels=tuple(short.tolist()))
+        if whole.pools and whole.masks is not None and shares_SL is not None:
+            waiting = self._with_shrunk(waiting, shares_SL)
         if waiting not in self._admitted:
             self._admitted = {_Waiting(): whole, waiting: self._without(waiting)}
         return self._admitted[waiting] if len(self._admitted[waiting].shard) else None
 
+    def _with_shrunk(self, waiting: _Waiting, shares_SL: Tensor) -> _Waiting:
+        """Adds the classes and mask labels that are too small without the waiting images."""
+        classes = self._without(waiting).shares.keys() - self.whole.shares.keys()
+        labels = self._short_labels(self._label_shares_L(waiting), shares_SL)
+        if not (classes or labels):
+            return waiting
+        more = _Waiting((*waiting.classes, *classes), (*waiting.mask_labels, *labels))
+        return self._with_shrunk(more, shares_SL)
+
     def _without(self, waiting: _Waiting) -> Examples:
-        """Leaves out what is waiting, and then the classes that this has made too small."""
-        whole, classes = self.whole, self.whole.labels[self.whole.shard]
-        kept = ~np.isin(classes, waiting.classes) & ~self._shows_ML[:, waiting.mask_labels].any(1)
-        rest = replace(whole, shard=whole.shard[kept], patients=whole.patients[kept])
-        if shrunk := rest.shares.keys() - whole.shares.keys():
-            return self._without(waiting._replace(classes=(*waiting.classes, *shrunk)))
-        return rest
+        whole, kept_M = self.whole, self._kept_M(waiting)
+        return replace(whole, shard=whole.shard[kept_M], patients=whole.patients[kept_M])
 
     def slots(self, labels: Tensor) -> Tensor:
         """Returns the slots under which the site teaches the prior these classes."""

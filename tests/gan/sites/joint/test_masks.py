@@ -105,11 +105,26 @@ def test_a_site_that_pools_trains_on_a_label_only_once_all_have_enough(seed):
     groups.announce_labels(shares)
     admitted = groups.admitted(generator.sizes[..., 0], shares)
 
-    is_short = shows[site.shard].sum(0) + elsewhere < least
-    allowed = site.shard[~shows[site.shard][:, is_short].any(1)]
-    is_large = np.bincount(site.labels[allowed], minlength=2) >= least
-    wanted = allowed[is_large[site.labels[allowed]]]
+    wanted = site.shard
+    for _ in range(5):  # leaving out one group may make another too small
+        is_short = shows[wanted].sum(0) + elsewhere < least
+        wanted = wanted[~shows[wanted][:, is_short].any(1)]
+        is_large = np.bincount(site.labels[wanted], minlength=2) >= least
+        wanted = wanted[is_large[site.labels[wanted]]]
     assert ([] if admitted is None else admitted.shard.tolist()) == wanted.tolist()
+
+
+def test_images_that_wait_for_one_label_do_not_count_for_another():
+    site, generator = examples_of([20], least=6, pools=True), JointGenerator(1, 8, 0, 2)
+    drawn = np.zeros((len(site.images), 8, 8), "u1")
+    drawn[site.shard[:6], 0], drawn[site.shard[:5], 1] = 1, 2
+    shares = generator.sizes[0, :, 1:]
+    groups = SmallGroups(replace(site, masks=drawn, generator=generator), 7)
+    for elsewhere, told, trained in ((0, 1 / 6, 14), (1, 1, 20)):
+        shares[3, 1] = elsewhere * generator.SHARE
+        groups.announce_labels(shares)
+        assert (shares[7] / generator.SHARE).tolist() == pytest.approx([told, 5 / 6])
+        assert len(groups.admitted(generator.sizes[..., 0], shares).shard) == trained
 
 
 def test_a_site_that_does_not_pool_tells_only_of_labels_with_enough_patients():
