@@ -17,9 +17,10 @@ from p2pgan.data._small_classes import (
     patients_text,
     small_classes,
 )
-from p2pgan.data.images._mask_agreement import names_of
+from p2pgan.data.images._mask_agreement import has_one_palette, names_of
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
 from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._sequences import mixed_sequences
 from p2pgan.data.images._words import is_id
 from p2pgan.data.own import OwnImages
 from p2pgan.text.wording import names_text
@@ -64,6 +65,7 @@ def plan_lines(
         *misfits(reading, shape),
         *warnings,
         *doubts,
+        *mixed_sequences(own._sequences for own in sites.values()),
     ]
 
 
@@ -147,8 +149,8 @@ def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
     """
     if not (labels := RULES.get().mask_labels):
         return [], []
-    names = names_of({mark for own in sites.values() for mark in own._mask_marks})
-    shown = {}
+    marks = {mark for own in sites.values() for mark in own._mask_marks}
+    names, shown = names_of(marks), {}
     for site, own in sites.items():
         both = (own.dataset.masks, own.dataset.test_masks)
         rows = np.concatenate([labels_shown(masks) for masks in both if masks is not None])
@@ -175,6 +177,11 @@ def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
         for site, own in sites.items()
         if own.dataset.masks is not None and _fills_corners(own.dataset.masks)
     ][:1]
+    if not has_one_palette(marks) and labels[1:] and "#" not in "".join(labels):
+        doubts.append(
+            "warning: the masks' palettes give one number different colors; if the colors are the "
+            "labels, list them in `mask_labels`, as in `#ff0000`"
+        )
     return [f"{line} (`mask_labels`, `site.missing_masks`)"], doubts
 
 

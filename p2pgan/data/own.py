@@ -24,12 +24,11 @@ from p2pgan.data.images import _mask_survey, _patients
 from p2pgan.data.images._classes import are_ids, missing_from, with_classes
 from p2pgan.data.images._copies import COPIES, copied_tests, with_copies_joined, with_near_copies
 from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
-from p2pgan.data.images._mask_agreement import agreed_labels
 from p2pgan.data.images._mask_files import check_complete
-from p2pgan.data.images._mask_fitting import MaskReader
+from p2pgan.data.images._mask_fitting import mask_reader
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
-from p2pgan.data.images._sequences import channel_names, mixed_sequences
+from p2pgan.data.images._sequences import Sequences, channel_names, sequences_of
 from p2pgan.data.images._sparing import Split, with_enough_tests
 from p2pgan.data.images._words import MASK
 from p2pgan.data.images.archive import archive_of, archive_stem
@@ -209,6 +208,7 @@ class OwnImages:
     """How many of the last test images are training images, because too few could be spared."""
     _mask_marks: frozenset[str] = frozenset()
     """What the masks hold, in the notation of `_mask_agreement`."""
+    _sequences: Sequences = field(default_factory=dict)
 
 
 class _Parts(msgspec.Struct):
@@ -334,7 +334,15 @@ def _parted(
     ordered += ordered[:repeats]
     choices = {"patients": groups.text, "tests": origin}
     return OwnImages(
-        dataset, names, ordered, choices, found.left_out, found.examples, repeats, found.mask_marks
+        dataset,
+        names,
+        ordered,
+        choices,
+        found.left_out,
+        found.examples,
+        repeats,
+        found.mask_marks,
+        found._sequences,
     )
 
 
@@ -374,8 +382,8 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
     if RULES.get().is_thorough:
         paths = ["/".join(file.stored) for file in images.files]
         labels = [file.label * RULES.get().needs_labels for file in images.files]
-        for line in mixed_sequences(paths, images.notes, labels, channel_names(listed.tables)):
-            say(line)
+        sequences = sequences_of(paths, images.notes, labels, channel_names(listed.tables))
+        images = replace(images, _sequences=sequences)
     return _with_skipped(images, listed, tree, wanted)
 
 
@@ -385,19 +393,9 @@ def _fitted_tree(tree: ImageTree, wanted: ImageSpec, kept: Path | None, say: Say
     for line in check_complete(tree):
         say(line)
     survey = _mask_survey.of_files(tree, kept)
-    reader = _mask_reader(survey, say)
+    reader = mask_reader(survey, say)
     cache = kept and kept / shape_name(wanted.shape, reader.key)
     return replace(fitted_files(tree, wanted.shape, reader, cache, say), mask_marks=survey.marks)
-
-
-def _mask_reader(survey: _mask_survey.MaskSurvey, say: Say) -> MaskReader:
-    labels = RULES.get().mask_labels or agreed_labels(survey.marks)
-    if survey.may_count and len(labels) > 1:
-        say(
-            "warning: each mask counts up from 1, and each number is taken for a label; if the "
-            "numbers are those of objects, `--set mask_labels=any` makes them one label"
-        )
-    return MaskReader(survey, labels)
 
 
 def _with_skipped(
@@ -486,7 +484,7 @@ def _fitted_parts(
     if RULES.get().masks:
         values = array_masks(parts, str(path))
         survey = _mask_survey.of_arrays(values, str(path))
-        found = with_array_masks(found, values, _mask_reader(survey, say), str(path))
+        found = with_array_masks(found, values, mask_reader(survey, say), str(path))
         return replace(found, mask_marks=survey.marks)
     if any(part.needs_masks for part in parts):
         raise DataError(

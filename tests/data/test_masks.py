@@ -14,6 +14,9 @@ from PIL import Image
 from p2pgan.config.run import RunConfig
 from p2pgan.data._mask_pictures import overlaid
 from p2pgan.data.images._mask_agreement import agreed_labels, shortened
+from p2pgan.data.images._mask_fitting import mask_reader
+from p2pgan.data.images._mask_survey import of_arrays
+from p2pgan.data.images._nifti import label_volume
 from p2pgan.errors import DataError
 from p2pgan.gan.models import model
 from p2pgan.library.data import settings_of
@@ -43,6 +46,8 @@ LAYOUTS = [
     ("imagesTr/case_{n:03}_0000.png", "labelsTr/case_{n:03}"),
     ("leftImg8bit/ulm_{n}_leftImg8bit.png", "gtFine/ulm_{n}_gtFine_labelIds"),
     ("ISIC_1-2_Input/ISIC_{n}.png", "ISIC_1_GroundTruth/ISIC_{n}_segmentation"),
+    ("train/{n}.png", "trainannot/{n}"),
+    ("Image_{n}L.png", "Image_{n}L_1stHO"),
 ]
 
 
@@ -99,6 +104,8 @@ CONVENTIONS = [
     (".jpg", lambda mask, _: mask * 255, ("255|1",)),
     (".png", lambda mask, _: blurred(mask * 255), ("255|1",)),
     (".png", lambda mask, _: blurred(np.uint8([0, 128, 255])[mask]), ("128", "255")),
+    (".png", lambda mask, _: blurred(np.uint8([0, 38, 75])[mask]), ("38", "75")),
+    (".png", lambda mask, _: np.dstack([COLORS[mask], np.uint8([0, 255, 90, 255])[mask]]), HEXES),
 ]
 
 
@@ -155,6 +162,7 @@ def test_the_mask_that_is_read_is_the_drawn_one(seed):
 
 
 @pytest.mark.parametrize("seed", range(24))
+@pytest.mark.sampled
 def test_a_mask_lies_on_its_image_in_any_layout_size_and_fit(seed):
     rng = np.random.default_rng(100 + seed)
     layout, convention = (some[rng.integers(len(some))] for some in (LAYOUTS, CONVENTIONS))
@@ -201,9 +209,80 @@ def test_the_numbered_masks_of_an_image_are_joined(rng):
         save(f"a/{n}.png", image)
         for label, name in enumerate(("mask", "mask_1", "mask_2"), 1):
             save(f"a/{n}_{name}.png", mask * (mask == label))
-    config, images, masks = read("a")
+    config, images, masks = read("a", said=(said := []))
+    assert "which are joined" in "".join(said)
     assert config.mask_labels == ("1", "2", "3")
     assert misplaced(images, masks) == 0
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ("{}.png", "{}_mask_class1.png", "{}_mask_class2.png"),
+        ("images/{}_training.png", "mask/{}_training_mask.png", "1st_manual/{}_manual1.png"),
+    ],
+)
+def test_one_kind_of_mask_is_neither_joined_with_another_nor_preferred(rng, names):
+    for n in range(21, 27):
+        image, mask = drawn(rng, labels=2)
+        for name, pixels in zip(names, (image, mask == 1, mask == 2), strict=True):
+            save(Path("a", name.format(n)), pixels)
+    with pytest.raises(DataError, match="different kinds"):
+        read("a")
+
+
+def test_a_word_for_masks_within_a_random_id_means_nothing(rng):
+    site(rng)
+    for kind in ("images", "masks"):
+        Path("a", kind, "3.png").rename(Path("a", kind, "cju2gt7x.png"))
+    _, images, masks = read("a")
+    assert (len(masks), misplaced(images, masks)) == (8, 0)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_few_values_never_become_one_label_without_a_word(seed):
+    rng = np.random.default_rng(seed)
+    for _ in range(10):
+        most, lacking = rng.integers(2, 25), rng.random(12) < rng.random()
+        ends = most - lacking * rng.integers(most, size=12)
+        survey = of_arrays([np.arange(1, 26).reshape(5, 5).clip(max=ends[:, None, None])], "a")
+        if "any" in survey.marks:
+            mask_reader(survey, (said := []).append)
+            assert "taken for objects" in said[0]
+            assert np.median(ends) < ends.max()
+        elif ends.min() == ends.max():
+            with pytest.raises(DataError, match="number their objects"):
+                agreed_labels({"any", *survey.marks})
+
+
+def test_a_missing_mask_is_not_empty_while_another_has_no_image(rng):
+    site(rng)
+    Path("a/masks/3.png").rename("a/masks/99.png")
+    with pytest.raises(DataError, match="and no image for 1 mask"):
+        read("a", **{"site.missing_masks": "empty"})
+
+
+def test_an_identity_that_puts_a_mask_onto_its_image_is_believed():
+    labels, mirrored = np.arange(24, dtype="u1").reshape(4, 3, 2), np.diag([-1.0, 1, 1, 1])
+    mirrored[0, 3] = 3
+    mask = nibabel.Nifti1Image(labels, np.eye(4)).to_bytes()
+    image = nibabel.Nifti1Image(labels[::-1], mirrored).to_bytes()
+    assert np.array_equal(label_volume(mask, image), label_volume(image))
+
+
+def test_sites_with_one_sequence_each_are_told_that_they_differ(rng):
+    for n in range(4):
+        save(f"a/{n}_T1WI.png", drawn(rng)[0])
+        save(f"b/{n}_flair.png", drawn(rng)[0])
+    read("a", "b", said=(said := []), masks=False)
+    assert "channels `FLAIR` and `T1WI`" in "".join(said)
+
+
+def test_numbers_whose_colors_differ_between_sites_get_a_warning(rng):
+    site(rng, "a", 4, paletted)
+    site(rng, "b", 4, lambda mask: paletted(mask, (0, 2, 1, 3)))
+    read("a", "b", said=(said := []), mask_labels=["1", "2", "3"])
+    assert "one number different colors" in "".join(said)
 
 
 @pytest.mark.parametrize("most", [9, 40])
@@ -423,6 +502,7 @@ def test_a_label_that_is_smaller_than_a_pixel_is_kept(rng):
     ("marks", "message"),
     [
         ({"1", "2", "255"}, "whether 1 and 255 are one label"),
+        ({"1", "255", "both", "binary"}, "whether 1 and 255 are one label"),
         ({"1", "#ff0000"}, "numbers and colors"),
         ({"any", "1", "3", "labeled"}, "number their objects"),
         ({*map(str, range(1, 18))}, "over 16 values"),

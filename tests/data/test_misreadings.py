@@ -136,6 +136,7 @@ def test_color_of_12_bits_gets_the_window_of_12_bits(tmp_path, name, monkeypatch
     [
         (29_315, 30_650, np.uint16, "integers=29300..30700", "integers=0..65535"),
         (7_420, 8_090, np.uint16, "integers=7400..8100", "integers=0..16383"),
+        (31_710, 32_290, np.uint16, "integers=31700..32300", "ct=-1024..1023"),
         (21.5, 36.5, np.float32, "floats=21..37", "floats=0..255"),
         (100, 1_200, np.uint16, "integers=0..4095", "integers=0..4095"),
         (100, 130, np.int32, "integers=0..255", "integers=0..255"),
@@ -154,6 +155,24 @@ def test_a_narrow_range_on_an_offset_fills_the_gray_levels(
     assert found == plan
     assert plan == earlier or np.ptp(all_images(own)) > 200
     assert read(path, revision=7, min_patients=1)[1] == earlier
+
+
+@pytest.mark.parametrize(("border", "step", "site"), [(2, 0, {}), (0, 6000, {"window": "each"})])
+def test_borders_and_other_offsets_do_not_flatten_a_narrow_range(tmp_path, border, step, site):
+    for number in range(4):
+        values = np.random.default_rng(number).integers(7420, 8090, (32, 32)) + number * step
+        values[:border] = 0
+        picture(tmp_path / f"{number}.tif", values.astype(np.uint16))
+    images = all_images(read(tmp_path, min_patients=1, **site)[0])
+    assert np.ptp(images[:, 0, border:], axis=(1, 2)).min() > 200
+
+
+def test_the_slices_with_one_tcga_barcode_are_one_patient(tmp_path):
+    for number in range(12):
+        picture(
+            tmp_path / f"TCGA_CS_494{number % 4}_{number}.png", photo(np.random.default_rng(number))
+        )
+    assert len({*read(tmp_path, min_patients=1)[0].groups}) == 4
 
 
 @pytest.mark.parametrize(

@@ -90,6 +90,11 @@ def measured_rows(values_MN: Values, *, is_float: bool | None = None) -> list[Le
             levels = measured(rest, is_float=is_float)
         elif low < _FAT or abs(high - CT_OFFSET) < _METAL:
             levels = _with_ct(levels, values)
+        elif not low and high > WHITES[0] and RULES.get().is_thorough:
+            # Zeros far below a narrow range are a border, or pixels without data.
+            rest_low = float(values[values > 0].min())
+            if 0 < high - rest_low < _NARROW_SHARE * high:
+                levels = levels._replace(low=rest_low)
         rows.append(levels)
     return rows
 
@@ -111,7 +116,8 @@ def _with_ct(levels: Levels, values: Values) -> Levels:
     units = values[values > 0] - offset if offset else values
     if (units > _METAL).mean() > 0.02 or (offset and (units < -_METAL).mean() > 0.01):
         return levels
-    if ((_AIR[0] <= units) & (units <= _AIR[1])).mean() >= 0.02:
+    lacks_tissue = RULES.get().is_thorough and offset and levels.high - offset < _FAT
+    if ((_AIR[0] <= units) & (units <= _AIR[1])).mean() >= 0.02 and not lacks_tissue:
         return levels._replace(kind="ct", offset=offset)
     return levels._replace(may_be_ct=bool(offset or (units < _FAT).mean() >= 0.05), offset=offset)
 
@@ -161,10 +167,10 @@ def window_for(levels: Levels) -> tuple[Window, tuple[str, ...]]:
     is_fraction = levels.kind == "floats" and levels.high <= 1 + OVERSHOOT
     common = windows.get("fractions" if is_fraction and "fractions" in windows else levels.kind)
     if common is None:
-        return _usual(levels.kind, levels.low, levels.high), ()
+        return _fitted(levels.kind, levels.low, levels.high), ()
     excess = max(levels.high - common.white, common.black - levels.low)
     if excess > common.white - common.black:
-        return _usual(levels.kind, levels.low, levels.high), ("own window",)
+        return _fitted(levels.kind, levels.low, levels.high), ("own window",)
     return common, ("clipped",) if excess > OVERSHOOT * (common.white - common.black) else ()
 
 
@@ -203,13 +209,9 @@ def agreed(files: Sequence[Sequence[Levels]]) -> dict[str, Window]:
         stray = _strays(len(images))
         low = sorted(one.low for one in images)[stray]
         high = sorted(one.high for one in images)[-1 - stray]
-        windows[kind] = _usual(kind, low, high)
+        windows[kind] = _fitted(kind, low, high)
         if kind == "floats" and windows[kind] == (0, 1) and 0 < high < 0.05:
             windows[kind] = Window(0, _round_up(high))
-        if RULES.get().is_thorough and windows[kind].white > (
-            WHITES[0] if kind == "integers" else 1
-        ):
-            windows[kind] = _narrowed(windows[kind], low, high)
     # One scanner's values may be stored as integers at one site and as floats at another.
     pair = [windows[kind] for kind in ("integers", "floats") if kind in windows]
     if len(pair) == 2 and pair[0].black == pair[1].black and max(pair).white < 5 * min(pair).white:
@@ -217,8 +219,11 @@ def agreed(files: Sequence[Sequence[Levels]]) -> dict[str, Window]:
     return windows
 
 
-def _narrowed(usual: Window, low: float, high: float) -> Window:
-    """Returns round values around `low … high` if these fill little of the `usual` window."""
+def _fitted(kind: str, low: float, high: float) -> Window:
+    """Returns the usual window, or round values around `low … high` if these fill little of it."""
+    usual = _usual(kind, low, high)
+    if not RULES.get().is_thorough or usual.white <= (WHITES[0] if kind == "integers" else 1):
+        return usual
     if not 0 < high - low < _NARROW_SHARE * (usual.white - usual.black) or low <= usual.black:
         return usual
     step = 10.0 ** math.floor(math.log10((high - low) / 2))

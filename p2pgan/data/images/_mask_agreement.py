@@ -9,6 +9,7 @@ A site's findings are a set of short texts, its marks, so that those of all site
     any           the values number objects
     labeled       the values do not number objects
     both          some mask has both 1 and 255
+    binary        a site's masks have only 255
 
 Marks may come from other daemons, so any other text is ignored.
 """
@@ -28,6 +29,7 @@ from p2pgan.text.wording import names_text
 SOFT: Final = "~"
 LABELED: Final = "labeled"
 BOTH: Final = "both"
+BINARY: Final = "binary"
 
 NEAR: Final = 24
 """A value of a soft mask stands for a label whose channels differ from it by less than this."""
@@ -121,7 +123,7 @@ def agreed_labels(marks: Collection[str]) -> list[str]:
         raise _open(f"the masks have over {LABELS_MAX} values beside the background: {listed}")
     if values and {*values} <= {1, WHITE} and BOTH not in marks:
         return [f"{WHITE}|1" if WHITE in values else f"1|{WHITE}"]
-    if {1, WHITE} <= {*values} and BOTH not in marks:
+    if {1, WHITE} <= {*values} and (BOTH not in marks or BINARY in marks):
         raise _open(f"cannot tell whether 1 and {WHITE} are one label, among the values {listed}")
     if values and values[0] <= _INDEX_MAX and values[-1] >= COLOR:
         raise _open(f"cannot tell which numbers and colors are one label, among {listed}")

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from p2pgan.data.images._rules import RULES, ChoiceError
@@ -30,6 +31,14 @@ _ENDING: Final = re.compile(r"(\.nii\.gz|(\.ome)?\.[^.]*[a-z][^.]*)$", re.IGNORE
 _CHANNEL: Final = re.compile(r"_00[0-9]{2}$")
 _HASH: Final = re.compile(r"[-0-9a-f]{16,}")
 
+_NUMBERED_KIND: Final = re.compile(
+    r"class|cls|label|organ|task|rater|reader|expert|observer|annotator|manual"
+)
+"""Matches a word after which a number tells a kind of mask, and not one of several objects."""
+
+_SPLIT_AND_MASK: Final = re.compile(rf"\b(train|val|test)({_MASK.pattern})\b")
+_ORDINAL: Final = re.compile(r"\b([0-9]) (st|nd|rd)\b")
+
 _POLYGONS: Final = (".json", ".geojson", ".txt", ".xml")
 
 _GAP: Final = "*"
@@ -42,8 +51,10 @@ Words = tuple[str, ...]
 def named_masks(tree: ImageTree) -> ImageTree:
     """Moves the files that their paths call masks from a tree's `files` to its `masks`."""
     below = defaultdict[Inside, set[bool]](set)
+    outside = {_stem(f) for f in tree.files if not any(map(_has_mask_word, f.inside[:-1]))}
     for file in tree.files:
         marks = [*map(_has_mask_word, file.inside)]
+        marks[-1] &= _stem(file) not in outside  # a random id may contain a word such as `gt`
         for depth in range(1, len(marks)):
             if marks[depth - 1]:
                 below[file.inside[:depth]].add(any(marks[depth:]))
@@ -86,9 +97,11 @@ def paired(tree: ImageTree) -> ImageTree:
         _check_one_scan(tree, mask, images)
         for image in images:
             pairs[image.inside].append(mask)
-    for inside, masks in pairs.items():
-        _check_one_kind(tree, inside, masks)
     lone, remarks = [mask for mask in tree.masks if mask not in owners], [*tree.remarks]
+    used = {mask.inside[:-1] for mask in owners}
+    rivals = {_first_number(mask): [mask] for mask in lone if mask.inside[:-1] not in used}
+    for inside, masks in pairs.items():
+        _check_one_kind(tree, inside, [*masks, *rivals.get(_first_number(masks[0]), ())])
     if lone:
         remarks.append(f"warning: found no image for {_some(lone, 'mask')}")
     bare = [file for file in tree.files if file.inside not in pairs]
@@ -111,6 +124,14 @@ def paired(tree: ImageTree) -> ImageTree:
     )
 
 
+def _first_number(mask: ImageEntry) -> tuple[Inside, str]:
+    """Returns what the masks of one image share if they lie in neighboring folders."""
+    stem = _stem(mask)
+    has_own_folder = any(map(_has_mask_word, mask.inside[-2:-1]))
+    above = mask.inside[: -2 if has_own_folder else -1]
+    return above, next(filter(str.isdigit, _words(stem)), stem)
+
+
 def _covered(owners: Mapping[ImageEntry, Sequence[ImageEntry]]) -> int:
     return len({image for images in owners.values() for image in images})
 
@@ -119,18 +140,21 @@ def check_complete(tree: ImageTree) -> list[str]:
     """Returns a line on the images without a mask, if `site.missing_masks` says they are empty.
 
     Raises:
-        DataError: if there are such images, and it does not.
+        DataError: if it does not, or if some masks without an image may be theirs.
     """
     if not (bare := [file for file in tree.files if file.inside not in tree.pairs]):
         return []
-    if RULES.get().missing_masks == "empty":
+    if RULES.get().missing_masks == "empty" and not tree.masks:
         return [f"taken to show no label, as there is no mask: {_some(bare, 'image')}"]
     lone = f", and no image for {_some(tree.masks, 'mask')}" if tree.masks else ""
+    other = "`--set site.missing_masks=empty` if they show no label"
+    if tree.masks:
+        other = "`site.skip` to leave out masks that belong to no image"
     raise DataError(
         message=f"found no mask for {_some(bare, 'image')}{lone}",
         at=str(tree.root),
         hint="name each mask after its image; or use `--set site.missing_masks=skip` to leave such "
-        "images out, or `--set site.missing_masks=empty` if they show no label",
+        f"images out, or {other}",
     )
 
 
@@ -258,6 +282,7 @@ def _stem(file: ImageEntry) -> str:
 @lru_cache(maxsize=4096)
 def _words(name: str) -> Words:
     words = " ".join(word.lower().lstrip("0") or "0" for word in words_of(name))
+    words = _ORDINAL.sub(r"\1\2", _SPLIT_AND_MASK.sub(r"\1 \2", words))
     return tuple(words.replace("ground truth", "groundtruth").split())
 
 
@@ -299,7 +324,11 @@ def _check_one_kind(tree: ImageTree, image: Inside, masks: Sequence[ImageEntry])
 
     def kind(mask: ImageEntry) -> tuple[Inside, Words]:
         words = _words(_HASH.sub("", mask.inside[-1]))
-        return mask.inside[:-1], tuple(word for word in words if not word.isdigit())
+        return mask.inside[:-1], tuple(
+            word
+            for before, word in pairwise(("", *words))
+            if not word.isdigit() or _NUMBERED_KIND.fullmatch(before)
+        )
 
     if other := next((mask for mask in masks if kind(mask) != kind(masks[0])), None):
         raise ChoiceError(

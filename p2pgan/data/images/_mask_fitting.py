@@ -9,7 +9,7 @@ from PIL import Image
 
 from p2pgan.config._mask_labels import ANY, values_of
 from p2pgan.data.images import _nifti
-from p2pgan.data.images._mask_agreement import NEAR, has_one_palette
+from p2pgan.data.images._mask_agreement import NEAR, agreed_labels, has_one_palette
 from p2pgan.data.images._mask_pixels import (
     COLOR,
     Plane,
@@ -24,7 +24,8 @@ from p2pgan.data.images._mask_pixels import (
 )
 from p2pgan.data.images._mask_survey import APART, MaskSurvey, channels_of
 from p2pgan.data.images._pages import Geometry, Page
-from p2pgan.data.types import ImagesU8
+from p2pgan.data.images._rules import RULES
+from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
 from p2pgan.text.wording import count_text, names_text
 
@@ -89,6 +90,7 @@ class MaskReader:
                     joined.append(own_HW)
                 else:
                     joined[place] = _joined(joined[place], own_HW, path)
+                    notes[place].add("joined")
         if not masks:
             return [(np.zeros(page.pixels.shape[1:], np.uint8), ()) for page in pages]
         return [
@@ -132,6 +134,22 @@ class MaskReader:
         known = [*self._numbers]
         distances = np.abs(unpacked(known) - unpacked(value)).max(axis=1)
         return known[int(distances.argmin())] if distances.min() < NEAR else value
+
+
+def mask_reader(survey: MaskSurvey, say: Say) -> MaskReader:
+    """Returns the reader of a site's masks, and warns if their numbers have two readings."""
+    labels = RULES.get().mask_labels or agreed_labels(survey.marks)
+    if survey.may_count and len(labels) > 1:
+        say(
+            "warning: each mask counts up from 1, and each number is taken for a label; if the "
+            "numbers are those of objects, `--set mask_labels=any` makes them one label"
+        )
+    elif survey.may_count and ANY in labels:
+        say(
+            "warning: each mask counts up from 1, and the numbers are taken for objects of one "
+            "label; if they are different labels, list them, as in `--set mask_labels=1,2,3`"
+        )
+    return MaskReader(survey, labels)
 
 
 def _planes_for(

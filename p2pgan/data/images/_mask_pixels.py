@@ -24,6 +24,7 @@ Values = npt.NDArray[np.int32]
 COLOR: Final = 1 << 30
 WHITE: Final = 255
 
+_OPACITY_MIN: Final = 32
 _NUMBER_MAX: Final = 999_999_999
 _BITS: Final = np.array([16, 8, 0], np.int32)
 
@@ -134,7 +135,11 @@ def _of_colors(pixels_HW4: npt.NDArray[Any]) -> Values:
     if not np.ptp(alpha_HW):
         is_clear = not alpha_HW.any() and not np.ptp(values_HW)
         return np.zeros_like(values_HW) if is_clear else values_HW
-    is_shown_HW = alpha_HW > alpha_HW.max() // 2
+    # A translucent label has a flat opacity, unlike a soft edge.
+    inner = alpha_HW[1:, 1:]
+    is_flat = (inner == alpha_HW[:-1, 1:]) & (inner == alpha_HW[1:, :-1]) & (inner >= _OPACITY_MIN)
+    faintest = inner[is_flat & (values_HW[1:, 1:] > 0)].min(initial=alpha_HW.max())
+    is_shown_HW = alpha_HW > faintest // 2
     if not values_HW[is_shown_HW].any():
         values_HW[:] = WHITE
     return np.where(is_shown_HW, values_HW, 0)

@@ -37,7 +37,10 @@ from p2pgan.errors import DataError
 from p2pgan.files import made_whole
 
 APART: Final = 48
-"""In masks with soft edges, two labels differ by at least this in some channel."""
+"""JPEG changes no channel of a flat region by this much."""
+
+_LARGE_SHARE: Final = 0.1
+"""A flat region with this share of the largest one's pixels is no artifact of JPEG."""
 
 _KEPT: Final = 4 * LABELS_MAX
 """The values of a file that are remembered. A site with more has numbered its objects."""
@@ -81,7 +84,7 @@ class MaskSurvey:
     solids: tuple[int, ...] = ()
     """The values of the labels in the masks with soft edges."""
     may_count: bool = False
-    """Whether values that are taken for labels may number objects instead."""
+    """Whether the values may be labels as well as the numbers of objects."""
 
     def is_soft(self, plane: Plane) -> bool:
         """Returns whether a mask has values between its labels."""
@@ -181,10 +184,12 @@ def _clusters(counts: Counter[int]) -> Counter[int]:
     """Adds the count of each value to a near one that is more frequent, and drops those near 0."""
     values = [0, *sorted(counts, key=lambda value: (-counts[value], value))]
     colors, sizes = unpacked(values), np.array([counts[value] for value in values])
+    largest = sizes[colors.max(axis=1) >= marks.NEAR].max(initial=0)
+    reaches = np.where(sizes >= max(_FLAT_MIN, _LARGE_SHARE * largest), marks.NEAR, APART)
     is_open, clusters = np.ones(len(values), bool), Counter[int]()
     while is_open.any():
         first = int(is_open.argmax())
-        is_near = is_open & (np.abs(colors - colors[first]).max(axis=1) < APART)
+        is_near = is_open & (np.abs(colors - colors[first]).max(axis=1) < reaches)
         clusters[values[first]] = int(sizes[is_near].sum())
         is_open &= ~is_near
     del clusters[0]
@@ -210,22 +215,24 @@ def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurv
     solids = _solids(soft, at)
     found = {marks.SOFT + text_of(value) for value in solids}
     values = {value for one in exact for value in one.values}
-    counts = {one.count for one in exact if one.count}
+    ends = Counter(one.highest for one in exact if one.count)
     counted = sum(one.count == one.highest for one in exact if one.count)
-    are_counted = not names and counted >= 0.8 * sum(one.count > 0 for one in exact)
-    has_objects = are_counted and len(counts) > 2 and max(counts) >= _OBJECTS_MIN
-    if len(values) > LABELS_MAX and not names:
-        has_objects = are_counted or len(values) >= _KEPT
-    if has_objects:
-        return MaskSurvey(frozenset({ANY}), is_blended, solids)
+    are_counted = not names and counted >= 0.8 * ends.total()
+    may_count = are_counted and len(ends) > 2
+    # Few images have the most objects, whereas most images of organs show them all.
+    has_objects = may_count and max(ends) >= _OBJECTS_MIN and 2 * ends[max(ends)] < ends.total()
+    are_many = not names and len(values) >= (_KEPT // 2 if are_counted else _KEPT)
+    if has_objects or are_many:
+        return MaskSurvey(frozenset({ANY}), is_blended, solids, not are_many)
     for one in exact:
         found |= {marks.indexed(index, color) for index, color in one.palette}
         found |= {text_of(value) for value in one.values if not one.palette}
         found |= {marks.BOTH} if {1, WHITE} <= {*one.values} else set()
     found |= {marks.named(value, name) for value, name in names.items()}
-    if len(values - {WHITE}) > 1 and not are_counted:
+    if len(values - {WHITE}) > 1 and not may_count:
         found.add(marks.LABELED)
-    may_count = are_counted and len(counts) > 2
+    if {*values, *solids} == {WHITE}:
+        found.add(marks.BINARY)
     return MaskSurvey(frozenset(found), is_blended, solids, may_count)
 
 

@@ -168,6 +168,9 @@ def _volume(content: bytes, like: bytes | None) -> tuple[np.ndarray, list[float]
     # Writers that are given no geometry store the identity, in their own or in ITK's axes.
     is_bare = not has_codes or np.array_equal(np.abs(image.affine), np.eye(4))
     affine = _affine_of(like) if like and is_bare else image.affine
+    middle = [*(np.array(values.shape) - 1) / 2, 1]
+    if has_codes and np.allclose(affine @ middle, image.affine @ middle):
+        affine = image.affine  # it puts the mask onto its image, so it is meant
     turn = orientations.io_orientation(affine)  # type: ignore[no-untyped-call]
     sizes = np.linalg.norm(image.affine[:3, :3], axis=0)[np.argsort(turn[:, 0])]
     turned = orientations.apply_orientation(values, turn)  # type: ignore[no-untyped-call]

@@ -23,6 +23,9 @@ _PATIENT: Final = re.compile(
 _BIDS: Final = re.compile(r"(?:^|/)(sub)-(?![0-9]+[_/.])([a-zA-Z0-9]+)[_/]")
 """Matches a BIDS subject whose label has letters, such as `sub-siteA03`."""
 
+_TCGA: Final = re.compile(r"TCGA[-_][A-Z0-9]{2}[-_][A-Z0-9]{4}")
+"""Matches the patient in a barcode of The Cancer Genome Atlas."""
+
 _NNUNET: Final = re.compile(
     r"(?:^|/)imagesT[rs]/([^/]+)_[0-9]{4}\.[^/]+$"
     r"|(?:^|/)([^/]*[-_0-9][0-9])_000[0-9]\.nii(?:\.gz)?$"
@@ -159,6 +162,8 @@ def _patient_in(path: str) -> str:
         return match[1]
     if is_planned and (match := _NNUNET.search(path)):
         return match[1] or match[2]
+    if RULES.get().is_thorough and (match := _TCGA.search(path)):
+        return match[0]
     return ""
 
 

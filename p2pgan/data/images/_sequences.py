@@ -1,19 +1,23 @@
-"""Notices that a site's images are of several MRI sequences, or other channels of one case."""
+"""Notices that images are of several MRI sequences, or other channels of one case."""
 
 import json
 import re
-from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
 from p2pgan.text.wording import names_text
 
+Sequences = dict[tuple[str, str], str]
+"""The path of an image for each class and sequence."""
+
 NOTE: Final = "sequence "
 """The start of the note by which an image keeps the sequence that its DICOM tags name."""
 
 _SEQUENCE: Final = re.compile(
-    r"(?<![a-z0-9])(t1(ce|gd|[cnw])?|t2(star|[fw])?|pdw?|flair|adc|dwi|dti|swi|stir|bold)(?![a-z0-9])"
+    r"(?<![a-z0-9])(t[12](ce|gd|wi|fs|dual|spir|star|flair|[cfnw])?"
+    r"|pdw?|flair|adc|dwi|dti|swi|stir|bold)(?![a-z0-9])"
 )
 _OTHER_TIME: Final = re.compile(r"(?<![a-z0-9])t([03-9]|[0-9]{2,})(?![a-z0-9])")
 """Matches a name such as `t3`, beside which `t1` and `t2` are times or stages."""
@@ -45,19 +49,18 @@ def channel_names(tables: Sequence[tuple[tuple[str, ...], bytes]]) -> dict[int, 
     return {}
 
 
-def mixed_sequences(
+def sequences_of(
     paths: Sequence[str],
     notes: Sequence[Sequence[str]],
     labels: Sequence[str],
     channels: Mapping[int, str],
-) -> list[str]:
-    """Returns a warning if images of one class have several sequences.
+) -> Sequences:
+    """Returns the sequences that a site's images name.
 
     Each image has a path, the keys of its notes, and the class that the run gives it, or "".
     """
     has_times = any(_OTHER_TIME.search(path.lower()) for path in {*paths})
-    by_class, examples = defaultdict[str, set[str]](set), dict[str, str]()
-    counts = Counter[str]()
+    examples: Sequences = {}
     for path, keys, label in zip(paths, notes, labels, strict=True):
         name = next((key.removeprefix(NOTE) for key in keys if key.startswith(NOTE)), "")
         if match := _CHANNEL.search(path.lower()):
@@ -66,16 +69,20 @@ def mixed_sequences(
         elif not name and (name := sequence_in(path)) in ("T1", "T2") and has_times:
             name = ""
         if name:
-            by_class[label].add(name)
-            counts[name] += 1
-            examples.setdefault(name, path)
-    mixed = {name for names in by_class.values() if len(names) > 1 for name in names}
+            examples.setdefault((label, name), path)
+    return examples
+
+
+def mixed_sequences(sites: Iterable[Sequences]) -> list[str]:
+    """Returns a warning if images of one class have several sequences, at one site or across."""
+    examples = {key: path for site in sites for key, path in site.items()}
+    counts = Counter(label for label, _ in examples)
+    mixed = {name: path for (label, name), path in examples.items() if counts[label] > 1}
     if not mixed:
         return []
-    rarest = min(sorted(mixed), key=counts.__getitem__)
     line = (
-        f"warning: the images mix the sequences or channels {names_text(mixed)}, such as "
-        f"{names_text([examples[rarest]])}, so no one will know which of them a sample shows; "
+        f"warning: the images mix the sequences or channels {names_text({*mixed})}, such as "
+        f"{names_text([mixed[max(mixed)]])}, so no one will know which of them a sample shows; "
         "keep one with `site.skip`, or make them classes with folders or `--labels FILE`"
     )
     return [line]

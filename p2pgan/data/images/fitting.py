@@ -29,6 +29,7 @@ from p2pgan.data.images._pages import Geometry, byte_page
 from p2pgan.data.images._progress import PROGRESS, with_progress
 from p2pgan.data.images._progress import PROGRESS_S as PROGRESS_S
 from p2pgan.data.images._rules import RULES, room_for, threads
+from p2pgan.data.images._sequences import Sequences
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import ArrayPart, scaled_by_plan
 from p2pgan.data.images.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
@@ -63,9 +64,10 @@ _NOTES: Final = {
     "much distorted": "warning: {} have other proportions than the run (`site.aspect`), and are "
     "stretched by over a third; `--set site.fit=pad` keeps their shapes between black borders",
     "soft": "{} have masks with soft edges, whose pixels get the nearest label",
+    "joined": "{} have several numbered masks, which are joined; equal values become one label",
     "merged": "warning: {} have masks with several values that `mask_labels` makes one label",
     "turned": "warning: {} are turned by their orientation tag, and their masks with them; `p2pgan "
-    "data check --masks` shows whether they fit",
+    "data check --masks` shows whether they fit; if not, save the images upright",
     "thin": "warning: {} have a label so thin that resizing loses most of it (`size`)",
     "mask": "warning: {} have at most four shades, as masks do",
     "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
@@ -132,6 +134,7 @@ class FittedImages:
     """The label number of each pixel, `[M, H, W]`, in a run with masks."""
     geometries: Sequence[Geometry] = ()
     """How the images of arrays were fitted, until their masks have followed."""
+    _sequences: Sequences = field(default_factory=dict)
     mask_marks: frozenset[str] = frozenset()
     """What the masks held, in the notation of `_mask_agreement`."""
 
