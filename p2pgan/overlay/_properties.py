@@ -42,12 +42,12 @@ _SECONDS: Final = {
     "μs": 1e6,
 }
 _MEGABITS: Final = {
-    prefix + unit: 1e6 / size
+    prefix + unit: 1e6 / size / bits
     for prefix, size in {"": 1, "k": 1e3, "m": 1e6, "g": 1e9}.items()
-    for unit in ("bps", "bit", "bits", "bitps")
+    for unit, bits in {"bps": 1, "bit": 1, "bits": 1, "bitps": 1, "byteps": 8}.items()
 }
 _SPELLINGS: Final = (
-    ("latency_s", "latency|delay|owd", _SECONDS),
+    ("latency_s", "lat(ency)?|delay|owd", _SECONDS),
     ("latency_s", "rtt|ping|roundtrip(time)?", {unit: 2 * n for unit, n in _SECONDS.items()}),
     ("bandwidth_mbps", "bandwidth|bw|throughput|capacity|speed|(bit|data)?rate|", _MEGABITS),
     ("loss", "(packet)?loss(rate)?", {"": 1.0, "pct": 100.0, "percent": 100.0}),
@@ -56,6 +56,7 @@ _SPELLINGS: Final = (
 
 _OF_LINKS: Final = re.compile(
     r"laten|delay|rtt|ping|trip|jitter|band|^bw|throughput|capacity|speed|rate|bps|bit|loss|drop"
+    r"|[\W_]ms\b"
 )
 """Matches the names of attributes that seem to describe a link."""
 
@@ -101,10 +102,16 @@ def link_values(overlay: Overlay, name: str) -> dict[Ends, float]:
     return values
 
 
+def with_bytes(name: str) -> str:
+    """Spells out the bytes in a unit such as `MBps`, which lower case would turn into bits."""
+    return re.sub("(?<=[kKMG])B(ps|/s)", "byteps", name)
+
+
 @lru_cache(maxsize=1024)
 def _meaning(key: str) -> tuple[str, float]:
     """Returns the property that an edge's attribute states, or "", and what to divide it by."""
-    word = re.sub(r"[\W_]|^(avg|mean|median|link)", "", key.casefold().replace("%", "percent"))
+    spelled = with_bytes(key).casefold().replace("%", "percent")
+    word = re.sub(r"[\W_]|^(avg|mean|median|link)", "", spelled)
     for name, quantity, units in _SPELLINGS:
         for unit, divisor in units.items():
             if re.fullmatch(f"({quantity})(avg|mean|median)?{unit}", word):

@@ -126,6 +126,8 @@ def test_a_run_in_virtual_time_keeps_its_tuned_defaults(measured: str, is_measur
     ("column", "cell", "name", "value"),
     [
         ("rtt_ms", 80, "latency_s", 0.04),
+        ("lat_ms", 80, "latency_s", 0.08),
+        ("bandwidth_MBps", 2, "bandwidth_mbps", 16),
         ("Avg. RTT (ms)", 80, "latency_s", 0.04),
         ("ping_s", 1, "latency_s", 0.5),
         ("delay_us", 500, "latency_s", 0.0005),

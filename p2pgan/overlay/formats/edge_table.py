@@ -9,6 +9,7 @@ from typing import Any, Final
 import networkx as nx
 
 from p2pgan.errors import OverlayError
+from p2pgan.overlay._properties import with_bytes
 from p2pgan.overlay.graph import NUMERIC, Attributes, RawEdge, RawGraph, RawNode
 from p2pgan.text.notes import note
 from p2pgan.text.numbers import GROUPED, Notation, ambiguous, readings
@@ -140,7 +141,7 @@ def is_connected(rows: Sequence[Row]) -> bool:
 
 def _name_of(cell: str) -> str:
     """Returns the name of a column. A percent sign is its unit, as in `Loss (%)`."""
-    return column_name(cell[:1] + cell[1:].replace("%", " percent"))
+    return column_name(with_bytes(cell[:1] + cell[1:].replace("%", " percent")))
 
 
 def _known_names(row: Row, counts: Counter[str]) -> list[str]:
