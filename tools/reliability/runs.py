@@ -13,8 +13,11 @@ import msgspec
 from p2pgan.cli.options import data_dir
 from p2pgan.config.daemon import MembershipConfig, Preset
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import flat, to_tables
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon.up.processes import NodeProcesses
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import with_settings
 from tools.reliability.chaos import Chaos, chaos
 
 ENDLESS: Final = 10**8
@@ -50,15 +53,18 @@ class Asked:
     """As in a configuration."""
 
     def config(self, base: RunConfig, repeat: int = 0, **changes: Any) -> RunConfig:
-        """The configuration of one repeat."""
+        """The configuration of one repeat, with the defaults that `p2pgan up` gives it."""
         membership = MembershipConfig(preset=self.preset)
-        return msgspec.structs.replace(
+        config = msgspec.structs.replace(
             base,
             seed=self.seed + repeat,
             membership=membership,
             keys=self.keys,
             **changes,
         )
+        plain = flat(to_tables(RunConfig()))
+        given = [key for key, value in flat(to_tables(config)).items() if value != plain.get(key)]
+        return with_settings(config, best_settings(config, given, "all nodes", data_dir()))
 
     @contextmanager
     def run(
