@@ -204,6 +204,9 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
     from p2pgan.daemon.control import StatusRequest
 
     run = _queried(run, control)
+    if run is not None and run.is_dir() and not any(run.iterdir()):
+        hint = "a node that waits for the others to start says so in its own output"
+        raise TransportError(message="no node has begun in this folder", at=str(run), hint=hint)
     answers = _answers(run, control, StatusRequest(), as_json=json)
     if not json:
         _tell_waits(answers, _names(run))

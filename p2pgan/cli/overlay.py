@@ -2,6 +2,7 @@
 
 import textwrap
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -248,8 +249,10 @@ def _as_group(
 ) -> "Overlay":
     """Returns `overlay` with the sites in `members`, if any, and with the settings of `sources`."""
     from p2pgan.library._group import new_settings
-    from p2pgan.overlay._group import as_group, with_sites
+    from p2pgan.overlay._group import as_group, is_group, settings_in, with_sites
 
+    if is_group(overlay):
+        sources = replace(sources, _group=(settings_in(overlay, overlay.name), overlay.name))
     settings = new_settings(sources, has_sites=bool(members), has_hub=COORDINATOR in overlay.nodes)
     if allow_disconnected:
         settings["allow_disconnected"] = True

@@ -186,7 +186,7 @@ def waiting_lines(
     lines = [f"waiting for {who}{limit}"]
     for node in absent:
         if node in meeting.strangers:
-            lines.append(f"  `{node}` has an overlay with other nodes; all need the same file")
+            lines.append(f"  `{node}` has other nodes, edges or settings; all need the same file")
         elif reasons.get(node):
             lines.append(f"  `{node}` at {reasons[node]}")
     return [*map(printable, lines)]

@@ -23,6 +23,7 @@ from p2pgan.config.toml import (
     read_tables,
     to_toml,
 )
+from p2pgan.daemon._claim import claim
 from p2pgan.daemon._local import local_of, node_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.checkpoint import save
@@ -152,6 +153,7 @@ def share_directory(
         extend_daemons(experiment, directory, node)
     _check_same_run(experiment.config, directory, run)
     _check_log(directory, node, resume=resume)
+    _check_same_keys(whole_overlay(experiment), directory)
     _follow_addresses(whole_overlay(experiment), directory)
     return directory
 
@@ -166,6 +168,18 @@ def _check_same_overlay(given: Overlay, directory: RunDirectory) -> None:
             at=f"--resume {directory}",
             hint="leave `--overlay` out, or change only its addresses; a further node can `--join`",
         )
+
+
+def _check_same_keys(given: Overlay, directory: RunDirectory) -> None:
+    """Raises `RecordError` if the directory's overlay, which a node trusts, has a replaced key."""
+    stored = overlay_files.read(directory.overlay_json).public_keys
+    for node, key in given.public_keys.items():
+        if key and stored.get(node) and stored[node] != key:
+            raise RecordError(
+                message=f"the directory holds a run in which `{node}` has another key",
+                at=str(directory.overlay_json),
+                hint="choose another directory with `--out`",
+            )
 
 
 def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
@@ -222,11 +236,7 @@ def _check_log(directory: RunDirectory, node: str, *, resume: bool) -> None:
 
 def _make_shared(experiment: Experiment, directory: RunDirectory, run: str) -> None:
     """Creates the run directory, tolerating another node that creates it at the same time."""
-    try:
-        RunDirectory.create(directory.path, name=run)
-    except RecordError:
-        if not _is_in_the_making(directory):
-            raise
+    claim(directory)
     overlay_files.write(whole_overlay(experiment), directory.overlay_json)
     if not directory.run_toml.is_file():
         _write_run_toml(experiment, directory, run)
@@ -245,18 +255,6 @@ def _write_run_toml(experiment: Experiment, directory: RunDirectory, run: str) -
             write_text_atomic(directory.run_toml, text)
     finally:
         draft.unlink(missing_ok=True)
-
-
-def _is_in_the_making(directory: RunDirectory) -> bool:
-    """Returns whether another node has created the directory or is creating it right now."""
-    if directory.run_toml.is_file():
-        return True
-    first = directory.overlay_json.name
-    try:
-        names = {path.name for path in directory.path.iterdir()}
-    except OSError:
-        return False
-    return all(name == first or name.endswith(".part") for name in names)
 
 
 def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> None:

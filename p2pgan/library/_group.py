@@ -7,7 +7,7 @@ from typing import Any, Final
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, RUN_TABLE, config_from, flat, read_tables
 from p2pgan.daemon.network._identity import KEYS_FOLDER
-from p2pgan.data.datasets import OWN
+from p2pgan.data.datasets import DATASETS, OWN
 from p2pgan.errors import ConfigError
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import model
@@ -21,8 +21,9 @@ from p2pgan.user_code import is_own
 
 _OF_ONE_SITE: Final = (
     *("data", "keys", "start_from", "device", "site.labels", "daemon.http", "daemon.threads"),
+    "daemon.readers",
 )
-"""Settings that name a site's files, ports or hardware, which no file from outside may choose."""
+"""Settings that name a site's files, ports, hardware or readers, which only it may choose."""
 
 _OF_THE_FILE: Final = ("overlay", "nodes")
 
@@ -65,8 +66,7 @@ def _check_shared(tables: Mapping[str, Any], at: str) -> None:
         if key in _OF_THE_FILE:
             message = f"`{key}` cannot be set, since the group file itself is the overlay"
             raise ConfigError(message=message, at=at, hint="leave it out")
-        if key in _OF_ONE_SITE or (key in CODE_KEYS and _is_code(str(value))):
-            what = f"own code as `{key}`" if key in CODE_KEYS else f"`{key}`"
+        if what := _own_choice(key, str(value)):
             raise ConfigError(
                 message=f"a group file cannot hold {what}, which each site chooses for itself",
                 at=at,
@@ -74,8 +74,22 @@ def _check_shared(tables: Mapping[str, Any], at: str) -> None:
             )
 
 
-def _is_code(value: str) -> bool:
-    return is_own(value) or ".py:" in value
+def _own_choice(key: str, value: str) -> str:
+    """Names a setting if only a site itself may make it, and returns "" otherwise."""
+    if key in CODE_KEYS and (is_own(value) or ".py:" in value):
+        return f"own code as `{key}`"
+    if key == "dataset" and value not in (OWN, *DATASETS):
+        return f"a `dataset` other than {names_text([OWN, *DATASETS], 16)}"
+    return f"`{key}`" if key in _OF_ONE_SITE else ""
+
+
+def terms_of(config: RunConfig) -> str:
+    """Returns what must be equal in all sites' copies of a group file; "" for other overlays."""
+    overlay = listed_in(config.overlay)
+    if overlay is None or not is_group(overlay) or config.revision < 8:
+        return ""
+    edges = sorted(map(sorted, overlay.graph.edges))
+    return repr((edges, sorted(flat(settings_in(overlay, config.overlay)).items())))
 
 
 def with_group(sources: Sources, say: Say) -> Sources:
@@ -93,6 +107,12 @@ def with_group(sources: Sources, say: Say) -> Sources:
         return sources
     tables = settings_in(overlay, at)
     _check_shared(tables, at)
+    if "privacy.epsilon" in own and "privacy.delta" in flat(tables).keys() - own.keys():
+        raise ConfigError(
+            message="the group file sets `privacy.delta`, on which your own ε depends",
+            at=at,
+            hint="set `privacy.delta` yourself too",
+        )
     keys = {"keys": KEYS_FOLDER} if overlay.public_keys else {}
     merged = replace(sources, _group=({**tables, **keys}, at))
     given = flat(merged.given())

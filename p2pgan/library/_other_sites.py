@@ -32,6 +32,7 @@ from p2pgan.data.images.sources import Survey
 from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.gan.models import BUILT_IN, fitting_site_model, model
 from p2pgan.gan.scoring import resnet
+from p2pgan.library._group import terms_of
 from p2pgan.library.node_options import NodeOptions
 from p2pgan.library.paths import data_dir
 from p2pgan.mixing._counts import rounded_up
@@ -95,7 +96,7 @@ def other_sites(
         yield Others([], {})  # starting the node reports what is wrong
         return
     neighbors = {peer: at for peer in overlay.neighbors(node) if (at := overlay.address(peer))}
-    meeting = Meeting(node, overlay.nodes, READING if compares else NO_IMAGES, ())
+    meeting = Meeting(node, overlay.nodes, READING if compares else NO_IMAGES, (), terms_of(config))
     address = prepared_address(address, say, is_open=keys is None and options.insecure)
     transport = partial(Transport, address, neighbors, say=say, keys=keys)
     with Attendance(meeting, transport, config.daemon, say) as attendance:

@@ -4,6 +4,8 @@ import math
 import time
 from collections import Counter
 from collections.abc import Iterator
+from itertools import product
+from statistics import fmean
 from typing import Final, NamedTuple
 
 from p2pgan.config._model_kind import model_kind
@@ -25,6 +27,7 @@ _TRIAL_S: Final = 0.4
 """CPU seconds for which a node trains to measure its speed."""
 
 _LISTED_CLASSES: Final = 10
+_COUNTED_ROUNDS: Final = 64
 
 _TWIN_COST: Final = 1.5
 """How much longer an iteration of a `parts-` model takes with twins than with pairs."""
@@ -129,9 +132,9 @@ class Forecast(NamedTuple):
         if is_timed:
             made, limit = count_text(iterations, "iteration"), left_text(experiment.limit_s)
             expected = f"expected: up to about {made} in {limit} on this machine"
-        each, fanout = communication(config), min(config.exchange.fanout, len(experiment.nodes) - 1)
+        each = communication(config)
         sent = (each.worker_sends or 0) * each.with_coordinator
-        sent += (each.between_workers or 0) * each.among_workers * fanout
+        sent += round((each.between_workers or 0) * each.among_workers * _partners(experiment))
         if sent:
             sent = sent * iterations // config.iterations
             rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
@@ -143,6 +146,15 @@ class Forecast(NamedTuple):
             fitting = self._fitting(_TRAINING_SHARE * experiment.limit_s)
             lines += too_short(experiment.limit_s / 60, fitting)
         return [*lines, *notice(experiment)]
+
+
+def _partners(experiment: Experiment) -> float:
+    """Returns to how many others a node sends its networks after a round, on average."""
+    if not experiment.is_paired:
+        return min(experiment.config.exchange.fanout, len(experiment.nodes) - 1)
+    pairing = experiment.pairings.first
+    turns = product(experiment.nodes, range(min(pairing.period, _COUNTED_ROUNDS)))
+    return fmean([pairing.partner(node, round_) is not None for node, round_ in turns])
 
 
 def _table_warnings(experiment: Experiment) -> Iterator[str]:

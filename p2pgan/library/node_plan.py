@@ -3,16 +3,19 @@
 import dataclasses
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from msgspec.structs import replace
 
+from p2pgan import optional
 from p2pgan.config._told_form import told_form
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining
+from p2pgan.daemon._claim import claim
 from p2pgan.daemon._local import Local, local_of, unshared
 from p2pgan.daemon._meeting import Attendance
 from p2pgan.daemon._progress import plan_line
@@ -71,17 +74,17 @@ def plan_node(
         raise ConfigError(expected="a run name", got=f"`{options.run}`", at="--run", hint=hint)
     if member is not None:
         plan, experiment = _joining(sources, member, options, say)
-        _brief(plan, experiment, say)
+        _brief(experiment, plan.node, say, resumes=plan.resume)
         return plan, experiment
     with ExitStack() as meeting:
         return _plan(with_group(sources, say), options, say, meeting)
 
 
-def _brief(plan: NodePlan, experiment: Experiment, say: Say) -> None:
+def _brief(experiment: Experiment, node: str, say: Say, *, resumes: bool) -> None:
     """Tells the node's plan, and for a user's own images the expected time and traffic."""
-    neighbors = roles.neighbors_of(experiment, roles.whole_overlay(experiment), plan.node)
-    say(plan_line(experiment, plan.node, neighbors))
-    if plan.node in experiment.shards and not plan.resume and experiment.data_name not in DATASETS:
+    neighbors = roles.neighbors_of(experiment, roles.whole_overlay(experiment), node)
+    say(plan_line(experiment, node, neighbors))
+    if node in experiment.shards and not resumes and experiment.data_name not in DATASETS:
         for line in Forecast.of(experiment, is_one_node=True).lines():
             say(line)
 
@@ -117,6 +120,8 @@ def _plan(
     is_new = there is None and not is_stored(sources)
     if is_new:
         config = with_settings(config, server_defaults(config, given))
+    if config.daemon.start_wait_s and not options.resume:
+        _check_before_waiting(config, options)
     others = other_sites(config, given, options, say, is_new=is_new)
     sites, form, waiting = meeting.enter_context(others)
     _warn_of_overrides(_changes_to(form, given), say)
@@ -150,7 +155,19 @@ def _plan(
         experiment = _in_time(experiment, node, given)
     name = options.run or _usual_name(experiment, plain, best)
     path = options.out or Path("runs") / name
-    directory = directories.share_directory(experiment, path, name, node, resume=options.resume)
+    share = partial(
+        directories.share_directory, experiment, path, name, node, resume=options.resume
+    )
+    # A node that is stopped while it waits leaves no run behind, so the group can still change.
+    directory = RunDirectory(path)
+    is_deferred = waiting is not None and not directory.run_toml.is_file()
+    if not is_deferred:
+        share()
+    _brief(experiment, node, say, resumes=options.resume)
+    if waiting is not None:
+        waiting.start_together(experiment.config.classes)
+    if is_deferred:
+        share()
     if data is not None:
         _remember(directory.path, node, data, say)
     plan = NodePlan(
@@ -167,10 +184,15 @@ def _plan(
         resume=options.resume,
         local=Local(unshared(experiment.config, directory), options.address, options.advertised),
     )
-    _brief(plan, experiment, say)
-    if waiting is not None:
-        waiting.start_together(experiment.config.classes)
     return plan, experiment
+
+
+def _check_before_waiting(config: RunConfig, options: NodeOptions) -> None:
+    """Raises now what a taken folder or port would raise once the other sites have come."""
+    if config.daemon.http:
+        optional.health.HealthServer(config.daemon.http).close()
+    if options.out is not None:
+        claim(RunDirectory(options.out))
 
 
 def _in_group(config: RunConfig, options: NodeOptions, say: Say) -> NodeOptions:

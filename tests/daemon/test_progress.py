@@ -45,5 +45,5 @@ def test_a_wait_names_each_absent_node_and_what_is_known_of_it():
     assert waiting_lines(meeting, "bc", 600, {"b": "tcp://b:1: no answer"}) == [
         "waiting for `b` and `c` to start, for up to 10 min more",
         "  `b` at tcp://b:1: no answer",
-        "  `c` has an overlay with other nodes; all need the same file",
+        "  `c` has other nodes, edges or settings; all need the same file",
     ]

@@ -7,7 +7,7 @@ import pytest
 
 from p2pgan.daemon.up.supervisor import reserve_ports
 from tests.daemon.forked import node_start
-from tests.docs.terminal import done, wait_until
+from tests.docs.terminal import done, p2pgan, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -47,13 +47,22 @@ def test_a_node_waits_for_a_late_one_that_is_not_its_neighbor(group, names, opti
     start = group(names, f"{options} -i 200")
     nodes = [start(name) for name in names[:2]]
     wait_until(lambda: "waiting for `late` to start" in nodes[0].output, *nodes)
-    assert not list(Path().rglob("events.jsonl"))
+    assert not list(Path().glob("run-*/*"))
+    assert "no node has begun" in str(p2pgan("node status --run run-a").exception)
     nodes.append(start("late"))
     for node in nodes:
         assert node.wait() == 0, node.output
         assert "warning" not in node.output
         assert "round 11" not in node.output
     assert "iteration 200/200" in nodes[1].output
+
+
+def test_a_site_with_an_old_copy_of_the_file_is_named_while_all_still_wait(group):
+    start = group(["a", "b"], "-i 20")
+    done("overlay new group.json -i 40 --out next.json")
+    nodes = start("a"), start("b", "--overlay", "next.json")
+    wait_until(lambda: "all need the same file" in nodes[0].output, *nodes)
+    assert not list(Path().glob("run-*/*"))
 
 
 def test_the_wait_ends_and_a_site_that_comes_afterwards_does_not_wait_for_a_third(group):

@@ -1,5 +1,7 @@
 """What a run says before it trains."""
 
+import re
+
 import pytest
 
 from p2pgan.errors import CheckpointError
@@ -61,3 +63,12 @@ def test_a_run_directory_as_the_start_is_answered_with_its_checkpoint(sites, tmp
     with pytest.raises(CheckpointError, match="is a folder") as caught:
         _ = plan_of(sites, start_from=str(tmp_path)).given_vectors
     assert str(path) in str(caught.value)
+
+
+@pytest.mark.slow
+def test_a_node_that_sits_out_a_round_is_not_expected_to_send(sites):
+    def megabytes(overlay):
+        lines = Forecast(plan_of(sites, overlay=overlay, exchange__draw="pairs"), 0.1).lines(100)
+        return float(re.search(r"sends about ([0-9.]+) MB", " ".join(lines))[1])
+
+    assert megabytes("star") == pytest.approx(megabytes("complete") / 2, abs=0.1)

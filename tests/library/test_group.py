@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 import tomllib
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network._site_lines import read_sites, site_line
 from p2pgan.daemon.network.keys import Keyring, create, own_pair
 from p2pgan.errors import OverlayError, P2PGanError
+from p2pgan.library._group import terms_of
 from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
@@ -125,6 +127,8 @@ def test_a_wrong_line_is_named_and_no_secret_is_repeated(lines, line, told):
         ("--set sede=1", "did you mean `seed`"),
         ("--set data=scans", "each site chooses"),
         ("--set daemon.http=80", "each site chooses"),
+        ("--set daemon.readers=*", "each site chooses"),
+        ("--set dataset=folder:scans", "each site chooses"),
         ("--set nodes=2", "itself is the overlay"),
         ("--set model=nope", "nope"),
         ("--set algorithm=gossip-feedback", "gossip-feedback"),
@@ -236,6 +240,44 @@ def test_an_old_key_file_that_hides_the_groups_key_is_named():
     Path("old/authorized_keys/south.key").rename("keys/authorized_keys/south.key")
     planned(said=(said := []))
     assert "replace the group's keys of `south`" in said[1]
+
+
+def test_a_file_that_is_made_from_another_keeps_its_settings_and_has_other_terms():
+    done(f"{NEW} --minutes 3 --set privacy.epsilon=3")
+    done("overlay new group.json -i 40 --out next.json")
+    assert "dataset=own, privacy.epsilon=3, iterations=40\n" in done("overlay show next.json")
+    Path("copy.json").write_text(
+        json.dumps(json.loads(Path("next.json").read_text()), sort_keys=True)
+    )
+    old, new, copy = (
+        terms_of(RunConfig(overlay=f"{one}.json")) for one in ("group", "next", "copy")
+    )
+    assert old != new == copy
+
+
+def test_the_file_cannot_weaken_a_sites_own_epsilon():
+    done(f"{NEW} {DIGITS} --set privacy.delta=0.5")
+    with pytest.raises(P2PGanError, match="your own ε depends"):
+        planned("privacy.epsilon=1")
+
+
+def test_a_folder_with_a_replaced_key_is_refused(lines):
+    done(f"{NEW} {DIGITS}")
+    planned()
+    lines[2] = done("keys new east --host 127.0.0.1:3 --out anew")
+    Path("sites.txt").write_text("\n".join(lines))
+    Path("group.json").unlink()
+    done(f"{NEW} {DIGITS}")
+    with pytest.raises(P2PGanError, match="`east` has another key"):
+        planned()
+
+
+def test_a_taken_folder_or_port_is_refused_before_the_wait():
+    done(f"{NEW} --set dataset=digits")
+    with pytest.raises(P2PGanError, match="not empty"):
+        planned(out=Path("keys"))
+    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(P2PGanError, match="use"):
+        planned(http=f"127.0.0.1:{taken.getsockname()[1]}")
 
 
 WAN, WAIT = "membership.preset", "daemon.start_wait_s"

@@ -52,11 +52,17 @@ class Meeting:
     """Collects what the nodes of an overlay say about their images. It does no I/O."""
 
     def __init__(
-        self, node: str, nodes: Collection[str], images: SiteImages, classes: Iterable[str]
+        self,
+        node: str,
+        nodes: Collection[str],
+        images: SiteImages,
+        classes: Iterable[str],
+        terms: str = "",
     ) -> None:
+        """Only nodes with the same `nodes` and the same `terms` take part in one meeting."""
         self._node, self._nodes = node, sorted(nodes)
         self.findings = Findings(
-            overlay=hashlib.blake2b(repr(self._nodes).encode(), digest_size=8).hexdigest(),
+            overlay=hashlib.blake2b(f"{self._nodes!r}{terms}".encode(), digest_size=8).hexdigest(),
             sites=tuple(images if one == node else None for one in self._nodes),
             classes=_listed(classes),
         )
@@ -65,7 +71,7 @@ class Meeting:
         self.has_begun = False
         """Whether any neighbor is past the meeting, even one that tells no settings."""
         self.strangers: set[str] = set()
-        """The neighbors whose overlay has other nodes."""
+        """The neighbors whose overlay has other nodes or terms."""
         self._is_ready = self._were_all_ready = False
         self._peers: dict[str, None] = {}
         self._routes: dict[bytes, None] = {}

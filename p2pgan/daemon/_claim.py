@@ -1,0 +1,29 @@
+"""Makes the folder of a new run, which several daemons on one machine may do at once."""
+
+from p2pgan.errors import RecordError
+from p2pgan.record.rundir import RunDirectory
+
+
+def claim(directory: RunDirectory) -> None:
+    """Makes an empty folder, unless a node has made a run directory there or is making one.
+
+    Raises:
+        RecordError: if the folder holds anything else, or cannot be made.
+    """
+    try:
+        RunDirectory.create(directory.path, name=directory.path.name)
+    except RecordError:
+        if not _is_in_the_making(directory):
+            raise
+
+
+def _is_in_the_making(directory: RunDirectory) -> bool:
+    """Returns whether another node has created the directory or is creating it right now."""
+    if directory.run_toml.is_file():
+        return True
+    first = directory.overlay_json.name
+    try:
+        names = {path.name for path in directory.path.iterdir()}
+    except OSError:
+        return False
+    return all(name == first or name.endswith(".part") for name in names)
