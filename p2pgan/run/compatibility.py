@@ -115,8 +115,13 @@ def conflicts(config: RunConfig, clock: Clock | None, chosen: Algorithm) -> set[
 
     Each is a pair: the index in `ROWS` of the rule that is violated, and the key that it rejects.
     """
-    concerned = ((place, row) for place, row in enumerate(ROWS) if row.concerns(chosen))
-    return {(place, key) for place, row in concerned for key in row.refused(config, clock)}
+    holds = cache(lambda term: _holds(term, config, clock))  # many rows share their terms
+    return {
+        (place, key)
+        for place, row in enumerate(ROWS)
+        if row.concerns(chosen) and any(map(holds, _conditions(row.when)[-1]))
+        for key in row.refused(config, clock)
+    }
 
 
 def idle(config: RunConfig, clock: Clock | None, given: Collection[str]) -> dict[str, list[str]]:
@@ -201,6 +206,11 @@ def key_of(term: str) -> str:
     return re.split("[!=>]", term)[0]
 
 
+@cache
+def _conditions(when: str) -> list[list[str]]:
+    return [condition.split(" or ") for condition in when.split(" & ")]
+
+
 def _met(when: str, config: RunConfig, clock: Clock | None) -> list[list[str]]:
     """Evaluates `when`, a condition such as `a or b & c=1`, against the settings.
 
@@ -208,8 +218,8 @@ def _met(when: str, config: RunConfig, clock: Clock | None) -> list[list[str]]:
     Otherwise returns an empty list.
     """
     met = []
-    for condition in when.split(" & "):
-        keys = [key_of(term) for term in condition.split(" or ") if _holds(term, config, clock)]
+    for terms in _conditions(when):
+        keys = [key_of(term) for term in terms if _holds(term, config, clock)]
         if not keys:
             return []
         met.append(keys)

@@ -13,7 +13,7 @@ from torch import Tensor
 from p2pgan.config.robust import RobustConfig
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.mixing.mixers import Choosing, ClippedGossip, mixer
-from p2pgan.mixing.robust import Median, aggregate
+from p2pgan.mixing.robust import Median, aggregate, aggregator
 
 SIZE = 40
 CLIPPED = RobustConfig(generator="clipped-gossip", discriminator="clipped-gossip:0.5")
@@ -225,3 +225,13 @@ def test_a_restarted_node_that_trains_no_more_clips_a_late_arrival_s_change_as_b
     late = Incoming(trained(base_P, 4.0), 1.0, base_P)
     assert after(own_P, [late]) == pytest.approx([1 / 8], rel=1e-4)
     assert torch.allclose(own_P, trained(start_P, 1.0), atol=1e-5)
+
+
+@pytest.mark.parametrize("rule", ["median", "centred-clipping:1"])
+def test_a_named_rule_merges_around_the_nodes_own_network(rule):
+    rows = 5 + vectors(0, 3)
+    own = rows[0].clone()
+    mixer(RobustConfig(generator=rule), "G", own, no_merit)(own, [*map(Incoming, rows[1:])])
+    wanted = aggregate(aggregator(rule, "rule"), rows, torch.full([3], 1 / 3), rows[0])
+    torch.testing.assert_close(own, wanted)
+    assert not own.allclose(rows.mean(0))

@@ -112,3 +112,10 @@ def test_networks_count_by_their_progress(graph, speeds, frozen_s, revision):
     assert {key: one.weight for key, one in merges.items()} == pytest.approx(wanted, abs=0.002)
     assert len(wanted) >= 5 * len(rounds)
     assert min(wanted.values()) < 0.35
+
+
+def test_once_a_node_is_known_to_be_dead_the_others_pair_without_it():
+    crash = Outage(kind="crash", nodes=frozenset("2"), from_s=3, to_s=math.inf)
+    played = play(nx.complete_graph(3), {}, [crash], minutes=0.7, membership={"preset": "lan"})
+    merged = {one.round for one in played.of("0", VectorMixed) if one.peer == "1"}
+    assert merged.issuperset([*lengths(played, "0")][-6:-2])
