@@ -24,6 +24,7 @@ from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._joint.conditioning import standardized
+from p2pgan.gan.sites._joint.discriminator import JointDiscriminator
 from p2pgan.gan.sites._joint.losses import (
     WEIGHTS,
     Look,
@@ -31,7 +32,7 @@ from p2pgan.gan.sites._joint.losses import (
     feature_distances,
     pixel_distance,
 )
-from p2pgan.gan.sites._joint.networks import JointDiscriminator, new_joint
+from p2pgan.gan.sites._joint.networks import new_joint
 from p2pgan.gan.sites._joint.prior import Flow, prior_loss
 from p2pgan.gan.sites._shared.features import augmented, whitening
 from p2pgan.run.defaults import best_settings, with_settings

@@ -90,13 +90,14 @@ def samples_of(way: str, folders: list[Path], out: Path, iterations: int, seed: 
             "iterations": iterations,
             "batch_size": 6,
             "seed": seed + 1000 * number,
+            "score": {"times": 1},
             "engine": {"threads": 1},
             "out": out / str(number),
             "progress": False,
         }
         if way == "daemons":
-            sites = f"sites:{group[0].parent}"
-            run = p2pgan.simulate(dataset=sites, clock="virtual", virtual=HARDWARE, **settings)
+            sites, links = f"sites:{group[0].parent}", HARDWARE | {"score_every_s": 0.0}
+            run = p2pgan.simulate(dataset=sites, clock="virtual", virtual=links, **settings)
         else:
             run = p2pgan.train(*group, **settings)
         images, masks = run.sample_with_masks(SAMPLES // len(groups), seed=0)

@@ -8,10 +8,10 @@ A description holds, in this order:
 | 1 | the logarithm of the contrast |
 | 28 | the shape: the lowest frequencies of the cosine transform |
 | 32 | the texture: a random projection of the frozen network's mean features |
-| 5 L | with masks, each label's presence, size, coordinates of its center, and scatter |
+| 6 L | with masks, each label's presence, size, two coordinates, extent and fineness |
 | 1 | the margin of a flat background, or 0 if there is none |
 
-Nothing in it is fitted to data, so sites need not agree on anything, and can join at any time.
+No scale in it is fitted to data, so sites need not agree on anything, and can join at any time.
 No real image's description leaves its site.
 
 Shape letters: B batch, C H W image, D description, L mask labels.
@@ -28,6 +28,7 @@ from torch.nn import functional
 
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.sites._joint.scattered import fineness
 from p2pgan.gan.sites._shared.backgrounds import background_of
 from p2pgan.gan.sites.networks import VIEW
 from p2pgan.pixels import to_float
@@ -75,8 +76,13 @@ class Describer:
         self._projection = _TEXTURE_GAIN * projection.to(device)
 
     @torch.no_grad()
-    def __call__(self, pixels: np.ndarray, masks: np.ndarray | None = None) -> Tensor:
-        """Returns the descriptions `(B, D)` of uint8 images. Missing masks count as empty."""
+    def __call__(
+        self, pixels: np.ndarray, masks: np.ndarray | None = None, scattered: Sequence[int] = ()
+    ) -> Tensor:
+        """Returns the descriptions `(B, D)` of uint8 images. Missing masks count as empty.
+
+        `scattered` lists the mask labels, from 0, for which the decoder should get a layout.
+        """
         generator, images = self._generator, to_device(to_float(pixels), self._device)
         color, contrast = tone = _tone_of(images)
         plain = standardized(images, tone)
@@ -93,7 +99,7 @@ class Describer:
         ]
         if generator.mask_labels:
             masks = np.zeros_like(pixels[:, 0]) if masks is None else masks
-            objects = np.stack([_objects(generator, mask).ravel() for mask in masks])
+            objects = np.stack([_objects(generator, mask, scattered).ravel() for mask in masks])
             pieces.insert(-1, to_device(objects, self._device))
         return torch.cat(pieces, 1)
 
@@ -104,20 +110,25 @@ class Describer:
         return torch.cat([(one + 0.01).sqrt() / math.sqrt(one.shape[1]) for one in means], 1)
 
 
-def _objects(generator: JointGenerator, mask_HW: np.ndarray) -> np.ndarray:
-    """Returns the presence, size, center and scatter of each label in a mask, `(5, L)`.
+def _objects(
+    generator: JointGenerator, mask_HW: np.ndarray, scattered: Sequence[int]
+) -> np.ndarray:
+    """Returns the presence, size, center, extent and fineness of each label, `(6, L)`.
 
-    The scatter is the logarithm of how much further its pixels extend than those of a disc would.
-    A label that the mask lacks has the presence -1, and zeros otherwise.
+    The extent is the logarithm of how much further its pixels extend than those of a disc would.
+    A label that the mask lacks has the presence -1, and zeros otherwise. Only the `scattered`
+    labels have a fineness.
     """
-    values = np.zeros((5, generator.mask_labels), np.float32)
+    values = np.zeros((6, generator.mask_labels), np.float32)
     values[0] = -1
     for label in range(generator.mask_labels):
         places = (2 * np.argwhere(mask_HW == label + 1) + 1) / len(mask_HW) - 1
         if area := len(places) / mask_HW.size:
             down, across = generator.PLACE_GAIN * places.mean(0)
-            scatter = math.log(max(1, places.var(0).sum() * math.pi / (2 * area))) / 2
-            values[:, label] = 1, generator.SIZE_GAIN * math.sqrt(area), across, down, scatter
+            extent = math.log(max(1, places.var(0).sum() * math.pi / (2 * area))) / 2
+            values[:5, label] = 1, generator.SIZE_GAIN * math.sqrt(area), across, down, extent
+        if label in scattered:
+            values[5, label] = fineness(mask_HW == label + 1)
     return values
 
 

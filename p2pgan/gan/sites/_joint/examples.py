@@ -20,6 +20,7 @@ from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._joint.rates import looseness_of, softness_of
+from p2pgan.gan.sites._joint.scattered import is_scattered
 from p2pgan.gan.sites._joint.site_table import ClassMeans, class_means_of
 from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
 from p2pgan.gan.sites._shared.layers import pointwise
@@ -30,7 +31,7 @@ _CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64
 """About how many of a site's images are clustered, and how many of each class at least."""
 
 _COMPARED_MAX: Final = 96
-"""The most patients whose edges are compared."""
+"""The most patients whose edges or masks are compared."""
 
 _AT_ONCE: Final = 32
 _SCALE_FLOOR: Final = 0.05
@@ -152,7 +153,21 @@ class Examples:
     def _describe(self, indices: np.ndarray) -> Tensor:
         if self.masks is None:
             return self.describe(self.images[indices])
-        return self.describe(self.images[indices], self.masks[indices])
+        return self.describe(self.images[indices], self.masks[indices], self.scattered)
+
+    @cached_property
+    def scattered(self) -> list[int]:
+        """The mask labels, from 0, of many round objects anywhere in the site's images."""
+        assert self.masks is not None
+        masks, labels = self.masks[self._compared], range(self.generator.mask_labels)
+        return [label for label in labels if is_scattered(masks == label + 1)]
+
+    @property
+    def _compared(self) -> np.ndarray:
+        """The indices of some images, each of another patient."""
+        count = min(_COMPARED_MAX, len(np.unique(self.patients)))
+        indices: np.ndarray = self.shard[self._across_patients(np.arange(len(self.shard)), count)]
+        return indices
 
     @cached_property
     def clusters(self) -> Clusters:
@@ -184,9 +199,7 @@ class Examples:
         softness = softness_of(self.generator, chances_G @ variances_GD)
         if not (softness and self.heeds_edges):
             return softness
-        count = min(_COMPARED_MAX, len(np.unique(self.patients)))
-        places = self._across_patients(np.arange(len(self.shard)), count)
-        images = torch.from_numpy(to_float(self.images[self.shard[places]]))
+        images = torch.from_numpy(to_float(self.images[self._compared]))
         return min(softness, looseness_of(images))
 
     def _across_patients(self, places: np.ndarray, most: int) -> np.ndarray:

@@ -22,8 +22,9 @@ from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.sites._family import Finding, NamedFamily, Setup, SiteImages, model_from
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages
 from p2pgan.gan.sites._joint.disagreement import ITERATIONS_MIN, findings, taught_classes
+from p2pgan.gan.sites._joint.discriminator import JointDiscriminator
 from p2pgan.gan.sites._joint.examples import Examples
-from p2pgan.gan.sites._joint.networks import JointDiscriminator, JointGenerator, new_joint
+from p2pgan.gan.sites._joint.networks import JointGenerator, new_joint
 from p2pgan.gan.sites._joint.site_table import VALUE_MAX, SiteTable, keeping_newest_rows
 from p2pgan.gan.sites._joint.small_groups import merge_shares
 from p2pgan.gan.sites._joint.step import JointTask

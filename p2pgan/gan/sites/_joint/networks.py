@@ -1,4 +1,4 @@
-"""The networks of the `joint-` models, which all sites train together and average.
+"""The generator of the `joint-` models, which all sites train together and average.
 
 The generator has two halves. The *prior* turns noise into the description of an image
 (`conditioning.py`), and the *decoder* turns a description into an image. A description means the
@@ -9,24 +9,15 @@ Shape letters: B batch, Z latent, D description, C H W image, K classes, S slots
 """
 
 import math
-from collections.abc import Sequence
-from typing import Final
 
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.gan.sites._joint.segmenter import Segmenter
-from p2pgan.gan.sites._shared.layers import Head, start_smoothly
+from p2pgan.gan.sites._shared.layers import start_smoothly
 
 Weights = dict[str, Tensor]
 """The generator's trained tensors by name."""
-
-_NARROW_HEADS: Final = {64: (32, 32, 32), 128: (64, 64), 256: (256,)}
-"""The widths of the head on each stage of the frozen network, by that stage's width."""
-
-_CODE_GAIN: Final = 4.0
-"""The factor on an image's code. It makes the heads learn their conditioning faster."""
 
 
 class JointGenerator(nn.Module):
@@ -62,6 +53,8 @@ class JointGenerator(nn.Module):
     """The width of the layers that paint masks, and the largest shift in such a model's warp."""
     SIZE_GAIN, PLACE_GAIN = 6.0, 3.0
     """What gives the root of a label's area, and its center, a spread of about 1."""
+    GRIDS, CELL = 3, 3.2
+    """The grids that hold a layout's ellipses, and the side of a cell in their typical radii."""
 
     def __init__(self, channels: int, side: int, classes: int, mask_labels: int = 0) -> None:
         super().__init__()
@@ -70,7 +63,7 @@ class JointGenerator(nn.Module):
         doublings = max(2, round(math.log2(side / 4)))
         self.start = math.ceil(side / 2**doublings)
         self.widths = [96, 96, 48, 24, 16, 8][:doublings]
-        self.described = channels + 1 + self.WAVES + self.TEXTURES + 5 * mask_labels + 1
+        self.described = channels + 1 + self.WAVES + self.TEXTURES + 6 * mask_labels + 1
         """The size of a description: color, contrast, shape, texture, any objects, and margin."""
         self.waves = self.lowest_waves()
         shapes = self.decoder_shapes() | self.prior_shapes() | self.mask_shapes()
@@ -155,7 +148,7 @@ class JointGenerator(nn.Module):
             "mask_out_bias": (outputs,),
         }
         for stage, width in enumerate(self.widths):
-            shapes[f"objects{stage}"] = (width, self.mask_labels)
+            shapes[f"objects{stage}"] = (width, 5 * self.mask_labels)
         return shapes if self.mask_labels else {}
 
     def forward(self, latents: Tensor) -> Tensor:
@@ -300,14 +293,16 @@ class JointGenerator(nn.Module):
         labels: Tensor,
         *,
         with_masks: bool = False,
+        known_masks: Tensor | None = None,
     ) -> Tensor:
         """Generates images `(B, C, H, W)` in [-1, 1] that fit the descriptions.
 
         `with_masks` appends the logits of the masks as channels, if the model has masks.
+        `known_masks` has the label numbers of the first images, if they are reconstructions.
         """
         given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
         style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
-        pattern, maps = self.pattern(weights, noise, style, descriptions)
+        pattern, maps = self.pattern(weights, noise, style, descriptions, known_masks)
         pattern = pattern[..., : self.side, : self.side]
         shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
         pattern = self.rgb(pattern + self.blurred(shape * weights["sketch"]))
@@ -372,7 +367,12 @@ class JointGenerator(nn.Module):
         return ((shape / gains)[:, None, None] * channels[:, None] * rows) @ columns.T
 
     def pattern(
-        self, weights: dict[str, Tensor], noise: Tensor, style: Tensor, descriptions: Tensor
+        self,
+        weights: dict[str, Tensor],
+        noise: Tensor,
+        style: Tensor,
+        descriptions: Tensor,
+        known_masks: Tensor | None,
     ) -> tuple[Tensor, Tensor]:
         """Returns standardized images in opponent colors, and the maps of the last stage.
 
@@ -386,14 +386,14 @@ class JointGenerator(nn.Module):
         pose = torch.unflatten(self.dense(weights, "pose", style).float(), 1, (2, 3))
         images, bends = noise.new_zeros(()), []
         gains = self.constant((1.0, 0.5, 0.5)[: self.channels], noise)[:, None, None]
+        objects = self.objects(noise, descriptions, known_masks) if self.mask_labels else []
         for stage, film in enumerate(torch.split(films, [2 * width for width in self.widths], 3)):
             scale, shift = film.chunk(2, 3)
             maps = functional.layer_norm(maps, maps.shape[3:])
             maps = maps + 3 * weights[f"place{stage}_bias"]
             maps = maps + functional.linear(self.grain(noise, stage), weights[f"grain{stage}"])
             if self.mask_labels:
-                discs = self.discs(descriptions, stage)
-                maps = maps + functional.linear(discs, weights[f"objects{stage}"])
+                maps = maps + functional.linear(objects[stage], weights[f"objects{stage}"])
             # Flattening gives the gradient the memory layout of the maps, which is much faster.
             maps = functional.silu(torch.addcmul(shift, maps, 1 + scale).flatten(1)).view_as(maps)
             if stage < len(self.BENDS):
@@ -401,6 +401,9 @@ class JointGenerator(nn.Module):
                 bends.append(self.BENDS[stage] * bend.permute(0, 3, 1, 2))
             maps = maps.permute(0, 3, 1, 2)
             if stage + 1 == len(self.widths):
+                if self.mask_labels:  # a warp would move the objects off their layout
+                    is_free = 1 - self.scattered(descriptions).amax(1)
+                    pose, bends = pose * is_free, [bend * is_free[:, None] for bend in bends]
                 maps, images = self.warped(maps, pose, bends), self.warped(images, pose, bends)
             out, bias = weights[f"out{stage}"].permute(0, 3, 1, 2), weights[f"out{stage}_bias"]
             details = functional.conv2d(maps, out, bias, 1, out.shape[2] // 2).float()
@@ -413,22 +416,86 @@ class JointGenerator(nn.Module):
             maps = functional.conv_transpose2d(maps, up, bias, 2, 1).permute(0, 2, 3, 1)
         return images, maps
 
+    def objects(
+        self, noise: Tensor, descriptions: Tensor, known_masks: Tensor | None
+    ) -> list[Tensor]:
+        """Returns where the labels should lie, as maps `(B, H, W, 5 L)` for each stage.
+
+        They are each label's disc, and its layout at twice the stage's resolution.
+        """
+        side, first = self.start * 2 ** len(self.widths), 0
+        parts = []
+        if known_masks is not None:
+            numbers = torch.arange(1, 1 + self.mask_labels, device=noise.device)[:, None, None]
+            known = (known_masks[:, None] == numbers).to(noise.dtype)
+            parts, first = [functional.pad(known, (0, side - self.side) * 2)], len(known)
+        parts.append(self.ellipses(noise[first:], descriptions[first:]))
+        layouts, maps = torch.cat(parts) * self.scattered(descriptions), []
+        for stage in reversed(range(len(self.widths))):
+            fine = functional.pixel_unshuffle(layouts, 2).permute(0, 2, 3, 1)
+            maps.append(torch.cat([self.discs(descriptions, stage), fine], 3))
+            layouts = functional.avg_pool2d(layouts, 2)
+        return maps[::-1]
+
+    def scattered(self, descriptions: Tensor) -> Tensor:
+        """Returns 1 for each label that has a fineness, and otherwise 0, as `(B, L, 1, 1)`."""
+        return (descriptions[:, -1 - self.mask_labels : -1, None, None] > 1).to(descriptions.dtype)
+
+    def ellipses(self, noise: Tensor, descriptions: Tensor) -> Tensor:
+        """Draws random ellipses with each label's area and fineness, `(B, L, H, W)`.
+
+        Each lies within a cell of one of several turned grids, so their number costs no time.
+        """
+        side, count = self.start * 2 ** len(self.widths), self.mask_labels
+        objects = descriptions[:, -1 - 6 * count : -1, None, None]
+        presence, size, *_, fineness = objects.chunk(6, 1)
+        area = (size / self.SIZE_GAIN).clamp(0.05, 0.9).square() * (presence > 0)
+        filled = (1 - (1 - area) ** (1 / self.GRIDS)) * self.CELL**2 / math.pi
+        cell = self.CELL * (self.side / 2 / fineness.clamp(1, 6).exp()).clamp(min=0.6)
+        line = torch.arange(side, device=noise.device) - side / 2
+        layouts = noise.new_zeros(())
+        for grid in range(self.GRIDS):
+            seeds = noise[:, grid * count : (grid + 1) * count, None, None]
+            sine, cosine = (7 * seeds).sin(), (7 * seeds).cos()
+            across = (line * cosine + line[:, None] * sine) / cell + 3 * seeds
+            down = (line[:, None] * cosine - line * sine) / cell + 5 * seeds
+            layouts = layouts.maximum(self.in_cells(across, down, seeds, filled, cell))
+        # Where labels overlap, the first one lies on top.
+        return layouts * (1 + layouts - layouts.cumsum(1)).clamp(min=0)
+
+    def in_cells(
+        self, across: Tensor, down: Tensor, seeds: Tensor, filled: Tensor, cell: Tensor
+    ) -> Tensor:
+        """Returns 1 within the ellipses of a grid, whose cells are `filled` with this chance.
+
+        The places `across` and `down` count in cells, whose side has `cell` pixels.
+        """
+        column, row = across.floor(), down.floor()
+        number = (1.3 * column + seeds).sin() + (2.1 * row + 0.7 * column + 2 * seeds).sin()
+        chance, size, shape, left, top = ((rate * number) % 1 for rate in (17, 29, 43, 59, 71))
+        radius, stretch = (0.75 + 0.5 * size) / self.CELL, (0.5 * shape - 0.25).exp()
+        wide, high = radius * stretch, radius / stretch
+        x = (across - column - wide - left * (1 - 2 * wide)) / wide
+        y = (down - row - high - top * (1 - 2 * high)) / high
+        depth = (1 - (x * x + y * y).sqrt()) * radius * cell
+        return (0.5 + 4 * depth).clamp(0, 1) * (chance < filled)
+
     def discs(self, descriptions: Tensor, stage: int) -> Tensor:
         """Draws each label of the descriptions as a disc on a stage's maps, `(B, H, W, L)`.
 
-        A disc has the center of the label's pixels and their extent. It is faint if they are
-        scattered. A decoder that had to infer places from a description would learn only a few.
+        A disc has the center of the label's pixels and their extent. It is faint if they lie far
+        apart. A decoder that had to infer places from a description would learn only a few.
         """
         side = self.start * 2**stage
         reach = self.start * 2 ** len(self.widths) / self.side  # maps may overhang the image
         line = reach * (2 * torch.arange(side, device=descriptions.device) + 1) / side - 1
-        objects = descriptions[:, None, None, -1 - 5 * self.mask_labels : -1]
-        presence, size, across, down, scatter = objects.chunk(5, 3)
+        objects = descriptions[:, None, None, -1 - 6 * self.mask_labels : -1]
+        presence, size, across, down, extent, _ = objects.chunk(6, 3)
         # A drawn description blends images with and without the label, which this undoes.
         size = 2 * size / (1 + presence.clamp(min=0))
         across = line[:, None] - across / self.PLACE_GAIN
         down = line[:, None, None] - down / self.PLACE_GAIN
-        widening = scatter.clamp(0, 3).exp()
+        widening = extent.clamp(0, 3).exp()
         radius = widening * size * (2 / math.sqrt(math.pi) / self.SIZE_GAIN)
         is_inside = torch.sigmoid(side * (radius - (across * across + down * down).sqrt()))
         return is_inside * (8 * presence).clamp(0, 1) / widening
@@ -532,24 +599,3 @@ def new_joint(channels: int, side: int, classes: int, mask_labels: int = 0) -> J
         for stage in range(len(generator.widths)):
             weights[f"objects{stage}"].normal_()
     return generator
-
-
-class JointDiscriminator(nn.Module):
-    """The discriminator of the `joint-` models: narrow heads, which are cheap to send.
-
-    Its heads are conditioned on `code` values: an image's description and its class. For a
-    model with masks, a segmenter for each view tells which mask fits an image.
-    """
-
-    def __init__(self, views: int, code: int, channels: int = 0, mask_labels: int = 0) -> None:
-        super().__init__()
-        of_view = [*_NARROW_HEADS.items()]
-        self.heads = nn.ModuleList(Head(widths, code, inputs) for inputs, widths in of_view * views)
-        if mask_labels:
-            segmenters = (Segmenter(channels, [*_NARROW_HEADS], mask_labels) for _ in range(views))
-            self.segmenters = nn.ModuleList(segmenters)
-
-    def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
-        """Returns the logits `(B, patches)` of each head."""
-        code = _CODE_GAIN * code
-        return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]

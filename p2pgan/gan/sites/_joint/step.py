@@ -375,6 +375,8 @@ class JointTask:
             if drawn.masks_BHW is not None:
                 of_heads.append(masks.segmenting_loss(judge.module, sights[0], drawn.masks_BHW))
                 fitting_BHW = masks.fitting_masks(judge.module, sights[1], self.generator.side)
+                if len(examples.scattered) == self.generator.mask_labels:
+                    fitting_BHW[:paired] = drawn.masks_BHW[:paired]  # they were the layouts
                 losses["masks"] = masks.misfit(logits, fitting_BHW)
         of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)
         return Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
@@ -385,8 +387,9 @@ class JointTask:
         replayed = drawn.replayed if drawn.replayed and len(drawn.replayed.images) else None
         if replayed is not None:
             inputs = [torch.cat(pair) for pair in zip(inputs, replayed[:3], strict=True)]
+        known = None if drawn.masks_BHW is None else drawn.masks_BHW[: drawn.paired]
         with arithmetic(self.precision, drawn.noise_BZ.device):
-            images = self.generator.decode(weights, *inputs, with_masks=True)
+            images = self.generator.decode(weights, *inputs, with_masks=True, known_masks=known)
         if replayed is None:
             return images, {}
         images, made = images.tensor_split([self.batch])

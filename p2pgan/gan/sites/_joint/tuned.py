@@ -56,6 +56,13 @@ class TunedGenerator(JointGenerator):
         )
         return codes.index_select(0, numbers)
 
+    def ellipses(self, noise: Tensor, descriptions: Tensor) -> Tensor:
+        """A CPU skips a batch without a scattered label. A GPU would have to stop to tell."""
+        if noise.device.type != "cpu" or self.scattered(descriptions).any():
+            return super().ellipses(noise, descriptions)
+        side = self.start * 2 ** len(self.widths)
+        return noise.new_zeros(len(noise), self.mask_labels, side, side)
+
     def enlarged(self, maps: Tensor, side: int) -> Tensor:
         """On a CPU, two matrix products are several times as fast for maps with few channels."""
         if maps.device.type != "cpu":

@@ -168,7 +168,10 @@ class Site:
             means, draws = examples.clusters.nearby(rng, asked[paired:], real.labels_B[paired:])
             shown[paired:] = means
             asked[paired:, net.channels + 1 : -1] = draws[:, net.channels + 1 : -1]
-        painted = net.decode(weights, noise, asked, real.labels_B, with_masks=True)
+        known = None if masks is None else masks[:paired]
+        painted = net.decode(
+            weights, noise, asked, real.labels_B, with_masks=True, known_masks=known
+        )
         fake, logits = real._replace(images=painted[:, :1]), painted[:, 1:]
         orientation = rng.choice([0, 0, 0, 1, 2, 3, 4, 5, 6, 7])
 
@@ -199,7 +202,10 @@ class Site:
             if masks is not None:  # real masks teach the segmenters, and these teach the generator
                 sights = [examples.sight(one, iter(view), orientation) for one in (real, fake)]
                 loss = loss + segmenting_loss(self.heads, sights[0], masks)
-                losses["masks"] = misfit(logits, fitting_masks(self.heads, sights[1], net.side))
+                fitting = fitting_masks(self.heads, sights[1], net.side)
+                if net.scattered(real.descriptions_BD).all():
+                    fitting = torch.cat([known, fitting[paired:]])
+                losses["masks"] = misfit(logits, fitting)
             of_heads = torch.autograd.grad(loss, [*self.heads.parameters()], retain_graph=True)
         loss_g = sum(WEIGHTS[name] * loss for name, loss in losses.items())
         of_generator = torch.autograd.grad(loss_g, [*weights.values()], materialize_grads=True)

@@ -1,5 +1,6 @@
 """Rounds of two `joint-` sites change every tensor as the plain loop of the method does."""
 
+import itertools
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -171,7 +172,9 @@ def test_rounds_change_every_tensor_as_the_plain_loop_does(usual_plan, name):
     compare_rounds(plan, plan.cohort(plan.nodes, threads=case.lanes), case)
 
 
-def test_rounds_with_masks_change_every_tensor_as_the_plain_loop_does(plan_with_masks):
+def test_rounds_with_masks_change_every_tensor_as_the_plain_loop_does(plan_with_masks, monkeypatch):
+    answers = itertools.cycle([True, True, True, False])  # for both labels of both sites
+    monkeypatch.setattr("p2pgan.gan.sites._joint.examples.is_scattered", lambda _: next(answers))
     compare_rounds(*plan_with_masks, Case([(2, 1), (1, 2)], tolerance=0.05))
 
 
