@@ -29,7 +29,6 @@ from p2pgan.library.paths import data_dir
 from p2pgan.run._resolver import resolve
 from p2pgan.run._situation import Situation
 from p2pgan.run.prepare import prepare_all
-from tools.studies.headline import HARDWARE
 
 ALONE, STOPPED = "alone, pooled", "alone, stopped early"
 WAYS = ("gossip", "alone", "fl-gan", "md-gan", "gossip-swap")
@@ -41,8 +40,11 @@ RECIPE = (
     "--nodes 4 16 64 --each 25 100 400",
     "--nodes 16 --each 100 --shards by-class:3 --ways gossip alone fl-gan md-gan gossip-swap",
     "--nodes 4 --each 25 1000 --datasets mnist",
+    "--nodes 16 --each 100 --datasets mnist",
 )
 """The options that make the manual's map. They apply if no others are given."""
+
+HARDWARE = {"iteration_s": 0.15, "bandwidth_mbps": 50, "latency_s": 0.02}
 
 SAMPLES = 5000
 COPIES_MAX = 0.02

@@ -26,7 +26,7 @@ from PIL import Image
 import p2pgan
 from p2pgan.gan.scoring._dice import segmented, trained_segmenter
 from tools.studies import worth
-from tools.studies.headline import HARDWARE
+from tools.studies.gossip_map import HARDWARE
 
 WAYS = ("gossip", "daemons", "apart")
 """`gossip` is `p2pgan train`, and `daemons` is the daemons' code in virtual time."""
