@@ -183,6 +183,7 @@ def new(
     is_group = bool(members or config or sources.given())
     if is_group:
         _check_json(out, format)
+        sources = _with_inherited(sources, spec or "complete")
         overlay = _as_group(overlay, members, sources, allow_disconnected=allow_disconnected)
     if out is None:
         from p2pgan.overlay.files import render
@@ -193,8 +194,8 @@ def new(
     _tell_written(overlay, out, as_json=as_json)
     if is_group and not as_json:
         _echo_settings(overlay)
-        file, more = shell_word(out.name), "" if members else ", with its keys"
-        if members and "dataset" not in sources.given():
+        file, more = shell_word(out.name), "" if overlay.public_keys else ", with its keys"
+        if sources.given().get("dataset", "own" if members else "") == "own":
             start = f"`p2pgan node start --overlay {file} --data PATH`"
         else:
             start = f"`p2pgan node start --overlay {file}`{more}"
@@ -240,6 +241,15 @@ def _check_json(out: Path | None, format: str | None) -> None:
         )
 
 
+def _with_inherited(sources: Sources, spec: str) -> Sources:
+    """Returns `sources` above the settings of `spec`, if that is a group file."""
+    from p2pgan.overlay._group import is_group, listed_in, settings_in
+
+    if (earlier := listed_in(spec)) is None or not is_group(earlier):
+        return sources
+    return replace(sources, _group=(settings_in(earlier, spec), spec))
+
+
 def _as_group(
     overlay: "Overlay",
     members: dict[str, dict[str, Any]],
@@ -249,10 +259,8 @@ def _as_group(
 ) -> "Overlay":
     """Returns `overlay` with the sites in `members`, if any, and with the settings of `sources`."""
     from p2pgan.library._group import new_settings
-    from p2pgan.overlay._group import as_group, is_group, settings_in, with_sites
+    from p2pgan.overlay._group import as_group, with_sites
 
-    if is_group(overlay):
-        sources = replace(sources, _group=(settings_in(overlay, overlay.name), overlay.name))
     settings = new_settings(sources, has_sites=bool(members), has_hub=COORDINATOR in overlay.nodes)
     if allow_disconnected:
         settings["allow_disconnected"] = True

@@ -28,7 +28,7 @@ from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import DATASETS, FOLDER, kind_of
 from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
-from p2pgan.errors import ConfigError, DataError, unknown_name
+from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.gan.models import model, task_of
 from p2pgan.library._group import with_group
 from p2pgan.library._other_sites import check_classes, other_sites
@@ -39,8 +39,10 @@ from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.node import roles
+from p2pgan.overlay import files
 from p2pgan.overlay._group import is_group, listed_in
 from p2pgan.overlay.graph import composed
+from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._known_failures import failure_warning
 from p2pgan.run._scoring_time import fewer_scorings
@@ -108,6 +110,8 @@ def _plan(
         config = _with_known_data(config, there, options.id)
         options = options._replace(run=options.run or directories.name_of(there), out=there.path)
     if not options.id and options.role is not Role.coordinator:  # before any image is read
+        if not is_family(config.overlay):  # the id may be missing because a group file is
+            files.read(file_of(config.overlay))
         raise ConfigError(
             message="the node's id is missing",
             at="--id",
@@ -248,10 +252,13 @@ def _run_there(sources: Sources, options: NodeOptions) -> RunDirectory | None:
     """Returns the existing run directory that `--resume` refers to, or `None` if none is found.
 
     Raises:
-        RecordError: if several runs could be meant.
+        RecordError: if several runs could be meant, or the named folder is empty.
     """
     if options.out is not None or options.run is not None:
         directory = RunDirectory(options.out or Path("runs") / str(options.run))
+        if directory.path.is_dir() and not any(directory.path.iterdir()):
+            message, hint = "cannot resume: the node had not begun", "start it without `--resume`"
+            raise RecordError(message=message, at=str(directory), hint=hint)
         return directory if directory.run_toml.is_file() else None
     return find_run(Path("runs"), options.id, sources.given())
 

@@ -255,6 +255,22 @@ def test_a_file_that_is_made_from_another_keeps_its_settings_and_has_other_terms
     assert old != new == copy
 
 
+def test_a_file_for_fewer_sites_keeps_the_settings_and_lines_may_come_from_a_mail(lines):
+    done(f"{NEW} --set privacy.epsilon=3")
+    Path("two.txt").write_text(f"> {lines[0]}\n> send this line to the organizer\n- `{lines[1]}`.")
+    assert "privacy.epsilon=3" in done("overlay new group.json --sites two.txt --out next.json")
+    assert {*files.read("next.json").nodes} == {"north", "south"}
+
+
+def test_a_missing_file_and_a_resume_before_the_start_are_named():
+    with pytest.raises(OverlayError, match=r"group\.json"):
+        planned()
+    done(f"{NEW} {DIGITS}")
+    Path("run").mkdir()
+    with pytest.raises(P2PGanError, match="without `--resume`"):
+        planned(resume=True)
+
+
 def test_the_file_cannot_weaken_a_sites_own_epsilon():
     done(f"{NEW} {DIGITS} --set privacy.delta=0.5")
     with pytest.raises(P2PGanError, match="your own ε depends"):

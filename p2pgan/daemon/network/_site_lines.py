@@ -24,6 +24,11 @@ from p2pgan.text.decoding import decode
 _LABEL: Final = "public-"
 _KEY_BYTES, _CHECK_BYTES = 32, 3
 
+_MARKUP: Final = re.compile(r"^([>*-]+\s|[\s`\u200b])+|[\s`.\u200b]{1,80}$")
+"""Matches what a mail or a chat puts around a line."""
+
+_REMARKS: Final = ("#", "send this line to")
+
 _AGAIN: Final = "`p2pgan keys new NAME --host HOST` at that site prints its line again"
 _REPLACE: Final = "delete that key pair at its site and make a new one, since others have seen it"
 
@@ -62,11 +67,13 @@ def read_sites(path: Path) -> list[RawNode]:
     except OSError as error:
         message = f"cannot read the list of sites: {error.strerror or error}"
         raise OverlayError(message=message, at=str(path)) from None
-    lines = {f"{path}: line {n}": line.strip() for n, line in enumerate(text.splitlines(), 1)}
+    lines = {
+        f"{path}: line {n}": _MARKUP.sub("", line) for n, line in enumerate(text.splitlines(), 1)
+    }
     for at, line in lines.items():
         if re.search(r"secret-key\s*=", line):
             raise OverlayError(message="this is a secret key", at=at, hint=_REPLACE)
-    return [_site(line, at) for at, line in lines.items() if line and not line.startswith("#")]
+    return [_site(line, at) for at, line in lines.items() if line and not line.startswith(_REMARKS)]
 
 
 def _site(line: str, at: str) -> RawNode:
