@@ -231,6 +231,16 @@ def test_one_kind_of_mask_is_neither_joined_with_another_nor_preferred(rng, name
         read("a")
 
 
+def test_masks_beside_their_images_and_lone_ones_of_another_split_are_no_rivals(rng):
+    for n in range(8):
+        image, mask = drawn(rng)
+        for name in (f"a/{('manual', 'auto')[n % 2]}/{n // 2}", f"b/train/{n}"):
+            save(f"{name}.png", image)
+            save(f"{name.replace('train', 'train_masks')}_mask.png", mask)
+    save("b/val_masks/x1.png", mask)
+    assert [len(read(path)[2]) for path in "ab"] == [8, 8]
+
+
 def test_a_word_for_masks_within_a_random_id_means_nothing(rng):
     site(rng)
     for kind in ("images", "masks"):

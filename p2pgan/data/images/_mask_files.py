@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from p2pgan.data.images._rules import RULES, ChoiceError
 from p2pgan.data.images._sequences import sequence_in, without_sequence
-from p2pgan.data.images._words import common_folders, is_filler, side_of, words_of
+from p2pgan.data.images._words import common_folders, is_filler, side_of, split_words, words_of
 from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
 from p2pgan.errors import DataError
 from p2pgan.text.wording import count_text
@@ -54,7 +54,8 @@ def named_masks(tree: ImageTree) -> ImageTree:
     outside = {_stem(f) for f in tree.files if not any(map(_has_mask_word, f.inside[:-1]))}
     for file in tree.files:
         marks = [*map(_has_mask_word, file.inside)]
-        marks[-1] &= _stem(file) not in outside  # a random id may contain a word such as `gt`
+        if _stem(file).isalnum() and _stem(file) in outside:
+            marks[-1] = False  # an image's random id may contain a word such as `gt`
         for depth in range(1, len(marks)):
             if marks[depth - 1]:
                 below[file.inside[:depth]].add(any(marks[depth:]))
@@ -124,12 +125,13 @@ def paired(tree: ImageTree) -> ImageTree:
     )
 
 
-def _first_number(mask: ImageEntry) -> tuple[Inside, str]:
+def _first_number(mask: ImageEntry) -> tuple[Words, ...]:
     """Returns what the masks of one image share if they lie in neighboring folders."""
-    stem = _stem(mask)
+    words = _core(_words(_stem(mask)))
+    end = next((place + 1 for place, word in enumerate(words) if word.isdigit()), None)
     has_own_folder = any(map(_has_mask_word, mask.inside[-2:-1]))
     above = mask.inside[: -2 if has_own_folder else -1]
-    return above, next(filter(str.isdigit, _words(stem)), stem)
+    return above, split_words("".join(mask.inside[-2:-1])), words[:end]
 
 
 def _covered(owners: Mapping[ImageEntry, Sequence[ImageEntry]]) -> int:

@@ -31,7 +31,7 @@ _CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64
 """About how many of a site's images are clustered, and how many of each class at least."""
 
 _COMPARED_MAX: Final = 96
-"""The most patients whose edges or masks are compared."""
+"""The most images whose edges or masks are compared."""
 
 _AT_ONCE: Final = 32
 _SCALE_FLOOR: Final = 0.05
@@ -106,6 +106,8 @@ class Examples:
     """The label number of each pixel of the `images`, for a model with masks."""
     heeds_edges: bool = False
     """Whether `softness` also depends on the images' edges, as it does from revision 8."""
+    reconstructs: bool = True
+    """Whether the decoder trains at the site. Only then can it learn to follow a layout."""
 
     @cached_property
     def shares(self) -> dict[int, float]:
@@ -159,14 +161,13 @@ class Examples:
     def scattered(self) -> list[int]:
         """The mask labels, from 0, of many round objects anywhere in the site's images."""
         assert self.masks is not None
-        masks, labels = self.masks[self._compared], range(self.generator.mask_labels)
+        masks = self.masks[self._compared(_COMPARED_MAX)]
+        labels = range(self.generator.mask_labels if self.reconstructs else 0)
         return [label for label in labels if is_scattered(masks == label + 1)]
 
-    @property
-    def _compared(self) -> np.ndarray:
-        """The indices of some images, each of another patient."""
-        count = min(_COMPARED_MAX, len(np.unique(self.patients)))
-        indices: np.ndarray = self.shard[self._across_patients(np.arange(len(self.shard)), count)]
+    def _compared(self, most: int) -> np.ndarray:
+        """Returns the indices of up to `most` images, of as many patients as possible."""
+        indices: np.ndarray = self.shard[self._across_patients(np.arange(len(self.shard)), most)]
         return indices
 
     @cached_property
@@ -199,7 +200,8 @@ class Examples:
         softness = softness_of(self.generator, chances_G @ variances_GD)
         if not (softness and self.heeds_edges):
             return softness
-        images = torch.from_numpy(to_float(self.images[self._compared]))
+        count = min(_COMPARED_MAX, len(np.unique(self.patients)))
+        images = torch.from_numpy(to_float(self.images[self._compared(count)]))
         return min(softness, looseness_of(images))
 
     def _across_patients(self, places: np.ndarray, most: int) -> np.ndarray:

@@ -122,6 +122,7 @@ class JointFamily(NamedFamily):
                 device=device,
                 masks=data.masks,
                 heeds_edges=config.revision > 7,
+                reconstructs=config.algorithm != "md-gan",
             )
             for shard in data.shards.values()
         ]
@@ -228,12 +229,12 @@ class JointFamily(NamedFamily):
         if self.model.kind.mask_labels:
             yield (
                 "the values in this site's masks, which of them it has enough patients of, and "
-                "within the discriminator, a segmenter that has learned from the masks"
+                "what both networks have learned from the masks, which includes a segmenter"
             )
         if config.site._pools:
             yield (
-                "the name and the number of patients of each smaller class, and changes from which "
-                "a member can tell who was in it (`site.small_groups`)"
+                "the name and the number of patients of each smaller class or mask label, and "
+                "changes from which a member can tell who was in it (`site.small_groups`)"
             )
 
 

@@ -30,7 +30,7 @@ _FINENESS_MIN, _FINENESS_USUAL = 1.25, 2.5
 
 
 def is_scattered(shown_MHW: np.ndarray) -> bool:
-    """Returns whether random ellipses can stand for a label's pixels in these patients' masks."""
+    """Returns whether random ellipses can stand for a label's pixels in these masks."""
     shown_MHW = shown_MHW[shown_MHW.any((1, 2))]
     if not len(shown_MHW):
         return False
