@@ -15,9 +15,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+import zmq
+
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon import control, trainer
-from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up import children
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.daemon.up.supervisor import UpOptions, gathered
@@ -309,10 +310,10 @@ def _hang_at(mark: Path) -> None:
 
 
 def _go_by(routes: Mapping[str, str]) -> None:
-    """Redirects every dial of this process by the given routes."""
-    dial = Transport.dial
+    """Redirects every connection of this process, however it has learned of the address."""
+    connect = zmq.Socket.connect
 
-    def dial_by(self: Transport, peer: str, address: str) -> None:
-        dial(self, peer, routes.get(address, address))
+    def connect_by(self: zmq.Socket, address: str) -> object:
+        return connect(self, routes.get(address, address))
 
-    Transport.dial = dial_by  # type: ignore[method-assign]
+    zmq.Socket.connect = connect_by
