@@ -186,7 +186,7 @@ def test_two_nodes_may_make_the_directory_side_by_side(
     def late(path: Path, *, name: str) -> RunDirectory:
         monkeypatch.undo()
         if is_written:
-            share_directory(experiment, path, name, "0")
+            share_directory(experiment, path, "name", "0")
         else:
             overlay_files.write(experiment.overlay, create(path, name=name).overlay_json)
         return create(path, name=name)

@@ -48,7 +48,7 @@ def test_the_pose_moves_all_stages_of_an_image_alike(side):
     generator = new_joint(1, side, 0).requires_grad_(False)
     weights = dict(generator.weights.items())
     weights["out0"].normal_()
-    given = torch.randn(2, generator.NOISE), torch.randn(2, generator.STYLE), None
+    given = torch.randn(2, generator.NOISE), torch.randn(2, generator.STYLE), None, None
     before, _ = generator.pattern(weights, *given)
     weights["pose_bias"][2] = 2 * 4 / side
     after, _ = generator.pattern(weights, *given)
