@@ -94,6 +94,16 @@ def test_the_unpaired_share_follows_the_images_that_a_site_has_trained_on():
 
 
 @pytest.mark.always
+def test_a_site_whose_images_all_wait_for_a_pool_changes_no_weight(plan, monkeypatch):
+    monkeypatch.setattr(joint_step.SmallGroups, "admitted", lambda *_: None)
+    cohort = plan.cohort(plan.nodes[:1], threads=1)
+    trained = cohort.vectors["G"][0, : plan.model.generator.parameters], cohort.vectors["D"][0]
+    before = torch.cat(trained)
+    cohort.train(1)
+    assert torch.cat(trained).equal(before)
+
+
+@pytest.mark.always
 def test_a_site_takes_outer_steps_only_in_the_two_rounds_after_a_merge(plan, monkeypatch):
     cohort, outer_steps = plan.cohort(plan.nodes, threads=1), []
     for _ in range(2):
