@@ -8,6 +8,7 @@ A description holds, in this order:
 | 1 | the logarithm of the contrast |
 | 28 | the shape: the lowest frequencies of the cosine transform |
 | 32 | the texture: a random projection of the frozen network's mean features |
+| 10 | with one mask label, the harmonics of its outline (`layouts.py`) |
 | 6 L | with masks, each label's presence, size, two coordinates, extent and fineness |
 | 1 | the margin of a flat background, or 0 if there is none |
 
@@ -18,7 +19,7 @@ Shape letters: B batch, C H W image, D description, L mask labels.
 """
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import numpy as np
@@ -27,8 +28,8 @@ from torch import Tensor
 from torch.nn import functional
 
 from p2pgan._devices import to_device
+from p2pgan.gan.sites._joint.layouts import Kind, fineness, harmonics, placement
 from p2pgan.gan.sites._joint.networks import JointGenerator
-from p2pgan.gan.sites._joint.scattered import fineness
 from p2pgan.gan.sites._shared.backgrounds import background_of
 from p2pgan.gan.sites.networks import VIEW
 from p2pgan.pixels import to_float
@@ -77,11 +78,11 @@ class Describer:
 
     @torch.no_grad()
     def __call__(
-        self, pixels: np.ndarray, masks: np.ndarray | None = None, scattered: Sequence[int] = ()
+        self, pixels: np.ndarray, masks: np.ndarray | None = None, kinds: Mapping[int, Kind] = {}
     ) -> Tensor:
         """Returns the descriptions `(B, D)` of uint8 images. Missing masks count as empty.
 
-        `scattered` lists the mask labels, from 0, for which the decoder should get a layout.
+        `kinds` has the mask labels, from 0, for which the decoder should get a layout.
         """
         generator, images = self._generator, to_device(to_float(pixels), self._device)
         color, contrast = tone = _tone_of(images)
@@ -99,7 +100,7 @@ class Describer:
         ]
         if generator.mask_labels:
             masks = np.zeros_like(pixels[:, 0]) if masks is None else masks
-            objects = np.stack([_objects(generator, mask, scattered).ravel() for mask in masks])
+            objects = np.stack([_objects(generator, mask, kinds) for mask in masks])
             pieces.insert(-1, to_device(objects, self._device))
         return torch.cat(pieces, 1)
 
@@ -111,25 +112,21 @@ class Describer:
 
 
 def _objects(
-    generator: JointGenerator, mask_HW: np.ndarray, scattered: Sequence[int]
+    generator: JointGenerator, mask_HW: np.ndarray, kinds: Mapping[int, Kind]
 ) -> np.ndarray:
-    """Returns the presence, size, center, extent and fineness of each label, `(6, L)`.
+    """Returns the values that describe a mask.
 
-    The extent is the logarithm of how much further its pixels extend than those of a disc would.
-    A label that the mask lacks has the presence -1, and zeros otherwise. Only the `scattered`
-    labels have a fineness.
+    The fineness is above 1 for a scattered label, -2 for a compact one, and otherwise 0.
     """
-    values = np.zeros((6, generator.mask_labels), np.float32)
-    values[0] = -1
+    outline, values_6L = np.zeros(generator.outline_size), np.zeros((6, generator.mask_labels))
     for label in range(generator.mask_labels):
-        places = (2 * np.argwhere(mask_HW == label + 1) + 1) / len(mask_HW) - 1
-        if area := len(places) / mask_HW.size:
-            down, across = generator.PLACE_GAIN * places.mean(0)
-            extent = math.log(max(1, places.var(0).sum() * math.pi / (2 * area))) / 2
-            values[:5, label] = 1, generator.SIZE_GAIN * math.sqrt(area), across, down, extent
-        if label in scattered:
-            values[5, label] = fineness(mask_HW == label + 1)
-    return values
+        shown_HW = mask_HW == label + 1
+        values_6L[:5, label] = placement(shown_HW)
+        if kinds.get(label) == "scattered":
+            values_6L[5, label] = fineness(shown_HW)
+        elif kinds.get(label) == "compact":
+            outline, values_6L[5, label] = harmonics(shown_HW), -2
+    return np.concatenate([outline, values_6L.ravel()], dtype=np.float32)
 
 
 def _fixed_normal(generator: JointGenerator, *shape: int) -> Tensor:

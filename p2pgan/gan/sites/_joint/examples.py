@@ -16,11 +16,11 @@ from torch import Tensor
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages, standardized
 from p2pgan.gan.sites._joint.disagreement import Classes, Summary
+from p2pgan.gan.sites._joint.layouts import Kind, kind_of
 from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._joint.rates import looseness_of, softness_of
-from p2pgan.gan.sites._joint.scattered import is_scattered
 from p2pgan.gan.sites._joint.site_table import ClassMeans, class_means_of
 from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
 from p2pgan.gan.sites._shared.layers import pointwise
@@ -155,15 +155,16 @@ class Examples:
     def _describe(self, indices: np.ndarray) -> Tensor:
         if self.masks is None:
             return self.describe(self.images[indices])
-        return self.describe(self.images[indices], self.masks[indices], self.scattered)
+        return self.describe(self.images[indices], self.masks[indices], self.layouts)
 
     @cached_property
-    def scattered(self) -> list[int]:
-        """The mask labels, from 0, of many round objects anywhere in the site's images."""
+    def layouts(self) -> dict[int, Kind]:
+        """The kind of each mask label, from 0, that the decoder gets a layout of."""
         assert self.masks is not None
         masks = self.masks[self._compared(_COMPARED_MAX)]
         labels = range(self.generator.mask_labels if self.reconstructs else 0)
-        return [label for label in labels if is_scattered(masks == label + 1)]
+        kinds = {label: kind_of(self.generator, masks == label + 1) for label in labels}
+        return {label: kind for label, kind in kinds.items() if kind}
 
     def _compared(self, most: int) -> np.ndarray:
         """Returns the indices of up to `most` images, of as many patients as possible."""

@@ -2,7 +2,7 @@
 
 The discriminator's segmenters learn from the site's real images and masks. The generator learns to
 give each of its own images the mask that they find in it. A reconstruction has other details than
-its real image, so the real mask fits it only if it was painted from that mask (`scattered.py`).
+its real image, so the real mask fits it only if it was painted from that mask (`layouts.py`).
 
 Shape letters: B batch, H W image, L mask labels.
 """

@@ -55,6 +55,8 @@ class JointGenerator(nn.Module):
     """What gives the root of a label's area, and its center, a spread of about 1."""
     GRIDS, CELL = 3, 3.2
     """The grids that hold a layout's ellipses, and the side of a cell in their typical radii."""
+    HARMONICS, HARMONIC_GAIN = (2, 3, 4, 5, 6), 4.0
+    """The orders of the waves in an outline, and what gives each a spread of about 1."""
 
     def __init__(self, channels: int, side: int, classes: int, mask_labels: int = 0) -> None:
         super().__init__()
@@ -63,7 +65,9 @@ class JointGenerator(nn.Module):
         doublings = max(2, round(math.log2(side / 4)))
         self.start = math.ceil(side / 2**doublings)
         self.widths = [96, 96, 48, 24, 16, 8][:doublings]
-        self.described = channels + 1 + self.WAVES + self.TEXTURES + 6 * mask_labels + 1
+        self.outline_size = 2 * len(self.HARMONICS) if mask_labels == 1 else 0
+        of_masks = self.outline_size + 6 * mask_labels
+        self.described = channels + 1 + self.WAVES + self.TEXTURES + of_masks + 1
         """The size of a description: color, contrast, shape, texture, any objects, and margin."""
         self.waves = self.lowest_waves()
         shapes = self.decoder_shapes() | self.prior_shapes() | self.mask_shapes()
@@ -402,7 +406,7 @@ class JointGenerator(nn.Module):
             maps = maps.permute(0, 3, 1, 2)
             if stage + 1 == len(self.widths):
                 if self.mask_labels:  # a warp would move the objects off their layout
-                    is_free = 1 - self.scattered(descriptions).amax(1)
+                    is_free = 1 - self.has_layout(descriptions).amax(1)
                     pose, bends = pose * is_free, [bend * is_free[:, None] for bend in bends]
                 maps, images = self.warped(maps, pose, bends), self.warped(images, pose, bends)
             out, bias = weights[f"out{stage}"].permute(0, 3, 1, 2), weights[f"out{stage}_bias"]
@@ -429,17 +433,48 @@ class JointGenerator(nn.Module):
             numbers = torch.arange(1, 1 + self.mask_labels, device=noise.device)[:, None, None]
             known = (known_masks[:, None] == numbers).to(noise.dtype)
             parts, first = [functional.pad(known, (0, side - self.side) * 2)], len(known)
-        parts.append(self.ellipses(noise[first:], descriptions[first:]))
-        layouts, maps = torch.cat(parts) * self.scattered(descriptions), []
+        parts.append(self.layouts(noise[first:], descriptions[first:]))
+        layouts, maps = torch.cat(parts) * self.has_layout(descriptions), []
         for stage in reversed(range(len(self.widths))):
             fine = functional.pixel_unshuffle(layouts, 2).permute(0, 2, 3, 1)
             maps.append(torch.cat([self.discs(descriptions, stage), fine], 3))
             layouts = functional.avg_pool2d(layouts, 2)
         return maps[::-1]
 
-    def scattered(self, descriptions: Tensor) -> Tensor:
-        """Returns 1 for each label that has a fineness, and otherwise 0, as `(B, L, 1, 1)`."""
-        return (descriptions[:, -1 - self.mask_labels : -1, None, None] > 1).to(descriptions.dtype)
+    def fineness(self, descriptions: Tensor) -> Tensor:
+        """Returns `(B, L, 1, 1)`: above 1 for a scattered label, and below -1 for a compact one."""
+        return descriptions[:, -1 - self.mask_labels : -1, None, None]
+
+    def has_layout(self, descriptions: Tensor) -> Tensor:
+        return (self.fineness(descriptions).abs() > 1).to(descriptions.dtype)
+
+    def layouts(self, noise: Tensor, descriptions: Tensor) -> Tensor:
+        """Draws the masks of the scattered and the compact labels, `(B, L, H, W)`."""
+        ellipses = self.ellipses(noise, descriptions)
+        if not self.outline_size:
+            return ellipses
+        return torch.where(self.fineness(descriptions) < 0, self.outline(descriptions), ellipses)
+
+    def outline(self, descriptions: Tensor) -> Tensor:
+        """Fills the described outline of a model's sole label, `(B, 1, H, W)`."""
+        values = descriptions[:, -7 - self.outline_size : -1, None, None]
+        cosines, sines = values[:, :-6].chunk(2, 1)
+        presence, size, across, down, *_ = values[:, -6:].chunk(6, 1)
+        steps = torch.arange(self.start * 2 ** len(self.widths), device=values.device)
+        line = (2 * steps + 1) / self.side - 1
+        across, down = line - across / self.PLACE_GAIN, line[:, None] - down / self.PLACE_GAIN
+        orders = self.constant(self.HARMONICS, values)[:, None, None]
+        angles = orders * torch.atan2(down, across)
+        waves = (cosines * angles.cos() + sines * angles.sin()) / (self.HARMONIC_GAIN * orders)
+        radius = self.radius(presence, size) * (1 + 2 * waves.sum(1, True)).clamp(min=0.1).sqrt()
+        depth = (radius - (across * across + down * down).sqrt()) * self.side / 2
+        return (0.5 + 4 * depth).clamp(0, 1) * (presence > 0)
+
+    def radius(self, presence: Tensor, size: Tensor) -> Tensor:
+        """Returns the radius of a disc with a label's area, where the image's side is 2."""
+        # A drawn description blends images with and without the label, which this undoes.
+        size = 2 * size / (1 + presence.clamp(min=0))
+        return size * (2 / math.sqrt(math.pi) / self.SIZE_GAIN)
 
     def ellipses(self, noise: Tensor, descriptions: Tensor) -> Tensor:
         """Draws random ellipses with each label's area and fineness, `(B, L, H, W)`.
@@ -491,12 +526,10 @@ class JointGenerator(nn.Module):
         line = reach * (2 * torch.arange(side, device=descriptions.device) + 1) / side - 1
         objects = descriptions[:, None, None, -1 - 6 * self.mask_labels : -1]
         presence, size, across, down, extent, _ = objects.chunk(6, 3)
-        # A drawn description blends images with and without the label, which this undoes.
-        size = 2 * size / (1 + presence.clamp(min=0))
         across = line[:, None] - across / self.PLACE_GAIN
         down = line[:, None, None] - down / self.PLACE_GAIN
         widening = extent.clamp(0, 3).exp()
-        radius = widening * size * (2 / math.sqrt(math.pi) / self.SIZE_GAIN)
+        radius = widening * self.radius(presence, size)
         is_inside = torch.sigmoid(side * (radius - (across * across + down * down).sqrt()))
         return is_inside * (8 * presence).clamp(0, 1) / widening
 

@@ -375,7 +375,7 @@ class JointTask:
             if drawn.masks_BHW is not None:
                 of_heads.append(masks.segmenting_loss(judge.module, sights[0], drawn.masks_BHW))
                 fitting_BHW = masks.fitting_masks(judge.module, sights[1], self.generator.side)
-                if len(examples.scattered) == self.generator.mask_labels:
+                if len(examples.layouts) == self.generator.mask_labels:
                     fitting_BHW[:paired] = drawn.masks_BHW[:paired]  # they were the layouts
                 losses["masks"] = masks.misfit(logits, fitting_BHW)
         of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)

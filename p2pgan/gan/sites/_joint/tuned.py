@@ -58,7 +58,7 @@ class TunedGenerator(JointGenerator):
 
     def ellipses(self, noise: Tensor, descriptions: Tensor) -> Tensor:
         """A CPU skips a batch without a scattered label. A GPU would have to stop to tell."""
-        if noise.device.type != "cpu" or self.scattered(descriptions).any():
+        if noise.device.type != "cpu" or (self.fineness(descriptions) > 1).any():
             return super().ellipses(noise, descriptions)
         side = self.start * 2 ** len(self.widths)
         return noise.new_zeros(len(noise), self.mask_labels, side, side)

@@ -203,7 +203,7 @@ class Site:
                 sights = [examples.sight(one, iter(view), orientation) for one in (real, fake)]
                 loss = loss + segmenting_loss(self.heads, sights[0], masks)
                 fitting = fitting_masks(self.heads, sights[1], net.side)
-                if net.scattered(real.descriptions_BD).all():
+                if net.has_layout(real.descriptions_BD).all():
                     fitting = torch.cat([known, fitting[paired:]])
                 losses["masks"] = misfit(logits, fitting)
             of_heads = torch.autograd.grad(loss, [*self.heads.parameters()], retain_graph=True)

@@ -173,8 +173,8 @@ def test_rounds_change_every_tensor_as_the_plain_loop_does(usual_plan, name):
 
 
 def test_rounds_with_masks_change_every_tensor_as_the_plain_loop_does(plan_with_masks, monkeypatch):
-    answers = itertools.cycle([True, True, True, False])  # for both labels of both sites
-    monkeypatch.setattr("p2pgan.gan.sites._joint.examples.is_scattered", lambda _: next(answers))
+    answers = itertools.cycle([*["scattered"] * 3, None])  # for both labels of both sites
+    monkeypatch.setattr("p2pgan.gan.sites._joint.examples.kind_of", lambda *_: next(answers))
     compare_rounds(*plan_with_masks, Case([(2, 1), (1, 2)], tolerance=0.05))
 
 

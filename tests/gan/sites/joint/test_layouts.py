@@ -1,11 +1,12 @@
-"""Only round objects at random places get a layout, and it has their area and their size."""
+"""A label gets a layout only if it can be drawn, and a drawn layout is as it was described."""
 
 import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.sites._joint.networks import new_joint
-from p2pgan.gan.sites._joint.scattered import fineness, is_scattered
+from p2pgan.data._shapes import drawn_shapes
+from p2pgan.gan.sites._joint.layouts import fineness, harmonics, kind_of, placement
+from p2pgan.gan.sites._joint.networks import JointGenerator, new_joint
 from p2pgan.gan.sites._joint.tuned import TunedGenerator
 
 
@@ -20,6 +21,11 @@ KINDS = {
     "lesions within an organ": lambda rng: dotted(rng.uniform(16, 48, (10, 2)), (2, 2)),
     "vessels": lambda rng: dotted(rng.uniform(0, 64, (10, 2)), (1, 12)),
     "rivets": lambda rng: dotted(np.mgrid[8:64:16, 8:64:16].reshape(2, -1).T + rng.random(2)),
+    "one lesion": lambda rng: dotted(rng.uniform(20, 44, (1, 2)), rng.uniform(7, 16, 2)),
+    "a ring": lambda rng: np.logical_xor(
+        *(dotted(np.full((1, 2), 32), (r, r + 3)) for r in (9, 14))
+    ),
+    "a square": lambda rng: drawn_shapes(rng.integers(999), 1, (2,))[1][0] > 0,
     "nothing": lambda _: np.zeros((64, 64), bool),
     "everything": lambda _: np.ones((64, 64), bool),
 }
@@ -27,9 +33,26 @@ KINDS = {
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("seed", range(3))
-def test_only_many_round_objects_anywhere_are_scattered(seed, kind):
+def test_only_many_round_objects_anywhere_or_a_single_one_can_be_drawn(seed, kind):
     rng = np.random.default_rng(seed)
-    assert is_scattered(np.stack([KINDS[kind](rng) for _ in range(20)])) == (kind == "cells")
+    shown = np.stack([KINDS[kind](rng) for _ in range(20)])
+    wanted = {"cells": "scattered", "one lesion": "compact"}.get(kind)
+    assert kind_of(JointGenerator(1, 64, 0, 1), shown) == wanted
+    assert kind_of(JointGenerator(1, 64, 0, 2), shown) != "compact"
+
+
+@pytest.mark.parametrize("side", [50, 64])
+@pytest.mark.parametrize("seed", range(5))
+def test_the_outline_of_a_masks_description_is_that_mask(seed, side):
+    rng = np.random.default_rng(seed)
+    shown = dotted(rng.uniform(18, 32, (3, 2)), (11, 11))[:side, :side]
+    values = [[*harmonics(one), *placement(one), -2, 0] for one in (shown, 0 * shown)]
+    layouts = JointGenerator(1, side, 0, 1).layouts(
+        torch.randn(2, 64), torch.tensor(values).float()
+    )
+    drawn, empty = layouts[:, 0, :side, :side].numpy() > 0.5
+    assert (drawn != shown).sum() < 0.05 * shown.sum()
+    assert not empty.any()
 
 
 def described(generator, count, area, fine):
@@ -45,11 +68,11 @@ def test_a_drawn_layout_has_the_described_area_and_fineness(area, fine):
     shown = layouts[:, 0].numpy() > 0.5
     assert shown.mean() == pytest.approx(area, rel=0.15)
     assert np.mean([*map(fineness, shown)]) == pytest.approx(fine, abs=0.15)
-    assert is_scattered(shown)
+    assert kind_of(generator, shown) == "scattered"
 
 
-@pytest.mark.parametrize("fine", [0, 2])
-def test_a_real_mask_guides_only_its_reconstruction_and_only_if_its_label_is_scattered(fine):
+@pytest.mark.parametrize("fine", [0, 2, -2])
+def test_a_real_mask_guides_only_its_reconstruction_and_only_if_its_label_has_a_layout(fine):
     generator = new_joint(1, 17, 0, 1).requires_grad_(False)
     weights = {name: one + 0.01 * torch.randn_like(one) for name, one in generator.weights.items()}
     inputs = weights, torch.randn(2, 64), described(generator, 2, 0.2, fine), torch.zeros(2).long()

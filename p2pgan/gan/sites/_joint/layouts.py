@@ -1,0 +1,135 @@
+"""Finds the mask labels whose masks can be drawn first, so that the decoder only paints them.
+
+The decoder is given a *layout* of such a label: the real mask when it reconstructs an image, and a
+drawn one otherwise. Image and mask then fit by construction. Two kinds of label can be drawn:
+
+| kind | its masks show | it is drawn as |
+| --- | --- | --- |
+| scattered | many round objects anywhere, such as nuclei | random ellipses |
+| compact | one roundish object, such as a lesion | an outline with the described harmonics |
+
+Shape letters: M masks, H W mask, N objects.
+"""
+
+import math
+from typing import Final, Literal
+
+import numpy as np
+import torch
+from torch.nn import functional
+
+from p2pgan.gan.sites._joint.networks import JointGenerator
+
+Kind = Literal["scattered", "compact"]
+
+_OUTLINE_DICE_MIN: Final = 0.9
+"""How well its outline must match the mask of a compact label, in three of four images."""
+
+_HARMONIC_MAX: Final = 6.0
+
+_OBJECTS_MIN: Final = 4
+"""The objects in a typical mask, where specks hardly count."""
+
+_ROUNDNESS_MIN: Final = 0.6
+"""A disc has 1, and an ellipse that is three times as long as wide has this."""
+
+_TILES, _TILE_SHARE_MIN = 4, 0.3
+"""The tiles along each side, and the share of the label's mean density that each must have."""
+
+_FIXED_SHARE_MAX: Final = 0.25
+"""The share of the masks' variance that a pixel's place may explain."""
+
+_FINENESS_MIN, _FINENESS_USUAL = 1.25, 2.5
+
+
+def kind_of(generator: JointGenerator, shown_MHW: np.ndarray) -> Kind | None:
+    """Returns how a label with these pixels can be drawn, if it can.
+
+    Only a model's sole label can be compact, since outlines would not keep to their neighbors.
+    """
+    shown_MHW = shown_MHW[shown_MHW.any((1, 2))]
+    if not len(shown_MHW):
+        return None
+    if _is_scattered(shown_MHW):
+        return "scattered"
+    return "compact" if generator.mask_labels == 1 and _is_compact(generator, shown_MHW) else None
+
+
+def _is_compact(generator: JointGenerator, shown_MHW: np.ndarray) -> bool:
+    """Returns whether outlines match the masks, and these have no corners, which draws lose."""
+    values = np.stack([[*harmonics(one), *placement(one), 0, 0] for one in shown_MHW])
+    outlines = generator.outline(torch.tensor(values, dtype=torch.float32))
+    drawn_MHW = outlines[:, 0, : generator.side, : generator.side].numpy() > 0.5
+    both, either = ((way(drawn_MHW, shown_MHW)).sum((1, 2)) for way in (np.minimum, np.maximum))
+    first, *others = np.mean([np.abs(_moments(one)) for one in shown_MHW], 0)
+    dice = np.quantile(2 * both / (both + either), 0.25)
+    return bool(dice >= _OUTLINE_DICE_MIN and first >= max(others))
+
+
+def placement(shown_HW: np.ndarray) -> tuple[float, ...]:
+    """Returns a label's presence, size, two coordinates and extent, as a description holds them.
+
+    The extent is the logarithm of how much further its pixels extend than those of a disc would.
+    """
+    places = (2 * np.argwhere(shown_HW) + 1) / len(shown_HW) - 1
+    if not (area := len(places) / shown_HW.size):
+        return -1, 0, 0, 0, 0
+    down, across = JointGenerator.PLACE_GAIN * places.mean(0)
+    extent = math.log(max(1, places.var(0).sum() * math.pi / (2 * area))) / 2
+    return 1, JointGenerator.SIZE_GAIN * math.sqrt(area), across, down, extent
+
+
+def harmonics(shown_HW: np.ndarray) -> np.ndarray:
+    """Returns the cosine and then the sine terms of an outline, as a description holds them."""
+    terms = JointGenerator.HARMONIC_GAIN * np.array(JointGenerator.HARMONICS) * _moments(shown_HW)
+    values: np.ndarray = np.concatenate([terms.real, terms.imag])
+    return values.clip(-_HARMONIC_MAX, _HARMONIC_MAX)
+
+
+def _moments(shown_HW: np.ndarray) -> np.ndarray:
+    """Returns Fourier terms of the directions in which pixels lie from their center.
+
+    These are the terms of the outline's squared radius, which is the area in each direction.
+    """
+    places = np.argwhere(shown_HW) @ np.array([1j, 1])
+    if not len(places):
+        return np.zeros(len(JointGenerator.HARMONICS), complex)
+    angles = np.angle(places - places.mean())
+    moments: np.ndarray = np.exp(1j * np.outer(JointGenerator.HARMONICS, angles)).mean(1)
+    return moments
+
+
+def _is_scattered(shown_MHW: np.ndarray) -> bool:
+    """Returns whether random ellipses can stand for a label's pixels in these masks."""
+    density_HW, mean = shown_MHW.mean(0), shown_MHW.mean()
+    tiles = functional.adaptive_avg_pool2d(torch.from_numpy(density_HW)[None], _TILES)
+    is_everywhere = float(tiles.min()) >= _TILE_SHARE_MIN * mean
+    if not is_everywhere or density_HW.var() >= _FIXED_SHARE_MAX * mean * (1 - mean):
+        return False
+    objects = [*map(_objects, shown_MHW)]
+    count = np.median([areas_N.sum() ** 2 / (areas_N**2).sum() for areas_N, _ in objects])
+    roundness = np.median([np.average(of_N, weights=areas_N) for areas_N, of_N in objects])
+    return bool(count >= _OBJECTS_MIN and roundness >= _ROUNDNESS_MIN)
+
+
+def fineness(shown_HW: np.ndarray) -> float:
+    """Returns the logarithm of how often a typical object fits across the image."""
+    if not shown_HW.any():
+        return _FINENESS_USUAL
+    areas_N, roundness_N = _objects(shown_HW)
+    # Objects that touch are less round, and count as several.
+    diameter = 2 * math.sqrt((areas_N * roundness_N).mean() / math.pi)
+    return max(_FINENESS_MIN, math.log(len(shown_HW) / diameter))
+
+
+def _objects(shown_HW: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
+    """Returns the area and the roundness of each connected region."""
+    from scipy import ndimage  # slow to import
+
+    numbers = ndimage.label(shown_HW)[0][shown_HW] - 1
+    areas_N = np.bincount(numbers)
+    variances_N = np.full(len(areas_N), 1 / 6)  # that of one pixel
+    for places in np.nonzero(shown_HW):
+        offsets = places - (np.bincount(numbers, places) / areas_N)[numbers]
+        variances_N += np.bincount(numbers, offsets**2) / areas_N
+    return areas_N, areas_N / (2 * math.pi * variances_N)
