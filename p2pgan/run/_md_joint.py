@@ -221,6 +221,7 @@ class JointCoordinator:
             steps_per_iteration=parties.discriminators if config.md.asynchronous else 1,
             slows_stale=config.md.staleness == "delay",
             adapts=config.revision > 6,
+            avoids_mirroring=config.revision > 7,
         )
 
     @recording()

@@ -91,6 +91,7 @@ class JointFamily(NamedFamily):
             period=config.exchange_every,
             precision=config.train.precision,
             adapts=config.revision > 6,
+            avoids_mirroring=config.revision > 7,
             has_pairs=config.exchange.draw == "pairs",
         )
 

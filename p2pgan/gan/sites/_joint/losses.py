@@ -30,6 +30,7 @@ WEIGHTS: Final = {
     "roughness": 5.0,  # neighboring pixels differ as much
     "spectrum": 5.0,  # and each band of frequencies is as strong
     "masks": 10.0,  # its mask is the one that the discriminator finds in it
+    "mirroring": 2000.0,  # its warp stays within the image
     "replay": 20.0,  # other sites' images stay as they are
     "prior": 1.0,  # the prior's flow leads to the site's descriptions
 }

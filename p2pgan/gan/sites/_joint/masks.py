@@ -42,6 +42,14 @@ def fitting_masks(judge: nn.Module, fake: Sight, side: int) -> Tensor:
     return masks_BHW.masked_fill(most <= 0, UNSEEN)
 
 
+def wanted_masks(judge: nn.Module, fake: Sight, painted_BHW: Tensor) -> Tensor:
+    """Returns the masks that the first images were painted from, and those that fit the rest."""
+    count, side, _ = painted_BHW.shape
+    if count == len(fake.views[0]):
+        return painted_BHW
+    return torch.cat([painted_BHW, fitting_masks(judge, fake, side)[count:]])
+
+
 def misfit(logits: Tensor, masks_BHW: Tensor) -> Tensor:
     """Returns the generator's loss for masks with these logits, given those that would fit."""
     return overlap_loss(logits, _one_hot(masks_BHW, logits.shape[1]))

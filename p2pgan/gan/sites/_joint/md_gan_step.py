@@ -168,6 +168,8 @@ class JointSource:
     """Whether a step is divided by the number of steps since its batch was made."""
     adapts: bool = False
     """Whether the step is fitted to the workers' images (`rates.py`)."""
+    avoids_mirroring: bool = False
+    """Whether the loss `mirroring` applies, as it does from revision 8."""
 
     def __post_init__(self) -> None:
         layer = cast(ModuleLayer, self.player.network.layers[0])
@@ -186,7 +188,7 @@ class JointSource:
         self._sent_at: dict[str, int] = {}
         self._images: dict[str, ClassMeans] = {}
         """The class means of each worker's images when the edition of its row began."""
-        self._recorded: dict[str, Tensor] = {}
+        self._recorded: dict[str, tuple[Tensor, Tensor]] = {}
         """The batches that were made since the last step, with autograd's record."""
 
     def generate(self, worker: str) -> tuple[Stage, Described]:
@@ -200,7 +202,7 @@ class JointSource:
         noise = normal(self.rng, self.batch, generator.NOISE, like=like)
         self._sent[worker] = noise, *self._wishes[worker]
         self._recorded[worker] = self._decoded(*self._sent[worker])
-        images = self._recorded[worker][:, : generator.channels]
+        images = self._recorded[worker][0][:, : generator.channels]
         stage = Stage.WARM_UP if self._site_table.iterations() < WARM_UP else Stage.FULL
         return stage, Described(images.detach(), *self._wishes[worker])
 
@@ -246,12 +248,12 @@ class JointSource:
             self._images[worker] = class_means
             self._site_table.renew(self.table.slot(worker))
 
-    def _decoded(self, noise: Tensor, descriptions_BD: Tensor, labels_B: Tensor) -> Tensor:
+    def _decoded(
+        self, noise: Tensor, descriptions_BD: Tensor, labels_B: Tensor
+    ) -> tuple[Tensor, Tensor]:
         weights = self._descent.named(self._tensors)
         with arithmetic(self.precision, noise.device):
-            return self._generator.decode(
-                weights, noise, descriptions_BD, labels_B, with_masks=True
-            )
+            return self._generator.painted(weights, noise, descriptions_BD, labels_B)
 
     def _gradient(self, worker: str, answer: Answer) -> Tensor:
         """Returns the flat gradient of the generator that follows from one answer."""
@@ -260,8 +262,10 @@ class JointSource:
         loss = WEIGHTS["prior"] * self._prior_loss(Flow(points, times, codes, velocities))
         if worker in self._sent:
             # A late answer is backpropagated through the current weights.
-            if (painted := self._recorded.pop(worker, None)) is None:
-                painted = self._decoded(*self._sent[worker])
+            recorded = self._recorded.pop(worker, None)
+            painted, mirrored_B = recorded or self._decoded(*self._sent[worker])
+            if self.avoids_mirroring:
+                loss = loss + WEIGHTS["mirroring"] * mirrored_B.mean()
             images, logits = painted.tensor_split([self._generator.channels], 1)
             loss = loss + (images * answer.gradient).sum()
             if answer.masks_BHW is not None:
@@ -275,7 +279,7 @@ class JointSource:
         (replayed,) = replay.batches(self._generator, teacher, sizes_KS, 1, self.rng)
         losses = {}
         if len(replayed.images):
-            made = self._decoded(replayed.noise_BZ, replayed.descriptions_BD, replayed.labels_B)
+            made, _ = self._decoded(replayed.noise_BZ, replayed.descriptions_BD, replayed.labels_B)
             losses["replay"] = replayed.loss(self._generator, made)
         losses["prior"] = self._prior_loss(replayed.flow)  # without points, its gradient is 0
         return _flat(descended(losses, self._tensors)[1])

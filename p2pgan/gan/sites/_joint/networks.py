@@ -297,16 +297,32 @@ class JointGenerator(nn.Module):
         labels: Tensor,
         *,
         with_masks: bool = False,
-        known_masks: Tensor | None = None,
     ) -> Tensor:
         """Generates images `(B, C, H, W)` in [-1, 1] that fit the descriptions.
 
         `with_masks` appends the logits of the masks as channels, if the model has masks.
-        `known_masks` has the label numbers of the first images, if they are reconstructions.
+        """
+        made, _ = self.painted(weights, noise, descriptions, labels)
+        return made if with_masks else made[:, : self.channels]
+
+    def painted(
+        self,
+        weights: dict[str, Tensor],
+        noise: Tensor,
+        descriptions: Tensor,
+        labels: Tensor,
+        known_masks: Tensor | None = None,
+    ) -> tuple[Tensor, Tensor]:
+        """Returns the images with the logits of any masks, and how much of each is mirrored.
+
+        That is the mean distance by which its warp reads beyond the border. It is 0 for an image
+        with a flat background, whose mirror image shows nothing. `known_masks` has the label
+        numbers of the first images, if they are reconstructions.
         """
         given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
         style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
-        pattern, maps = self.pattern(weights, noise, style, descriptions, known_masks)
+        pattern, maps, places = self.pattern(weights, noise, style, descriptions, known_masks)
+        mirrored = (places.abs() - 1).relu().mean((1, 2, 3)) * (descriptions[:, -1] < 0.25)
         pattern = pattern[..., : self.side, : self.side]
         shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
         pattern = self.rgb(pattern + self.blurred(shape * weights["sketch"]))
@@ -316,10 +332,10 @@ class JointGenerator(nn.Module):
         images = 1.01 * torch.tanh(shift + pattern * (contrast / self.CONTRAST))
         # Black and white are reached exactly, and gradients still pass.
         images = images + (images.clamp(-1, 1) - images).detach()
-        if not (with_masks and self.mask_labels):
-            return images
+        if not self.mask_labels:
+            return images, mirrored
         logits = self.mask_logits(weights, maps, pattern.detach(), descriptions)
-        return torch.cat([images, logits], 1)
+        return torch.cat([images, logits], 1), mirrored
 
     def mask_logits(
         self, weights: dict[str, Tensor], maps: Tensor, pattern: Tensor, descriptions: Tensor
@@ -377,8 +393,8 @@ class JointGenerator(nn.Module):
         style: Tensor,
         descriptions: Tensor,
         known_masks: Tensor | None,
-    ) -> tuple[Tensor, Tensor]:
-        """Returns standardized images in opponent colors, and the maps of the last stage.
+    ) -> tuple[Tensor, Tensor, Tensor]:
+        """Returns standardized images in opponent colors, and the last stage's maps and places.
 
         Each stage adds its own details to the enlarged image of the stage before it. The last stage
         first warps what the others have painted. A shape is thus learned once for all its sizes and
@@ -408,7 +424,9 @@ class JointGenerator(nn.Module):
                 if self.mask_labels:  # a warp would move the objects off their layout
                     is_free = 1 - self.has_layout(descriptions).amax(1)
                     pose, bends = pose * is_free, [bend * is_free[:, None] for bend in bends]
-                maps, images = self.warped(maps, pose, bends), self.warped(images, pose, bends)
+                places = self.places(maps.shape[3], pose, bends)
+                maps = self.warped(maps, places)
+                images = self.warped(images, self.places(images.shape[3], pose, bends))
             out, bias = weights[f"out{stage}"].permute(0, 3, 1, 2), weights[f"out{stage}_bias"]
             details = functional.conv2d(maps, out, bias, 1, out.shape[2] // 2).float()
             details = functional.pixel_shuffle(details.contiguous(), 2) * gains
@@ -418,7 +436,7 @@ class JointGenerator(nn.Module):
             images = self.enlarged(images + details, 2 * details.shape[3])
             up, bias = weights[f"up{stage}"].permute(0, 3, 1, 2), weights[f"up{stage}_bias"]
             maps = functional.conv_transpose2d(maps, up, bias, 2, 1).permute(0, 2, 3, 1)
-        return images, maps
+        return images, maps, places
 
     def objects(
         self, noise: Tensor, descriptions: Tensor, known_masks: Tensor | None
@@ -536,15 +554,14 @@ class JointGenerator(nn.Module):
     def enlarged(self, maps: Tensor, side: int) -> Tensor:
         return functional.interpolate(maps, (side, side), mode="bilinear")
 
-    def warped(self, maps: Tensor, pose: Tensor, bends: list[Tensor]) -> Tensor:
-        """Resamples square maps `(B, C, H, W)` at shifted places, as a spatial transformer does.
+    def places(self, side: int, pose: Tensor, bends: list[Tensor]) -> Tensor:
+        """Returns the shifted places `(B, H, W, 2)` from which the warp reads each pixel.
 
         A shift is the sum of the affine function `pose`, `(B, 2, 3)`, and of the coarse fields in
         `bends`, each `(B, 2, h, w)`. Places run from -1 to 1, across and then down.
         """
-        side = maps.shape[3]
-        line = (2 * torch.arange(side, device=maps.device) + 1) / side - 1
-        pose = (pose + torch.eye(2, 3, device=maps.device))[..., None, None]
+        line = (2 * torch.arange(side, device=pose.device) + 1) / side - 1
+        pose = (pose + torch.eye(2, 3, device=pose.device))[..., None, None]
         places = pose[:, :, 0] * line + (pose[:, :, 1] * line[:, None] + pose[:, :, 2])
         for bend in bends:
             places = places + self.enlarged(bend, side)
@@ -554,7 +571,10 @@ class JointGenerator(nn.Module):
             shifts = self.SHIFT_MAX * torch.tanh((places - home) / self.SHIFT_MAX)
             places = home + shifts * (1 - home * home)
         # Places become indices, so they must stay in range even if the weights have diverged.
-        places = places.nan_to_num().clamp(-3.0, 3.0).permute(0, 2, 3, 1)
+        return places.nan_to_num().clamp(-3.0, 3.0).permute(0, 2, 3, 1)
+
+    def warped(self, maps: Tensor, places: Tensor) -> Tensor:
+        """Resamples maps `(B, C, H, W)` at these places, as a spatial transformer does."""
         return functional.grid_sample(
             maps.float(), places, padding_mode="reflection", align_corners=False
         )

@@ -127,6 +127,8 @@ class JointTask:
     """Whether the step is fitted to each site (`rates.py`), as it is from revision 7."""
     has_pairs: bool = False
     """Whether the sites merge fresh networks in pairs."""
+    avoids_mirroring: bool = False
+    """Whether the loss `mirroring` applies, as it does from revision 8."""
 
     def __post_init__(self) -> None:
         self._heads: Bound | None = None
@@ -374,26 +376,28 @@ class JointTask:
             of_heads = [loss_d]
             if drawn.masks_BHW is not None:
                 of_heads.append(masks.segmenting_loss(judge.module, sights[0], drawn.masks_BHW))
-                fitting_BHW = masks.fitting_masks(judge.module, sights[1], self.generator.side)
-                if len(examples.layouts) == self.generator.mask_labels:
-                    fitting_BHW[:paired] = drawn.masks_BHW[:paired]  # they were the layouts
+                has_layouts = len(examples.layouts) == self.generator.mask_labels
+                painted_BHW = drawn.masks_BHW[: paired if has_layouts else 0]
+                fitting_BHW = masks.wanted_masks(judge.module, sights[1], painted_BHW)
                 losses["masks"] = masks.misfit(logits, fitting_BHW)
         of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)
         return Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
 
     def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
-        """Returns the batch's images with the logits of any masks, and the loss of any replay."""
+        """Returns the batch's images with the logits of any masks, and the decoder's losses."""
         inputs: Sequence[Tensor] = drawn.noise_BZ, drawn.asked_BD, drawn.real.labels_B
         replayed = drawn.replayed if drawn.replayed and len(drawn.replayed.images) else None
         if replayed is not None:
             inputs = [torch.cat(pair) for pair in zip(inputs, replayed[:3], strict=True)]
+        noise, asked, labels = inputs
         known = None if drawn.masks_BHW is None else drawn.masks_BHW[: drawn.paired]
         with arithmetic(self.precision, drawn.noise_BZ.device):
-            images = self.generator.decode(weights, *inputs, with_masks=True, known_masks=known)
+            images, mirrored_B = self.generator.painted(weights, noise, asked, labels, known)
+        losses = {"mirroring": mirrored_B[: self.batch].mean()} if self.avoids_mirroring else {}
         if replayed is None:
-            return images, {}
+            return images, losses
         images, made = images.tensor_split([self.batch])
-        return images, {"replay": replayed.loss(self.generator, made)}
+        return images, losses | {"replay": replayed.loss(self.generator, made)}
 
     def _prior_loss(self, weights: Weights, drawn: _Drawn) -> Tensor:
         flows = [drawn.flow] if drawn.replayed is None else [drawn.flow, drawn.replayed.flow]

@@ -21,6 +21,7 @@ from p2pgan.gan.sites._shared.shampoo import Shampoo
 RATE = 0.002
 WEIGHTS = {"fooling": 3, "pixels": 20, "layout": 10, "features": 10, "content": 5, "variety": 20}
 WEIGHTS |= {"spread": 10, "roughness": 5, "spectrum": 5, "replay": 20, "prior": 1, "masks": 10}
+WEIGHTS |= {"mirroring": 2000}
 
 NUDGE = 0.01
 """This is added to replayed images, in the product too. At the start of a round these equal their
@@ -169,9 +170,8 @@ class Site:
             shown[paired:] = means
             asked[paired:, net.channels + 1 : -1] = draws[:, net.channels + 1 : -1]
         known = None if masks is None else masks[:paired]
-        painted = net.decode(
-            weights, noise, asked, real.labels_B, with_masks=True, known_masks=known
-        )
+        painted, mirrored = net.painted(weights, noise, asked, real.labels_B, known)
+        losses["mirroring"] = mirrored.mean()
         fake, logits = real._replace(images=painted[:, :1]), painted[:, 1:]
         orientation = rng.choice([0, 0, 0, 1, 2, 3, 4, 5, 6, 7])
 

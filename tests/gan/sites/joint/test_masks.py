@@ -53,6 +53,7 @@ def seen_shapes(seed, side, reads_features):
 def test_masks_lie_on_their_images_in_every_view_and_orientation(seed, side, reads_features):
     judge, sight, drawn = seen_shapes(seed, side, reads_features)
     found = masks.fitting_masks(judge, sight, side)
+    assert masks.wanted_masks(judge, sight, drawn[:1]).equal(torch.cat([drawn[:1], found[1:]]))
     is_seen = found != masks.UNSEEN
     assert is_seen.float().mean() > 0.35
     assert (found == drawn)[is_seen].float().mean() > 0.96

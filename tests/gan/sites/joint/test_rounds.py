@@ -39,6 +39,8 @@ class Case:
     absent: list = field(default_factory=list)
     """The clocks of further sites in the site table, which make no step during the test."""
     lanes: int = 1
+    shift: float = 0.0
+    """How far the warp moves all images at the start."""
     settings: dict = field(default_factory=dict)
     tolerance: float = 0.01
     """The error of a tensor that rounding may cause, as a share of its change in the round."""
@@ -46,7 +48,7 @@ class Case:
 
 CASES = {
     "the warm-up and its end": Case([(2, 2)] * 2, steps=0, age=61, settings={"exchange_every": 2}),
-    "ever more unpaired images": Case([(3, 1)], steps=1166, settings={"batch_size": 5}),
+    "ever more unpaired images": Case([(3, 1)], steps=1166, settings={"batch_size": 5}, shift=0.4),
     "a slow site and the outer step": Case([(1, 1), (2, 1), (2, 1), (1, 2)]),
     "replay late in a long round": Case(
         [(1, 1), (9, 2)], settings={"exchange_every": 9}, tolerance=0.1
@@ -108,6 +110,9 @@ def plain_site(plan, cohort, node, case):
     examples.softness, examples.clusters = 0.6, replace(examples.clusters, reach=torch.inf)
     numbers = deepcopy(plan.latents([name]).streams_of(0)[-1])
     slot = cohort.task.table.slot(name)
+    descent, size = cohort.task._learners[node].descent, plan.model.generator.parameters
+    for rows in (cohort.vectors["G"], cohort.scored):
+        descent.named(descent.views(rows[node, :size]))["pose_bias"][2] = case.shift
     networks = [plan.model.networks[net].with_weights(cohort.vectors[net][node]) for net in "GD"]
     site = Site(*networks, examples, slot, numbers, plan.config, case.lanes)
     # Adam would magnify a gradient that is 0 but for rounding, so it starts with some history.

@@ -7,7 +7,10 @@ from scipy import ndimage
 
 from p2pgan.gan.sites._joint.networks import JointGenerator, new_joint
 
-warped = JointGenerator(1, 8, 0).warped
+
+def warped(maps, pose, bends, mask_labels=0):
+    generator = JointGenerator(1, 8, 0, mask_labels)
+    return generator.warped(maps, generator.places(maps.shape[3], pose, bends))
 
 
 @pytest.mark.parametrize("side", [4, 7, 32])
@@ -49,9 +52,9 @@ def test_the_pose_moves_all_stages_of_an_image_alike(side):
     weights = dict(generator.weights.items())
     weights["out0"].normal_()
     given = torch.randn(2, generator.NOISE), torch.randn(2, generator.STYLE), None, None
-    before, _ = generator.pattern(weights, *given)
+    before, *_ = generator.pattern(weights, *given)
     weights["pose_bias"][2] = 2 * 4 / side
-    after, _ = generator.pattern(weights, *given)
+    after, *_ = generator.pattern(weights, *given)
     torch.testing.assert_close(after[..., 2:-6], before[..., 6:-2], atol=1e-3, rtol=0)
 
 
@@ -59,6 +62,18 @@ def test_the_pose_moves_all_stages_of_an_image_alike(side):
 def test_a_model_with_masks_neither_mirrors_nor_smears_at_the_border(shift):
     ramp = torch.arange(32.0).expand(1, 1, 32, 32)
     pose = torch.tensor([[[0.0, 0, shift], [0, 0, 0]]])
-    row = new_joint(1, 64, 0, mask_labels=1).warped(ramp, pose, [])[0, 0, 0]
+    row = warped(ramp, pose, [], mask_labels=1)[0, 0, 0]
     assert row.diff().min() > 0.1
     assert 2 < (row[16] - 16) * (1 if shift > 0 else -1) < 5
+
+
+@pytest.mark.parametrize("shift", [-0.5, 0, 0.25])
+def test_what_is_read_beyond_the_border_counts_as_mirrored_unless_it_is_flat(shift):
+    generator = new_joint(1, 32, 0).requires_grad_(False)
+    weights, descriptions = dict(generator.weights.items()), torch.zeros(2, generator.described)
+    weights["pose_bias"][2], descriptions[1, -1] = shift, 0.5
+    _, mirrored = generator.painted(
+        weights, torch.randn(2, 64), descriptions, torch.zeros(2).long()
+    )
+    # A share `shift / 2` lies outside by `shift / 2` on average, in one of two directions.
+    assert mirrored.tolist() == pytest.approx([shift**2 / 8, 0], abs=1e-6)
