@@ -198,10 +198,17 @@ def test_a_site_that_is_restored_after_a_round_trains_the_same(sites, period):
 
 
 @pytest.mark.slow
-def test_a_site_that_has_left_is_replayed_and_so_not_forgotten(plan, monkeypatch):
+def test_a_site_that_has_left_is_replayed_and_so_not_forgotten(sites, monkeypatch):
     monkeypatch.setattr(joint_step, "WARM_UP", 1000)  # its step is cheaper
     monkeypatch.setattr(joint_step, "_PATIENCE_MIN", 2)
     monkeypatch.setattr(joint_step, "_PATIENCE_ROUNDS", 1)
+    plans = (plan_of(sites, exchange_every=2, train__precision="float32", seed=n) for n in range(3))
+    with_replay, without = np.mean([forgetting(plan, monkeypatch) for plan in plans], 0)
+    assert with_replay < 0.6 * without
+
+
+def forgetting(plan, monkeypatch):
+    """Returns how far the images of a site that leaves change, with replay and without."""
     cohort = plan.cohort(plan.nodes, threads=1)
     for _ in range(32):
         cohort.train(2)
@@ -216,11 +223,12 @@ def test_a_site_that_has_left_is_replayed_and_so_not_forgotten(plan, monkeypatch
     before, changes = light(), []
     for has_replay in (True, False):
         cohort.restore(0, start)
-        if not has_replay:
-            monkeypatch.setattr(joint_step.JointTask, "_replays", lambda *_: [])
-        cohort.train(60, [0])
+        with monkeypatch.context() as patch:
+            if not has_replay:
+                patch.setattr(joint_step.JointTask, "_replays", lambda *_: [])
+            cohort.train(60, [0])
         changes.append(float((light() - before).abs().mean()))
-    assert changes[0] < 0.6 * changes[1]
+    return changes
 
 
 @pytest.mark.slow
