@@ -129,6 +129,14 @@ def _objects(
     return np.concatenate([outline, values_6L.ravel()], dtype=np.float32)
 
 
+def mask_columns(generator: JointGenerator) -> list[list[int]]:
+    """Returns where a description has each mask label's values, first the label's presence."""
+    count, end = generator.mask_labels, generator.described - 1
+    first = end - 6 * count
+    outline = range(first - generator.outline_size, first)
+    return [[*range(first + label, end, count), *outline] for label in range(count)]
+
+
 def _fixed_normal(generator: JointGenerator, *shape: int) -> Tensor:
     """Returns standard normal numbers that depend on no seed, and on no library's version."""
     uniforms = generator.hashed(torch.arange(math.prod(shape))).clamp(min=1e-5)

@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 
 from p2pgan._devices import to_device
-from p2pgan.gan.sites._joint.conditioning import Describer, Stages, standardized
+from p2pgan.gan.sites._joint.conditioning import Describer, Stages, mask_columns, standardized
 from p2pgan.gan.sites._joint.disagreement import Classes, Summary
 from p2pgan.gan.sites._joint.layouts import Kind, kind_of
 from p2pgan.gan.sites._joint.losses import Look
@@ -142,7 +142,24 @@ class Examples:
         """The places in `shard` of each class's images that are clustered."""
         members, _ = self._classes
         most = max(_CLUSTERED_OF_CLASS_MIN, self.least, _CLUSTERED_MAX // len(members))
-        return [self._across_patients(places, most) for places in members]
+        return [self._with_all_labels(self._across_patients(one, most), one) for one in members]
+
+    def _with_all_labels(self, chosen: np.ndarray, places: np.ndarray) -> np.ndarray:
+        """Adds to the `chosen` of some `places`, so that each mask label keeps enough patients."""
+        for showing in self._showing:
+            if len(np.unique(self.patients[np.intersect1d(showing, chosen)])) < self.least:
+                needed = self._across_patients(np.intersect1d(showing, places), self.least)
+                chosen = np.concatenate([chosen, np.setdiff1d(needed, chosen)])
+        return chosen
+
+    @cached_property
+    def _showing(self) -> list[np.ndarray]:
+        """The places in `shard` of the images that show each mask label."""
+        if self.masks is None:
+            return []
+        numbers = np.arange(1, 1 + self.generator.mask_labels)
+        shown = np.stack([np.isin(numbers, self.masks[index]) for index in self.shard], 1)
+        return [*map(np.flatnonzero, shown)]
 
     @cached_property
     def _descriptions(self) -> dict[int, Tensor]:
@@ -161,10 +178,12 @@ class Examples:
     def layouts(self) -> dict[int, Kind]:
         """The kind of each mask label, from 0, that the decoder gets a layout of."""
         assert self.masks is not None
-        masks = self.masks[self._compared(_COMPARED_MAX)]
-        labels = range(self.generator.mask_labels if self.reconstructs else 0)
-        kinds = {label: kind_of(self.generator, masks == label + 1) for label in labels}
-        return {label: kind for label, kind in kinds.items() if kind}
+        kinds = {}
+        for label, showing in enumerate(self._showing if self.reconstructs else ()):
+            masks = self.masks[self.shard[self._across_patients(showing, _COMPARED_MAX)]]
+            if kind := kind_of(self.generator, masks == label + 1):
+                kinds[label] = kind
+        return kinds
 
     def _compared(self, most: int) -> np.ndarray:
         """Returns the indices of up to `most` images, of as many patients as possible."""
@@ -176,7 +195,9 @@ class Examples:
         places, counts = np.concatenate(self._clustered), [*map(len, self._clustered)]
         indices, chances = self.shard[places], np.repeat(self._classes[1] / counts, counts)
         values = torch.stack([self._descriptions[index] for index in indices.tolist()])
-        return Clusters.of(values, self.labels[indices], self.patients[places], chances, self.least)
+        labels, patients = self.labels[indices], self.patients[places]
+        columns = mask_columns(self.generator)
+        return Clusters.of(values, labels, patients, chances, self.least, columns)
 
     @cached_property
     def class_means(self) -> ClassMeans:

@@ -8,6 +8,7 @@ prior would allow no exact test of whether an image belongs to it.
 Shape letters: M images, G clusters, B batch, D description.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -18,6 +19,7 @@ from torch.nn import functional
 
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
+from p2pgan.gan.sites._joint.rare_labels import RareLabels
 
 _CLUSTER_MAX: Final = 35
 """A cluster with more descriptions is halved, if both halves have enough patients."""
@@ -111,18 +113,21 @@ class Clusters:
         patients: np.ndarray,
         chances: np.ndarray,
         least: int,
+        mask_columns: Sequence[Sequence[int]] = (),
     ) -> "Clusters":
         """Clusters descriptions by class, with at least `least` patients in each cluster.
 
-        `chances` says how often training draws each of the descriptions.
+        `chances` says how often training draws each of the descriptions. The limit also holds for
+        the values of each mask label, which lie in its `mask_columns`.
         """
         own_MD = values_MD.cpu()
+        rare = RareLabels(own_MD, mask_columns, patients, least)
         members = [
             cluster
             for label in np.unique(labels)
-            for cluster in _divided(own_MD, np.flatnonzero(labels == label), patients, least)
+            for cluster in _divided(own_MD, np.flatnonzero(labels == label), patients, least, rare)
         ]
-        gaussians = [_gaussian(own_MD[places], patients[places]) for places in members]
+        gaussians = [_gaussian(rare.hidden(places), patients[places]) for places in members]
         means_GD, variances_GD, axes_GDD = (
             torch.stack(part).to(values_MD) for part in zip(*gaussians, strict=True)
         )
@@ -174,23 +179,25 @@ class Clusters:
 
 
 def _divided(
-    values_MD: Tensor, places: np.ndarray, patients: np.ndarray, least: int
+    values_MD: Tensor, places: np.ndarray, patients: np.ndarray, least: int, rare: RareLabels
 ) -> list[np.ndarray]:
     """Halves the rows `places` again and again, and returns the rows of each cluster."""
     if len(places) <= _CLUSTER_MAX:
         return [places]
     offsets_MD = values_MD[places] - values_MD[places].mean(0)
-    direction_D = torch.linalg.eigh(offsets_MD.T @ offsets_MD).eigenvectors[:, -1]
+    direction_D = _principal_axes(offsets_MD.T @ offsets_MD)[1][:, -1]
     smallest = max(least, _CLUSTER_MAX // 2 - 1)
     cuts = torch.arange(smallest, max(smallest, len(places) - smallest + 1))
     if not len(cuts):
         return [places]
     along_M, order_M = (offsets_MD @ direction_D).sort(stable=True)
     gains = along_M.cumsum(0)[cuts - 1] ** 2 / (cuts * (len(places) - cuts))
-    halves = np.split(places[order_M.numpy()], [int(cuts[gains.argmax()])])
+    halves = rare.gathered(np.split(places[order_M.numpy()], [int(cuts[gains.argmax()])]))
     if min(len(np.unique(patients[half])) for half in halves) < least:
         return [places]
-    return [cluster for half in halves for cluster in _divided(values_MD, half, patients, least)]
+    return [
+        cluster for half in halves for cluster in _divided(values_MD, half, patients, least, rare)
+    ]
 
 
 def _gaussian(values_MD: Tensor, patients: np.ndarray) -> tuple[Tensor, Tensor, Tensor]:
@@ -203,9 +210,21 @@ def _gaussian(values_MD: Tensor, patients: np.ndarray) -> tuple[Tensor, Tensor, 
     mean_D = shares_M @ values_MD
     offsets_MD = values_MD - mean_D
     covariance_DD = offsets_MD.T * shares_M @ offsets_MD
-    variances_D, axes_DD = torch.linalg.eigh(covariance_DD)
+    variances_D, axes_DD = _principal_axes(covariance_DD)
     variances_D[: max(0, len(mean_D) - len(counts) // _PATIENTS_PER_AXIS)] = 0
     kept_DD = axes_DD * variances_D @ axes_DD.T
     rest_D = (covariance_DD - kept_DD).diagonal().clamp(min=0) + _VARIANCE_FLOOR
-    variances_D, axes_DD = torch.linalg.eigh(kept_DD + rest_D.diag())
+    variances_D, axes_DD = _principal_axes(kept_DD + rest_D.diag())
     return mean_D, variances_D, axes_DD
+
+
+def _principal_axes(covariance_DD: Tensor) -> tuple[Tensor, Tensor]:
+    """Returns the eigenvalues in rising order, and the eigenvectors as columns.
+
+    Values that never vary, as those of empty masks, can keep float32 from converging.
+    """
+    try:
+        variances_D, axes_DD = torch.linalg.eigh(covariance_DD)
+    except torch.linalg.LinAlgError:  # type: ignore[attr-defined]
+        variances_D, axes_DD = torch.linalg.eigh(covariance_DD.double())
+    return variances_D.to(covariance_DD), axes_DD.to(covariance_DD)

@@ -132,8 +132,8 @@ def clustered(seed, least):
 @pytest.mark.parametrize("seed", range(8))
 def test_every_cluster_spans_enough_patients(seed):
     least = 4 + 2 * seed
-    values, patients, _ = clustered(seed, least)
-    clusters = joint_prior._divided(values, np.arange(len(values)), patients, least)
+    values, patients, found = clustered(seed, least)
+    clusters = found.members
     assert len(clusters) > 1
     assert sorted(np.concatenate(clusters)) == [*range(len(values))]
     assert min(len({*patients[places]}) for places in clusters) >= least
