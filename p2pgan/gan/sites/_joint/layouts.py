@@ -25,6 +25,12 @@ Kind = Literal["scattered", "compact"]
 _OUTLINE_DICE_MIN: Final = 0.9
 """How well its outline must match the mask of a compact label, in three of four images."""
 
+_CORNER_MIN: Final = 0.02
+"""Smaller terms of an outline come from the grid of pixels. A square has 0.15."""
+
+_HOLES_MAX: Final = 0.02
+"""The share of a typical compact object that its holes may take."""
+
 _HARMONIC_MAX: Final = 6.0
 
 _OBJECTS_MIN: Final = 4
@@ -56,14 +62,21 @@ def kind_of(generator: JointGenerator, shown_MHW: np.ndarray) -> Kind | None:
 
 
 def _is_compact(generator: JointGenerator, shown_MHW: np.ndarray) -> bool:
-    """Returns whether outlines match the masks, and these have no corners, which draws lose."""
+    """Returns whether outlines match the masks, and these have no holes or marked corners.
+
+    Corners are marked if they shape an object more than its elongation does. Draws would lose them.
+    """
+    from scipy import ndimage  # slow to import
+
+    holes = np.median([1 - one.sum() / ndimage.binary_fill_holes(one).sum() for one in shown_MHW])
     values = np.stack([[*harmonics(one), *placement(one), 0, 0] for one in shown_MHW])
     outlines = generator.outline(torch.tensor(values, dtype=torch.float32))
     drawn_MHW = outlines[:, 0, : generator.side, : generator.side].numpy() > 0.5
     both, either = ((way(drawn_MHW, shown_MHW)).sum((1, 2)) for way in (np.minimum, np.maximum))
     first, *others = np.mean([np.abs(_moments(one)) for one in shown_MHW], 0)
     dice = np.quantile(2 * both / (both + either), 0.25)
-    return bool(dice >= _OUTLINE_DICE_MIN and first >= max(others))
+    is_round = max(others) <= max(first, _CORNER_MIN)
+    return bool(dice >= _OUTLINE_DICE_MIN and is_round and holes <= _HOLES_MAX)
 
 
 def placement(shown_HW: np.ndarray) -> tuple[float, ...]:

@@ -322,7 +322,9 @@ class JointGenerator(nn.Module):
         given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
         style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
         pattern, maps, places = self.pattern(weights, noise, style, descriptions, known_masks)
-        mirrored = (places.abs() - 1).relu().mean((1, 2, 3)) * (descriptions[:, -1] < 0.25)
+        shown = (self.side + 1) // 2  # the maps have half the resolution, and may reach further
+        beyond = (places[:, :shown, :shown].abs() - 1).relu()
+        mirrored = beyond.mean((1, 2, 3)) * (descriptions[:, -1] < 0.25)
         pattern = pattern[..., : self.side, : self.side]
         shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
         pattern = self.rgb(pattern + self.blurred(shape * weights["sketch"]))
@@ -490,9 +492,11 @@ class JointGenerator(nn.Module):
 
     def radius(self, presence: Tensor, size: Tensor) -> Tensor:
         """Returns the radius of a disc with a label's area, where the image's side is 2."""
-        # A drawn description blends images with and without the label, which this undoes.
-        size = 2 * size / (1 + presence.clamp(min=0))
-        return size * (2 / math.sqrt(math.pi) / self.SIZE_GAIN)
+        return self.size_if_present(presence, size) * (2 / math.sqrt(math.pi) / self.SIZE_GAIN)
+
+    def size_if_present(self, presence: Tensor, size: Tensor) -> Tensor:
+        """Corrects a drawn size, which blends images with and without the label."""
+        return 2 * size / (1 + presence.clamp(min=0))
 
     def ellipses(self, noise: Tensor, descriptions: Tensor) -> Tensor:
         """Draws random ellipses with each label's area and fineness, `(B, L, H, W)`.
@@ -502,6 +506,7 @@ class JointGenerator(nn.Module):
         side, count = self.start * 2 ** len(self.widths), self.mask_labels
         objects = descriptions[:, -1 - 6 * count : -1, None, None]
         presence, size, *_, fineness = objects.chunk(6, 1)
+        size = self.size_if_present(presence, size)
         area = (size / self.SIZE_GAIN).clamp(0.05, 0.9).square() * (presence > 0)
         filled = (1 - (1 - area) ** (1 / self.GRIDS)) * self.CELL**2 / math.pi
         cell = self.CELL * (self.side / 2 / fineness.clamp(1, 6).exp()).clamp(min=0.6)

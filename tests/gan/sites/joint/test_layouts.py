@@ -22,6 +22,10 @@ KINDS = {
     "vessels": lambda rng: dotted(rng.uniform(0, 64, (10, 2)), (1, 12)),
     "rivets": lambda rng: dotted(np.mgrid[8:64:16, 8:64:16].reshape(2, -1).T + rng.random(2)),
     "one lesion": lambda rng: dotted(rng.uniform(20, 44, (1, 2)), rng.uniform(7, 16, 2)),
+    "a pupil": lambda rng: dotted(rng.uniform(20, 44, (1, 2)), rng.uniform(6, 14)),
+    "a washer": lambda rng: (
+        dotted(np.full((1, 2), 32), (13, 17)) ^ dotted(rng.uniform(30, 34, (1, 2)), 4)
+    ),
     "a ring": lambda rng: np.logical_xor(
         *(dotted(np.full((1, 2), 32), (r, r + 3)) for r in (9, 14))
     ),
@@ -36,7 +40,7 @@ KINDS = {
 def test_only_many_round_objects_anywhere_or_a_single_one_can_be_drawn(seed, kind):
     rng = np.random.default_rng(seed)
     shown = np.stack([KINDS[kind](rng) for _ in range(20)])
-    wanted = {"cells": "scattered", "one lesion": "compact"}.get(kind)
+    wanted = {"cells": "scattered", "one lesion": "compact", "a pupil": "compact"}.get(kind)
     assert kind_of(JointGenerator(1, 64, 0, 1), shown) == wanted
     assert kind_of(JointGenerator(1, 64, 0, 2), shown) != "compact"
 
@@ -69,6 +73,16 @@ def test_a_drawn_layout_has_the_described_area_and_fineness(area, fine):
     assert shown.mean() == pytest.approx(area, rel=0.15)
     assert np.mean([*map(fineness, shown)]) == pytest.approx(fine, abs=0.15)
     assert kind_of(generator, shown) == "scattered"
+
+
+@pytest.mark.parametrize("fine", [2, -2])
+@pytest.mark.parametrize("share", [0.6, 1.4])
+def test_a_blend_with_images_without_the_label_keeps_the_labels_area(share, fine):
+    generator, noise = JointGenerator(1, 64, 0, 1), torch.randn(4, 64)
+    present, absent = described(generator, 4, 0.1, fine), described(generator, 4, 0, fine)
+    absent[:, -7] = -1
+    blended, pure = (generator.layouts(noise, absent.lerp(present, one)) for one in (share, 1))
+    assert float(blended.mean()) == pytest.approx(float(pure.mean()), rel=0.01)
 
 
 @pytest.mark.parametrize("fine", [0, 2, -2])
