@@ -164,6 +164,9 @@ def _draw_samples(
 
 def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
     """Returns `[(label, generated images)]` for a run, or `[]` if it is damaged or is not a GAN."""
+    from p2pgan.gan._masked import with_masks
+    from p2pgan.run.results.sheets import side_by_side
+
     if row.cell.run not in readable.runs or readable.runs[row.cell.run][0].is_single:
         return []
     run, curve = readable.runs[row.cell.run]
@@ -171,7 +174,8 @@ def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
     try:
         ranked = sorted(fids, key=lambda node: fids[node]) or list(run.overlay.nodes)
         node = ranked[(len(ranked) - 1) // 2]
-        images = run.images(node, SAMPLES, cell.seed)
+        sampler = with_masks(run._user_sampler([node], cell.seed))
+        samples = sampler.images(SAMPLES // 2 if run.config.mask_labels else SAMPLES)
     except P2PGanError as error:
         readable.leave_out(row, error)
         return []
@@ -179,4 +183,4 @@ def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
     of_node = f", {name}" if cell.nodes > 1 else ""
     fid = "diverged" if row.state == "diverged" else "not scored"
     fid = f"FID {number_text(fids[node])}" if node in fids else fid
-    return [(f"{cell.name}{of_node}, {fid}", images)]
+    return [(f"{cell.name}{of_node}, {fid}", side_by_side(samples, run.model.image_shape[0]))]

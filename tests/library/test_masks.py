@@ -14,6 +14,7 @@ from p2pgan.cli.app import app
 from p2pgan.data._shapes import drawn_shapes
 from p2pgan.errors import ConfigError
 from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.inspect import pictures
 from p2pgan.pixels import to_uint8
 from tests.gan.sites.plans import SMALL
 
@@ -146,3 +147,12 @@ def test_every_algorithm_teaches_the_generator_masks(sites, monkeypatch, algorit
 def test_a_run_without_masks_says_so():
     with pytest.raises(ConfigError, match="without masks"):
         p2pgan.simulate(nodes=2, iterations=1, progress=False).sample_with_masks()
+
+
+def test_a_comparison_shows_each_sample_beside_its_mask(sites, tmp_path, monkeypatch):
+    rows, draw = {}, pictures.samples_figure
+    monkeypatch.setattr(
+        pictures, "samples_figure", lambda given, text: rows.update(given) or draw(given, text)
+    )
+    p2pgan.compare(algorithms=["gossip"], dataset=sites, out=tmp_path / "ways", **SETTINGS)
+    assert [row.shape[1:] for row in rows.values()] == [(3, 16, 2 * 24)]
