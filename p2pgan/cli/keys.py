@@ -72,7 +72,7 @@ def new(
 def _introduce(nodes: list[str], host: str, out: Path, *, as_json: bool) -> None:
     """Prints the line of one site, and makes its key pair unless it has one."""
     from p2pgan.daemon.joining import any_name
-    from p2pgan.daemon.network._site_lines import site_address, site_line
+    from p2pgan.daemon.network._site_lines import check_site_name, site_address, site_line
     from p2pgan.daemon.network.keys import SECRET, create, only_owner, own_pair
 
     if nodes[1:]:
@@ -83,6 +83,7 @@ def _introduce(nodes: list[str], host: str, out: Path, *, as_json: bool) -> None
         )
     address = site_address(host, "--host")
     node = nodes[0] if nodes else only_owner(out) or any_name()
+    check_site_name(node)
     secret = out / f"{node}{SECRET}"
     is_kept = secret.exists()
     public = (own_pair if is_kept else create)(out, node).public

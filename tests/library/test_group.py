@@ -81,6 +81,12 @@ def test_a_wrong_host_makes_no_key(words):
     assert not Path("new").exists()
 
 
+@pytest.mark.parametrize("name", ["#3", "> north", "*", "`north`"])
+def test_a_name_that_the_list_would_misread_makes_no_key(name):
+    assert "comment or for markup" in refusal(f"keys new '{name}' --host h --out new")
+    assert not Path("new").exists()
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_a_line_with_any_changed_letter_of_its_key_is_refused(seed):
     rng, key = np.random.default_rng(seed), create(Path("k"), "a").public

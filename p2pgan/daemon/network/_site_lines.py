@@ -49,6 +49,16 @@ def site_address(host: str, at: str) -> str:
     return address.lower() if address.startswith("tcp://") else address
 
 
+def check_site_name(node: str) -> None:
+    """Raises `OverlayError` if a list of sites would skip or change a line with this name."""
+    if _MARKUP.match(f"{node} host") or node.startswith(_REMARKS):
+        raise OverlayError(
+            message=f"a list of sites would take the start of `{node}` for a comment or for markup",
+            at="the site's name",
+            hint="begin it with a letter or a digit",
+        )
+
+
 def site_line(node: str, address: str, public_key: str) -> str:
     """Returns the line that a site sends to the organizer of its group."""
     key = bytes(z85.decode(public_key))
