@@ -1,4 +1,4 @@
-"""`p2pgan node`: starting a daemon, and querying and controlling running ones."""
+"""The commands of `p2pgan node`, which start, query and control daemons."""
 
 import os
 from collections.abc import Mapping
@@ -8,26 +8,24 @@ from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
+from p2pgan.cli._asking import answers_to, names_in, print_answers
 from p2pgan.cli.completion import values, values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.options import JsonOption, Sources, TrackOption, with_sources
 from p2pgan.cli.runs import latest_run, run_option
-from p2pgan.cli.terminal import print_json, print_whole, say
-from p2pgan.errors import ConfigError, ProtocolError, TransportError
+from p2pgan.cli.terminal import say
+from p2pgan.errors import TransportError
 from p2pgan.library.node_options import NodeOptions
 from p2pgan.library.node_options import Role as Role
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
-    from p2pgan.daemon.control import Answer, Request
+    from p2pgan.daemon.control import Request
 
 app = group("Start one daemon, or query and control running ones.")
 
 Wish = NodeOptions  # its released name
-
-_OF_A_NODE = ("node", "peer", "relay")
-"""The fields of a reply that hold a node's id."""
 
 HttpOption = Annotated[
     str | None,
@@ -207,9 +205,9 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
     if run is not None and run.is_dir() and not any(run.iterdir()):
         hint = "a node that waits for the others to start says so in its own output"
         raise TransportError(message="no node has begun in this folder", at=str(run), hint=hint)
-    answers = _answers(run, control, StatusRequest(), as_json=json)
+    answers = answers_to(run, control, StatusRequest(), as_json=json)
     if not json:
-        _tell_waits(answers, _names(run))
+        _tell_waits(answers, names_in(run))
     vectors = ("sent", "received", "dropped")
     rows = [_at_a_glance(answer) for answer in answers]
     left = ("time_left",) if any("time_left" in row for row in rows) else ()
@@ -227,7 +225,7 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
                 f"node `{answer['node']}` has rejected connections with an unknown key "
                 f"{answer['turned_away']} times"
             )
-    _print(answers, columns, as_json=json, rows=rows)
+    print_answers(answers, columns, as_json=json, rows=rows)
 
 
 def _tell_waits(answers: list[dict[str, Any]], names: Mapping[str, str]) -> None:
@@ -297,7 +295,7 @@ def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption
     """
     from p2pgan.daemon.control import PeersRequest
 
-    answers = _answers(_queried(run, control), control, PeersRequest(), as_json=json)
+    answers = answers_to(_queried(run, control), control, PeersRequest(), as_json=json)
     vectors = ("sent", "received", "mixed", "judged", "dropped")
     columns = ["node", "peer", "state", *vectors, "faults", "keys"]
     rows: list[dict[str, Any]] = []
@@ -311,7 +309,7 @@ def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption
         columns.append("link")
         if not any(row.get("judged") for row in rows):  # 80 columns have no room for both
             columns.remove("judged")
-    _print(answers, tuple(columns), as_json=json, rows=rows)
+    print_answers(answers, tuple(columns), as_json=json, rows=rows)
 
 
 @app.command()
@@ -330,7 +328,7 @@ def scores(
     from p2pgan.config.scorers import metrics_of, worded
     from p2pgan.daemon.control import ScoresRequest
 
-    answers = _answers(_queried(run, control), control, ScoresRequest(now=now), as_json=json)
+    answers = answers_to(_queried(run, control), control, ScoresRequest(now=now), as_json=json)
     if now and any("error" not in answer for answer in answers):
         say("scoring was requested; these are the previous scores, so ask again later")
     scorer = max((answer.get("scorer", "") for answer in answers), default="")
@@ -344,7 +342,7 @@ def scores(
     columns = ("node", "round", "iterations", "fid", *of_all, *of_classes, "samples")
     answers, rows = worded(answers, scorer), worded(rows, scorer)
     columns = tuple(worded(dict.fromkeys(columns), scorer))
-    _print(answers, columns, as_json=json, rows=rows)
+    print_answers(answers, columns, as_json=json, rows=rows)
 
 
 def _rounded(score: float | None, form: str) -> str | None:
@@ -404,137 +402,12 @@ def _command(
 
     `granted` is the text shown for a node that agrees.
     """
-    answers = _answers(run, control, request, as_json=as_json)
+    answers = answers_to(run, control, request, as_json=as_json)
     for answer in answers:
         answer.setdefault("answer", granted)
-    _print(answers, ("node", "answer"), as_json=as_json)
+    print_answers(answers, ("node", "answer"), as_json=as_json)
 
 
 def _queried(run: Path | None, control: str | None) -> Path | None:
     """Returns the run that a read-only command queries: the latest, unless an option is given."""
     return latest_run(of_daemons=True) if run is None and control is None else run
-
-
-def _answers(
-    run: Path | None, control: str | None, question: "Request", *, as_json: bool
-) -> list[dict[str, Any]]:
-    """Asks the selected nodes, and returns their replies. Only JSON keeps ids for sites' names."""
-    answers = _ask_all(_controls(run, control), question)
-    names = {} if as_json else _names(run)
-    for answer in answers if names else ():
-        links = answer.get("peers")  # a status has only their number
-        for row in (answer, *(links if isinstance(links, list | tuple) else ())):
-            row |= {key: names[row[key]] for key in _OF_A_NODE if row.get(key) in names}
-    return answers
-
-
-def _names(run: Path | None) -> Mapping[str, str]:
-    """Returns the names of a run's sites, by node id."""
-    from p2pgan.inspect._named import site_names
-    from p2pgan.record.rundir import RunDirectory
-
-    return {} if run is None else site_names(RunDirectory.open(run))
-
-
-def _controls(run: Path | None, control: str | None) -> dict[str, str]:
-    """Returns the control addresses selected by `--run` or `--control`, by node id.
-
-    With `--control`, the node's id is not known, so the key is an empty string.
-    """
-    if (run is None) == (control is None):
-        raise ConfigError(
-            message="give exactly one of `--run DIR` and `--control ADDRESS`",
-            at="p2pgan node",
-            hint="use `--run latest` for the most recent run" if run is None else "",
-        )
-    return {"": control} if control is not None else _logged_controls(run)
-
-
-def _logged_controls(run: Path | None) -> dict[str, str]:
-    """Returns each node's latest control address from its log, except for nodes that stopped."""
-    from p2pgan.record.reader import skimmed
-    from p2pgan.record.rundir import RunDirectory
-    from p2pgan.record.schema import NodeStarted, NodeStopped
-
-    assert run is not None
-    controls: dict[str, str] = {}
-    for path in RunDirectory.open(run).event_files():
-        for record in skimmed([path]):
-            if isinstance(record.body, NodeStarted) and record.body.control is not None:
-                controls[record.node] = record.body.control
-            elif isinstance(record.body, NodeStopped):
-                controls.pop(record.node, None)
-    if not controls:
-        raise TransportError(message="no node of this run is still running", at=str(run))
-    return controls
-
-
-def _ask_all(controls: dict[str, str], question: "Request") -> list[dict[str, Any]]:
-    """Sends a request to all control addresses in `controls` in parallel, and returns the replies.
-
-    A reply has the key `error` if its node did not respond or declined.
-    """
-    from concurrent.futures import ThreadPoolExecutor
-
-    with ThreadPoolExecutor(max_workers=16) as pool:
-        futures = {
-            node: pool.submit(_ask, node, address, question) for node, address in controls.items()
-        }
-        return [future.result() for future in futures.values()]
-
-
-def _ask(node: str, address: str, question: "Request") -> dict[str, Any]:
-    import msgspec
-
-    from p2pgan.daemon.control import Declined, request
-
-    try:
-        answer: Answer = request(address, question)
-    except (TransportError, ProtocolError) as error:
-        return {"node": node, "control": address, "answer": "no answer", "error": str(error)}
-    if isinstance(answer, Declined):
-        fields = {"node": answer.node, "control": address, "answer": "declined"}
-        return {**fields, "error": f"node `{answer.node}` declined: {answer.reason}"}
-    fields = msgspec.to_builtins(answer)
-    fields.pop("type")
-    return {"control": address, **fields}
-
-
-def _print(
-    answers: list[dict[str, Any]],
-    columns: tuple[str, ...],
-    *,
-    as_json: bool,
-    rows: list[dict[str, Any]] | None = None,
-) -> None:
-    """Prints the nodes' replies as a table or JSON, and exits with status 1 if any is an error.
-
-    If `rows` is given, the table shows them instead of the raw replies in `answers`.
-    """
-
-    if as_json:
-        print_json({"nodes": answers})
-    else:
-        rows = [row for row in (answers if rows is None else rows) if row["node"]]
-        if rows:
-            _print_table(rows, columns)
-    silent = [answer for answer in answers if "error" in answer]
-    for answer in silent:
-        say(f"p2pgan: {answer['error']}")
-    if silent:
-        raise typer.Exit(1)
-
-
-def _print_table(rows: list[dict[str, Any]], columns: tuple[str, ...]) -> None:
-    from rich.console import Console
-    from rich.table import Table
-
-    table = Table(box=None, pad_edge=False)
-    for column in columns:
-        table.add_column(column.replace("_", " "), justify="left" if column == "node" else "right")
-    for row in rows:
-        shown = [row.get(column, "") for column in columns]
-        if "error" in row:
-            shown = [row["node"], row["answer"], *[""] * (len(columns) - 2)]
-        table.add_row(*(printable("-" if value is None else str(value)) for value in shown))
-    print_whole(Console(markup=False, emoji=False), table)

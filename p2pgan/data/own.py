@@ -4,37 +4,36 @@ Nothing here leaves the machine: `say` and the errors may name files, but reach 
 terminal.
 """
 
-import hashlib
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
-import msgspec
 import numpy as np
-import numpy.typing as npt
 
-from p2pgan.data._small_classes import labels_shown
+from p2pgan.data._held_out import MARKED, held_out
+from p2pgan.data._held_out import ImageOrigin as ImageOrigin
+from p2pgan.data._held_out import ImageSpec as ImageSpec
+from p2pgan.data._held_out import chosen_for_tests as chosen_for_tests
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.data.images import _mask_survey, _patients
 from p2pgan.data.images._classes import are_ids, missing_from, with_classes
-from p2pgan.data.images._copies import COPIES, copied_tests, with_copies_joined, with_near_copies
+from p2pgan.data.images._copies import COPIES, copied_tests, with_copies_joined
 from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._mask_files import check_complete
 from p2pgan.data.images._mask_fitting import mask_reader
 from p2pgan.data.images._plan import unless_planned
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
 from p2pgan.data.images._sequences import Sequences, channel_names, sequences_of
-from p2pgan.data.images._sparing import Split, with_enough_tests
+from p2pgan.data.images._sparing import with_enough_tests
 from p2pgan.data.images._words import MASK
 from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart
-from p2pgan.data.images.cache import forget_withdrawn, private, shape_name
+from p2pgan.data.images.cache import forget_withdrawn, shape_name
 from p2pgan.data.images.decode import APART, SUFFIXES
 from p2pgan.data.images.fitting import (
     FittedImages,
@@ -62,97 +61,8 @@ from p2pgan.data.images.tree import (
 )
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
-from p2pgan.files import made_whole, natural
+from p2pgan.files import natural
 from p2pgan.types import SITE_SEPARATOR
-
-# The test split, derived from image content rather than from a seed.
-#
-# Adding or removing an image therefore moves no other. Where a small set needs extra test
-# images, earlier choices are kept.
-
-
-@dataclass(frozen=True, slots=True)
-class ImageOrigin:
-    """The hashes and the group of an image, which decide whether it is for training or testing."""
-
-    key: bytes
-    """Digest of the source image."""
-    pixels: bytes
-    """Digest of the resized image; equal for duplicates."""
-    group: str = ""
-    """Images of one group, such as a patient, share a split; empty: no group."""
-
-
-@dataclass(slots=True)
-class _Group:
-    """Images that all go into the training set or all into the test set, such as a patient's."""
-
-    draw: float
-    """A number in [0, 1), hashed from the group's content or name."""
-    images: int = 0
-    tests: int = 0
-    """Images that were test images at the last start."""
-    training: int = 0
-    """Images that were training images at the last start."""
-
-    @property
-    def rank(self) -> tuple[int, float]:
-        """The sort key that decides which groups are considered for the test set first.
-
-        Groups that were in the test set before come first, then new groups, then groups that were
-        in the training set.
-        """
-        if self.tests > self.training:
-            return 0, self.draw
-        return (2 if self.training else 1), self.draw
-
-
-def chosen_for_tests(
-    origins: Sequence[ImageOrigin], share: float, known: Mapping[bytes, bool]
-) -> npt.NDArray[np.bool_]:
-    """Chooses the test images, and returns a Boolean mask over `origins`.
-
-    It aims at the fraction `share` of the groups (such as patients), and at least `TEST_MIN`
-    images. `known` maps an image's `key` to whether it was a test image before; earlier test images
-    remain test images. Duplicates always go into the same split. So do the images of a group,
-    unless one duplicates an image in the other split. New test images are added only while half of
-    all images remain for training.
-    """
-    first: dict[bytes, ImageOrigin] = {}
-    for origin in origins:
-        other = first.setdefault(origin.pixels, origin)
-        if origin.key < other.key:
-            first[origin.pixels] = origin
-    groups: dict[bytes, _Group] = {}
-    for origin in origins:
-        name = _name(first[origin.pixels])
-        group = groups.setdefault(name, _Group(_draw(name)))
-        group.images += 1
-        if (was := known.get(origin.key)) is not None:
-            group.tests += was
-            group.training += not was
-    chosen: set[bytes] = set()
-    tests = 0
-    for name, group in sorted(groups.items(), key=lambda item: item[1].rank):
-        is_known = group.rank[0] == 0
-        is_drawn = group.rank[0] == 1 and group.draw < share
-        fits = 2 * (tests + group.images) <= len(origins)
-        if is_known or ((is_drawn or tests < TEST_MIN) and fits):
-            chosen.add(name)
-            tests += group.images
-    stay = {origin.pixels for origin in origins if known.get(origin.key)}
-    return np.array(
-        [each.pixels in stay or _name(first[each.pixels]) in chosen for each in origins], dtype=bool
-    )
-
-
-def _name(origin: ImageOrigin) -> bytes:
-    return b"group " + origin.group.encode() if origin.group else b"image " + origin.key
-
-
-def _draw(name: bytes) -> float:
-    return int.from_bytes(hashlib.sha256(name).digest()[:6]) / 2**48
-
 
 CLASSES_MAX: Final = 100_000
 """Larger integer targets are not treated as class labels."""
@@ -163,30 +73,7 @@ DAMAGED_SHARE: Final = 0.05
 NAMED_MAX: Final = 10
 """The maximum number of damaged files or classes that a message lists."""
 
-_MARKED: Final = "as the data mark them"
-
 _SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
-
-
-@dataclass(frozen=True, kw_only=True)
-class ImageSpec:
-    """How a run wants its images: their shape, the class names, and how test images are chosen."""
-
-    shape: tuple[int, int, int]
-    """The target `(C, H, W)`."""
-    classes: tuple[str, ...] = ()
-    """The run's class names, which labels index; empty: the folder's own."""
-    together: str = "none"
-    """The value of `site.together`, which says which images must share a split."""
-    test_share: float = 0.1
-    """Share of images, or of groups, held out for tests."""
-    is_exact: bool = False
-    """Whether arrays are `Examples` for a user's single network."""
-    is_shared: bool = False
-    """Whether other machines must find the same split, so that earlier starts do not count. The
-    caller prints the counts."""
-    shows_skipped: bool = False
-    """Whether a few of the skipped files are decoded, to be shown to the user."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -209,15 +96,6 @@ class OwnImages:
     _mask_marks: frozenset[str] = frozenset()
     """What the masks hold, in the notation of `_mask_agreement`."""
     _sequences: Sequences = field(default_factory=dict)
-
-
-class _Parts(msgspec.Struct):
-    """The train/test split saved when the images were last read, as lists of image keys."""
-
-    together: str
-    tests: list[bytes]
-    training: list[bytes]
-    test_share: float = ImageSpec.test_share
 
 
 def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> OwnImages:
@@ -296,8 +174,8 @@ def _parted(
     labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
     joined = with_copies_joined(found, groups.names, say)
     whole = [""] * len(labels) if groups.is_divided else joined
-    (is_test, origin), remarks = _cut(found, wanted, whole, ledger, say), found.remarks
-    _patients.tell(groups, is_test.tolist(), say, is_given=origin == _MARKED)
+    (is_test, origin), remarks = held_out(found, wanted, whole, ledger, say), found.remarks
+    _patients.tell(groups, is_test.tolist(), say, is_given=origin == MARKED)
     needs_tests = rules.least == 1 or len({*found.digests}) < IMAGES_MIN
     has_only_copies = needs_tests and wanted.together == "none" and not is_test.any()
     if has_only_copies and wanted.is_shared and not APART.get():
@@ -566,116 +444,6 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
             at=str(path),
         )
     return sorted(places, key=lambda each: natural(each[0]))
-
-
-def _cut(
-    found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
-) -> tuple[np.ndarray, str]:
-    """Returns a Boolean mask of the test images, and says in words how they were chosen.
-
-    A split that comes with the data is used as it is, unless it has too few test images.
-    """
-    rules, marks = RULES.get(), [file.is_test for file in found.files]
-    by_content = f"about {100 * wanted.test_share:g}%, chosen by content"
-    if rules.split == "none":
-        marks = [None] * len(marks)
-    elif rules.split != "auto" and {*marks} == {None}:
-        hint = "name the table with `--labels FILE`, or leave the setting out"
-        raise DataError(
-            message=f"no table has a column `{rules.split}`", at="site.split", hint=hint
-        )
-    is_test = np.array([bool(mark) for mark in marks])
-    if rules.is_planned and rules.is_private:
-        is_test = _private_tests(found.keys, groups, marks, wanted.test_share)
-        if {*marks} == {False}:
-            say("warning: all images are marked for training; `site.split=none` holds out more")
-        return is_test, by_content if {*marks} == {None} else _MARKED
-    is_given = None not in marks
-    if rules.is_planned:
-        is_given = TEST_MIN <= is_test.sum() < len(is_test)
-        if is_test.all() and rules.is_by_structure and rules.split != "auto":
-            message = f"`{rules.split}` holds out all images"
-            raise DataError(message=message, at="site.split", hint="name only the test images")
-        if is_test.all():
-            say("warning: all images are marked as test images, so the marks are not used")
-            is_test[:] = False
-    if not is_given:
-        is_test |= _by_content(found, wanted, groups, ledger, say)
-        if rules.is_by_structure and not APART.get():
-            is_test = _spared(found, groups, with_near_copies(found, is_test, say))
-        return is_test, by_content
-    if unmarked := marks.count(None):
-        say(f"warning: {unmarked:,} images are in none of the given splits, and are trained on")
-    tests = {found.digests[place] for place in np.flatnonzero(is_test).tolist()}
-    if copies := sum(found.digests[place] in tests for place in np.flatnonzero(~is_test).tolist()):
-        say(f"{copies:,} training images are also test images")
-    return is_test, _MARKED
-
-
-def _private_tests(
-    keys: Sequence[bytes], groups: Sequence[str], marks: Sequence[bool | None], share: float
-) -> np.ndarray:
-    """Chooses test images so that one more image or group changes the training set by at most one.
-
-    Each is chosen by its own mark or draw. If fewer than `TEST_MIN` are, the lowest draws follow.
-    """
-    pairs = zip(keys, groups, strict=True)
-    draws = [_draw(_name(ImageOrigin(key, key, group))) for key, group in pairs]
-    units = [group or place for place, group in enumerate(groups)]
-    is_test = [
-        draw < share if mark is None else mark for draw, mark in zip(draws, marks, strict=True)
-    ]
-    chosen = {unit for unit, each in zip(units, is_test, strict=True) if each}
-    others = sorted(
-        (unit for unit in dict.fromkeys(units) if unit not in chosen),
-        key=dict(zip(units, draws, strict=True)).__getitem__,
-    )
-    added = {*others[: max(0, TEST_MIN - len(chosen))]}
-    return np.array([each or unit in added for unit, each in zip(units, is_test, strict=True)])
-
-
-def _by_content(
-    found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
-) -> np.ndarray:
-    """Chooses test images by content hash, and saves the choice in the file `ledger`, if given."""
-    # With privacy, one image must not move its duplicates or their patients to the other split.
-    alike = [key + group.encode() for key, group in zip(found.keys, groups, strict=True)]
-    same = (alike, alike) if APART.get() else (found.keys, found.digests)
-    origins = list(map(ImageOrigin, *same, groups))
-    known = {} if ledger is None else _known(ledger, wanted, say)
-    is_test = _spared(found, groups, chosen_for_tests(origins, wanted.test_share, known))
-    if ledger is not None:
-        parts = _Parts(wanted.together, [], [], wanted.test_share)
-        for key, each in zip(found.keys, is_test.tolist(), strict=True):
-            (parts.tests if each else parts.training).append(key)
-        try:
-            with made_whole(ledger, DataError) as part, private(part) as file:
-                file.write(msgspec.msgpack.encode(parts))
-        except DataError as error:
-            say(f"cannot save the test split for the next start: {error}")
-    return is_test
-
-
-def _spared(found: FittedImages, groups: list[str], is_test: np.ndarray) -> np.ndarray:
-    if (rules := RULES.get()).least == 1:
-        return is_test
-    labels = [file.label if rules.spares_classes else "" for file in found.files]
-    shown = () if found.masks is None else labels_shown(found.masks)
-    split = Split(labels, groups, found.digests, [np.flatnonzero(row).tolist() for row in shown])
-    return split.spared(is_test, rules.least, keeps_small=rules.keeps_small)
-
-
-def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:
-    """Reads the saved split from the file `ledger`, as a map from image key to "is a test image".
-
-    The map is empty if the file is missing or damaged, or was written with other split settings.
-    """
-    with suppress(OSError, msgspec.DecodeError):
-        parts = msgspec.msgpack.decode(ledger.read_bytes(), type=_Parts)
-        if (parts.together, parts.test_share) == (wanted.together, wanted.test_share):
-            return dict.fromkeys(parts.training, False) | dict.fromkeys(parts.tests, True)
-        say("test images are chosen anew: `site` had other settings at the last start")
-    return {}
 
 
 def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -> None:

@@ -421,7 +421,7 @@ def test_a_status_in_a_pipe_is_not_cut(monkeypatch: pytest.MonkeyPatch) -> None:
     answer = {"node": "coordinator", "phase": "collecting", **counts}
     answer |= dict.fromkeys(("alive", "suspects", "dead", "peers", "peers_ready"), 100)
     answer |= {"is_degraded": False, "is_encrypted": True}
-    monkeypatch.setattr("p2pgan.cli.node._ask_all", lambda *_: [answer])
+    monkeypatch.setattr("p2pgan.cli._asking._ask_all", lambda *_: [answer])
     monkeypatch.setenv("COLUMNS", "80")
     shown = CliRunner().invoke(app, ["node", "status", "--control", "unused"]).stdout
     assert {"coordinator", "collecting", "iterations"} <= {*shown.split()}

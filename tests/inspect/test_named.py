@@ -65,8 +65,8 @@ def test_the_node_commands_show_the_names_and_keep_the_ids_in_json(run, monkeypa
         link = {"peer": "1", "outward": "direct", "inward": "direct", "is_encrypted": False}
         return [{"node": "0", "peers": (link,)}]
 
-    monkeypatch.setattr("p2pgan.cli.node._logged_controls", lambda run: {})
-    monkeypatch.setattr("p2pgan.cli.node._ask_all", answers)
+    monkeypatch.setattr("p2pgan.cli._asking._logged_controls", lambda run: {})
+    monkeypatch.setattr("p2pgan.cli._asking._ask_all", answers)
     assert command(f"node peers --run {run.path}").stdout.split("\n")[1].split()[:2] == [
         "north",
         "south",
