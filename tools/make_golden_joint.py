@@ -1,11 +1,12 @@
-"""Records a short run of the default model in tests/golden/joint/; `--check` compares instead.
+"""Records short runs of the default model in tests/golden/joint/; `--check` compares instead.
 
     python -m tools.make_golden_joint [--check]
 
 Two sites of drawn color images make three rounds in the simulator, with the real frozen network.
-The run has revision 7, whose results no later version may change. It computes in float32, because
-only some processors have bfloat16. Its learning rate is a twentieth of the usual one, at which
-rounding would change the discriminator's loss by a tenth within six iterations.
+Each run has a revision whose results no later version may change, so only missing records are
+written. It computes in float32, because only some processors have bfloat16. Its learning rate is a
+twentieth of the usual one, at which rounding would change the discriminator's loss by a tenth
+within six iterations.
 """
 
 import json
@@ -29,14 +30,17 @@ from p2pgan.gan.sites._joint import step
 from p2pgan.gan.sites._joint.replay import ReplayBatch
 from tools.make_golden import DIGITS, FOLDER, Curve, difference
 
-FILE = FOLDER / "joint" / "run.json"
+RUNS: dict[str, dict[str, Any]] = {
+    "revision-7": {"revision": 7},
+    "revision-8": {"revision": 8},
+    "revision-8-masks": {"revision": 8, "masks": True},
+}
 
 TOLERANCE = 0.01
 """The relative difference that another processor's rounding may make. PyTorch's kernels for SSE,
-AVX2 and AVX-512 differ by up to 0.0014."""
+AVX2 and AVX-512 differ by up to 0.0037."""
 
 SETTINGS: dict[str, Any] = {
-    "revision": 7,
     "iterations": 6,
     "exchange_every": 2,
     "batch_size": 3,
@@ -48,8 +52,12 @@ SETTINGS: dict[str, Any] = {
 }
 
 
-def write_sites(root: Path) -> None:
-    """Writes waves at both sites, and rings at the second."""
+def file_of(name: str) -> Path:
+    return FOLDER / "joint" / f"{name}.json"
+
+
+def write_sites(root: Path, *, with_masks: bool) -> None:
+    """Writes waves at both sites, and rings at the second. A mask marks the crests."""
     rng, (y, x) = np.random.default_rng(0), np.mgrid[:20, :20]
     for shade, folder in enumerate([root / "a/waves", root / "b/waves", root / "b/rings"]):
         folder.mkdir(parents=True)
@@ -59,6 +67,9 @@ def write_sites(root: Path) -> None:
             pixels = 30 * (1 + color) * np.cos(0.7 * place + phase)[..., None]
             pixels += 100 + 20 * shade + rng.normal(0, 5, pixels.shape)
             Image.fromarray(pixels.astype(np.uint8)).save(folder / f"{number}.png")
+            if with_masks:
+                crests = np.cos(0.7 * place + phase) > 0.5
+                Image.fromarray(255 * crests.astype(np.uint8)).save(folder / f"{number}_mask.png")
 
 
 @contextmanager
@@ -83,12 +94,13 @@ def short_and_repeatable() -> Iterator[None]:
         yield
 
 
-def curve() -> Curve:
+def curve(name: str) -> Curve:
     """Returns the losses of each round and site, and the thumbnails and contrasts of samples."""
     with tempfile.TemporaryDirectory() as folder, short_and_repeatable(), warnings.catch_warnings():
         warnings.simplefilter("ignore")  # the sites are small, and the run is short
-        write_sites(Path(folder, "sites"))
-        run = p2pgan.simulate(dataset=f"sites:{folder}/sites", out=Path(folder, "run"), **SETTINGS)
+        settings = SETTINGS | RUNS[name]
+        write_sites(Path(folder, "sites"), with_masks="masks" in settings)
+        run = p2pgan.simulate(dataset=f"sites:{folder}/sites", out=Path(folder, "run"), **settings)
         lines = [line for log in run.path.rglob("*.jsonl") for line in log.read_text().splitlines()]
         rounds = [record for record in map(json.loads, lines) if "loss_g" in record]
         samples = run.sample(6, seed=1)
@@ -99,23 +111,24 @@ def curve() -> Curve:
         "thumbnails": functional.avg_pool2d(samples, 10).flatten().tolist(),
         "contrasts": samples.std((1, 2, 3)).tolist(),
     }
-    return {name: [float(f"{v:.{DIGITS}g}") for v in values] for name, values in figures.items()}
+    return {key: [float(f"{v:.{DIGITS}g}") for v in values] for key, values in figures.items()}
 
 
-def differences() -> dict[str, float]:
+def differences(name: str) -> dict[str, float]:
     """Trains again, and returns how far each figure is from its record, relative to its scale."""
-    recorded, fresh = json.loads(FILE.read_text()), curve()
-    return {name: difference({name: recorded[name]}, {name: fresh[name]}) for name in fresh}
+    recorded, fresh = json.loads(file_of(name).read_text()), curve(name)
+    return {key: difference({key: recorded[key]}, {key: fresh[key]}) for key in fresh}
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Writes the record, or with `--check` prints the differences; 1 if one is too large."""
+    """Writes the records, or with `--check` prints the differences; 1 if one is too large."""
     torch.set_num_threads(1)
     if "--check" not in arguments:
-        FILE.parent.mkdir(exist_ok=True)
-        FILE.write_text(json.dumps(curve(), indent=1) + "\n")
+        for name in RUNS:
+            if not file_of(name).exists():
+                file_of(name).write_text(json.dumps(curve(name), indent=1) + "\n")
         return 0
-    found = differences()
+    found = {f"{name}, {key}": one for name in RUNS for key, one in differences(name).items()}
     print(*(f"{name}: {distance:.1e}" for name, distance in found.items()), sep="\n")
     return int(max(found.values()) > TOLERANCE)
 

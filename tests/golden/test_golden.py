@@ -34,9 +34,10 @@ def test_training_gives_the_recorded_curves(tool: ModuleType) -> None:
 
 @pytest.mark.always
 @pytest.mark.usefixtures("pretrained")
-def test_the_default_model_gives_the_recorded_run() -> None:
-    """The run has revision 7, so a change that is meant needs a new revision, not a new record."""
-    differences = make_golden_joint.differences()
+@pytest.mark.parametrize("name", make_golden_joint.RUNS)
+def test_the_default_model_gives_the_recorded_run(name: str) -> None:
+    """A change that is meant needs a new revision, not a new record."""
+    differences = make_golden_joint.differences(name)
     assert max(differences.values()) < make_golden_joint.TOLERANCE, differences
 
 
