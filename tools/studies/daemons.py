@@ -1,11 +1,11 @@
 """Do daemons learn as well as a coordinator, on unequal machines and links?
 
-    python -m tools.studies.daemons OUT --images brain.npz eurosat.npz --seeds 11,12,13
+    python -m tools.studies.daemons OUT --images cifar.npz --side 32 --seeds 21,22,23
 
 Each row compares two trials by the medians of their seeds. A trial runs the daemons' code in
-virtual time with default settings, unless it is in lockstep. Rows that end in `-real` start real
-processes instead, and `unequal-real` needs root. Built-in data is judged by the nodes' mean FID on
-2,000 samples, and the `--images` as in `gossip.py`, which also says how to give them.
+virtual time with default settings. Rows that end in `-real` start real processes instead, and
+`unequal-real` needs root. Built-in data is judged by the nodes' mean FID on 2,000 samples, and the
+`--images` as in `gossip.py`, which also says how to give them.
 
 All rows take many hours on one core. OUT keeps every result, so the command can be stopped and run
 again, and `--rows` selects some.
@@ -71,7 +71,6 @@ TRIALS = {
     "ring": Trial(RING),
     "64-nodes": Trial(MANY),
     "64-nodes-fl-gan": Trial(MANY | FL_GAN),
-    "lockstep": Trial({"clock": "lockstep", "revision": 6, "iterations": ITERATIONS}, ALIKE),
     "alike": Trial({"iterations": ITERATIONS}, ALIKE),
     "slow-site": Trial(TIMED, ALIKE, speed=0.2),
     "unlike": Trial(TIMED, UNLIKE, speed=0.2),
@@ -94,8 +93,7 @@ ROWS = (
     ("mnist", "mnist-fl-gan"),
     ("ring", "digits-fl-gan"),
     ("64-nodes", "64-nodes-fl-gan"),
-    ("alike", "lockstep"),
-    ("slow-site", "lockstep"),
+    ("slow-site", "alike"),
     ("unlike", "unlike-apart"),
     ("unlike", "unlike-fl-gan"),
     ("slow-link", "three-sites"),
@@ -104,7 +102,7 @@ ROWS = (
     ("16-sites", "4-sites"),
     ("16-sites-ring", "4-sites"),
     ("digits-real", "digits-fl-gan-real"),
-    ("unequal-real", "lockstep"),
+    ("unequal-real", "alike"),
 )
 """Each trial, and the one that it is compared with."""
 
@@ -131,8 +129,6 @@ def simulated(trial: Trial, usual: dict[str, Any], seed: int, out: Path) -> p2pg
         return trial.real(merge(usual, trial.settings, {"seed": seed}), out)
     common = {"clock": "virtual", "engine": {"threads": 1}, "virtual": {"score_every_s": 0.0}}
     settings = merge(common, usual, trial.settings)
-    if settings["clock"] == "lockstep":
-        del settings["virtual"]
     return p2pgan.simulate(seed=seed, out=out / "run", progress=False, **settings)
 
 

@@ -1,7 +1,7 @@
 """Does gossip pay? Compares it with training apart, and with all images in one place.
 
     python -m tools.studies.gossip mednist.zip OUT --sites unlike:3 --iterations 1000
-    python -m tools.studies.gossip brain.npz OUT --sites alike:4:200 --labels --seeds 1,2,3
+    python -m tools.studies.gossip cifar.npz OUT --sites alike:4:200 --labels --seeds 1,2,3
 
 The first argument is a folder or a zip file with a folder of images for each class, or an `.npz`
 file with shuffled `images` and `labels`. A fifth of a folder's images, or the last 1,200 of such a

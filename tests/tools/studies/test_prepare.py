@@ -3,6 +3,7 @@
 import io
 import random
 import zipfile
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -55,6 +56,22 @@ def test_the_benchmarks_read_shuffled_images_with_their_classes(tmp_path, monkey
         assert part.pixels.shape == (10, 3, 64, 64)
         assert part.pixels[:, 0].mean((1, 2)) == pytest.approx(100 * part.labels, abs=3)
         assert part.labels.tolist() != sorted(part.labels)
+
+
+def test_a_downloaded_set_gives_its_first_images_however_many_follow(tmp_path, monkeypatch):
+    records, checksums = np.random.default_rng(0).integers(10, size=(90, 3073), dtype="u1"), set()
+    monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path))
+    with pytest.raises(SystemExit, match="data download cifar10"):
+        prepare(Path("cifar10"), tmp_path / "none.npz")
+    (folder := tmp_path / "cifar-10-batches-bin").mkdir()
+    for count in (60, 90):
+        for name in ("data_batch_1.bin", "test_batch.bin"):
+            (folder / name).write_bytes(records[:count].tobytes())
+        checksums.add(prepare(Path("cifar10"), out := tmp_path / f"{count}.npz", 50))
+        with np.load(out) as arrays:
+            assert arrays["images"][..., 1].tobytes() == records[:50, 1025:2049].tobytes()
+            assert [*map(int, arrays["class_names"][arrays["labels"]])] == [*records[:50, 0]]
+    assert len(checksums) == 1
 
 
 @pytest.mark.parametrize(
