@@ -72,24 +72,40 @@ def trained_segmenter(
     sets: Sequence[Pairs], labels: int, rng: np.random.Generator, device: torch.device
 ) -> nn.Module:
     """Trains a new segmenter for so many `labels`. Each set gets an equal part of every batch."""
+    chances = [_chances(masks_KHW, labels) for _, masks_KHW in sets]
     with torch.inference_mode(mode=False), torch.enable_grad():
         with seeded(int(rng.integers(2**31))):
             network = _UNet(sets[0][0].shape[1], 1 + labels).to(device)
         adam = torch.optim.Adam(network.parameters(), _RATE, fused=True)
         for step in range(STEPS):
             adam.param_groups[0]["lr"] = _RATE * min((1 + step) / 20, 1 - step / STEPS)
-            images, wanted = _batch(sets, labels, rng, device)
+            chosen = [rng.choice(len(one), _BATCH // len(sets), p=one) for one in chances]
+            images, wanted = _batch(sets, chosen, labels, rng, device)
             adam.zero_grad()
             torch.autograd.backward(overlap_loss(network(images), wanted))
             adam.step()
     return network
 
 
+def _chances(masks_KHW: ImagesU8, labels: int) -> np.ndarray:
+    """Returns how often each image is drawn: a share for all images, and one for each label.
+
+    A label that most batches lack would be learned in some trainings, and not at all in others.
+    """
+    shown = [(masks_KHW == label).any((1, 2)) for label in range(1, 1 + labels)]
+    groups = [np.ones(len(masks_KHW)), *filter(np.any, shown)]
+    chances_K: np.ndarray = np.mean([group / group.sum() for group in groups], 0)
+    return chances_K
+
+
 def _batch(
-    sets: Sequence[Pairs], labels: int, rng: np.random.Generator, device: torch.device
+    sets: Sequence[Pairs],
+    chosen: Sequence[np.ndarray],
+    labels: int,
+    rng: np.random.Generator,
+    device: torch.device,
 ) -> tuple[Tensor, Tensor]:
-    """Draws images and their one-hot masks, and moves each pair a little."""
-    chosen = [rng.integers(len(images), size=_BATCH // len(sets)) for images, _ in sets]
+    """Returns the `chosen` images of each set and their one-hot masks, each pair moved a little."""
     images, masks = (
         np.concatenate([one[part][places] for one, places in zip(sets, chosen, strict=True)])
         for part in (0, 1)
