@@ -6,8 +6,8 @@ Run it once for every release, in that release's checkout:
 
 `VERSION.json` holds names, parameters, options and handshakes. `VERSION.tar.xz` holds small runs,
 and what the views showed of one of them. `VERSION-sites.tar.xz` holds a run and a study of the
-default model for own images. Later versions keep all of it, which the tests in `tests/released/`
-check.
+default model for own images, a run with masks, and a group file with its keys. Later versions keep
+all of it, which the tests in `tests/released/` check.
 """
 
 import asyncio
@@ -495,15 +495,54 @@ def site_archive() -> bytes:
     with repeating.everywhere():
         invoke("simulate", *sites, *small, "--no-pictures", "--out", "run")
         _write_study(small)
+        _write_run_with_masks(small)
+    _write_group()
     for folder in ("run", "study"):
         invoke("sample", folder, "--count", "4", "--out", f"{folder}.npy")
-    for folder in ("run", "study", "a"):
+    for folder in ("run", "study", "a", "masks"):
         for pattern in ("run.toml", "summary.json", "site.json", "events.jsonl"):
             for path in Path(folder).rglob(pattern):
                 path.write_bytes(path.read_bytes().replace(os.fsencode(Path.cwd()), b"/stored"))
         for path in Path(folder).rglob("best.safetensors"):
             path.unlink()
-    return _compressed(_packed(("images", "run", "run.npy", "study", "study.npy", "a")))
+    names = ("images", "run", "run.npy", "study", "study.npy", "a", "masks", "group")
+    return _compressed(_packed(names))
+
+
+def _write_run_with_masks(options: list[str]) -> None:
+    """Writes two sites of bright squares, their run and some samples into the folder `masks`."""
+    from p2pgan.gan.sites._joint import family
+
+    def new_joint(*arguments: Any, build: Any = family.new_joint, **named: Any) -> Any:
+        """Returns a generator whose masks are not empty, even after so short a training."""
+        generator = build(*arguments, **named)
+        weights = generator.weights["mask_out"].data
+        weights.copy_(weights.new_tensor(np.random.default_rng(0).normal(0, 3, weights.shape)))
+        return generator
+
+    Path("masks").mkdir()
+    rng = np.random.default_rng(0)
+    for site in "ab":
+        masks = np.zeros((24, 8, 8), np.uint8)
+        for mask, (top, left) in zip(masks, rng.integers(4, size=(24, 2)), strict=True):
+            mask[top : top + 5, left : left + 5] = 3
+        images = 50 * masks + rng.integers(100, size=masks.shape, dtype=np.uint8)
+        np.savez(f"masks/{site}.npz", images=images, masks=masks)
+    sites = ("--data", "masks/a.npz", "--data", "masks/b.npz", "--masks")
+    with mock.patch.object(family, "new_joint", new_joint):
+        invoke("simulate", *sites, *options, "--no-pictures", "--out", "masks/run")
+    invoke("sample", "masks/run", "--count", "16", "--out", "masks/samples.npz")
+
+
+def _write_group() -> None:
+    """Writes the keys, the lines and the group file of two sites into the folder `group`."""
+    lines = [
+        invoke("keys", "new", site, "--host", f"127.0.0.1:{port}", "--out", f"group/{site}")
+        for port, site in enumerate("ab", 1)
+    ]
+    Path("group/sites.txt").write_text("".join(lines), encoding="utf-8")
+    settings = ("--iterations", "40", "--set", "dataset=digits")
+    invoke("overlay", "new", "--sites", "group/sites.txt", *settings, "--out", "group/group.json")
 
 
 def _write_study(options: list[str]) -> None:
