@@ -34,12 +34,14 @@ class Terminal(ExitStack):
     """Runs a guide's commands in an empty folder, with a subfolder for each machine of a study.
 
     A study's founder listens on the loopback address, and a site that joins declines the terms.
+    Nodes in the background get free ports, and the next other command waits for their progress.
     """
 
     def __init__(self) -> None:
         super().__init__()
         self.folder = Path(self.enter_context(TemporaryDirectory()))
         self._tickets: list[str] = []
+        self._starting: list[subprocess.Popen[str]] = []
 
     def run(self, machine: str, command: str, *, with_stderr: bool = False) -> str:
         """Returns what the command prints, and ends the script if it fails."""
@@ -47,7 +49,13 @@ class Terminal(ExitStack):
             self._make_machines()
         if "TICKET" in command:
             command = command.replace("TICKET", self._tickets.pop(0))
-        command = re.sub(r"(?<=--address )\S+", lambda _: free_address(), command)
+        command = re.sub(r"\d+(\.\d+){3}:\d+", lambda _: free_address(), command)
+        if command.endswith(" &"):
+            self._starting.append(self._start(machine, command[:-2], with_stderr=True))
+            return ""
+        while self._starting:
+            if not any(line.startswith("iteration ") for line in self._starting.pop().stdout or ()):
+                sys.exit(f"a node has ended before `{command}`")
         process = self._start(machine, command, with_stderr=with_stderr)
         if command.startswith("p2pgan study run "):
             return ""

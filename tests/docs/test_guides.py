@@ -82,13 +82,13 @@ CHECKS = {
 @pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_site_models")
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The guides for three hospitals and three servers need several folders, and have own tests."""
-    if guide in ("README", "release"):
+    if guide == "README":
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)
     if guide == "comparing":
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade, side=8)
-    if guide in ("README", "own-images", "masks"):
+    if guide in ("README", "own-images", "masks", "release"):
         monkeypatch.setenv("P2PGAN_BATCH_SIZE", "2")
         monkeypatch.setitem(VARIABLES, "P2PGAN_ITERATIONS", "4")
     if guide in ("README", "comparing", "masks"):  # `own-images` has the default scorer

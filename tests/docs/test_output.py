@@ -11,6 +11,10 @@ SHOWN = {
     "comparing": "p2pgan compare ",
     "overlays": "p2pgan overlay stats ",
     "virtual-time": "p2pgan simulate --clock virtual ",
+    "daemons": "p2pgan node status ",
+    "generators": "p2pgan sample ",
+    "images": "p2pgan data check ",
+    "release": "p2pgan audit ",
     "three-hospitals": "p2pgan study join ",
 }
 """The command whose output each guide shows first."""
