@@ -193,7 +193,7 @@ def _divided(
     along_M, order_M = (offsets_MD @ direction_D).sort(stable=True)
     gains = along_M.cumsum(0)[cuts - 1] ** 2 / (cuts * (len(places) - cuts))
     halves = rare.gathered(np.split(places[order_M.numpy()], [int(cuts[gains.argmax()])]))
-    if min(len(np.unique(patients[half])) for half in halves) < least:
+    if any(len(half) < smallest or len(np.unique(patients[half])) < least for half in halves):
         return [places]
     return [
         cluster for half in halves for cluster in _divided(values_MD, half, patients, least, rare)

@@ -54,11 +54,21 @@ class RareLabels:
         values_MD, rng = self._values_MD[places], np.random.default_rng(0)
         for label in sorted(self.among(places)):
             columns, shown_M = [*self._columns[label]], self._shown[label]
-            spreads, means = torch.std_mean(self._values_MD[shown_M][:, columns], 0, correction=0)
+            spreads, means = self._spreads_and_means(label)
             rows = np.flatnonzero(shown_M[places])
             normals = torch.from_numpy(rng.standard_normal((len(rows), len(columns)), np.float32))
             values_MD[rows[:, None], columns] = means + spreads * normals
         return values_MD
+
+    def _spreads_and_means(self, label: int) -> tuple[Tensor, Tensor]:
+        """Returns those of a label's values at the site, where all patients count alike."""
+        shown_M = self._shown[label]
+        values = self._values_MD[shown_M][:, [*self._columns[label]]]
+        patients = self._patients[shown_M]
+        _, places, counts = np.unique(patients, return_inverse=True, return_counts=True)
+        shares = torch.from_numpy(1 / (counts[places] * len(counts))).float()
+        means = shares @ values
+        return (shares @ (values - means).square()).sqrt(), means
 
     def _patients_with(self, label: int, places: np.ndarray) -> int:
         return len(np.unique(self._patients[places[self._shown[label][places]]]))

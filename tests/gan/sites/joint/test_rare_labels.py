@@ -9,6 +9,7 @@ import torch
 from p2pgan.gan.sites._joint.conditioning import _objects, mask_columns
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
+from p2pgan.gan.sites._joint.rare_labels import RareLabels
 from tests.gan.sites.stand_ins import examples_of
 
 LEAST = 8
@@ -37,6 +38,7 @@ def test_a_cluster_has_enough_patients_with_a_label_or_none(seed, shares):
         counts = [len({*patients[rows][one]}) for one in shown[rows].T]
         assert all(count == 0 or count >= LEAST for count in counts)
         assert len({*patients[rows]}) >= LEAST
+        assert len(rows) >= 16
 
 
 @pytest.mark.parametrize("labels", [1, 3])
@@ -85,3 +87,14 @@ def test_a_large_site_clusters_and_judges_all_the_few_images_with_a_label(seed):
     counts = np.round(shares * [*map(len, site.clusters.members)])
     assert counts[counts > 0].tolist() == [LEAST]
     assert site.layouts == {0: "compact"}
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_patients_many_slices_do_not_decide_the_replaced_values(seed):
+    values, columns = described(np.random.default_rng(seed), np.ones((16, 1), bool))
+    once, often = (
+        RareLabels(values[patients], columns, patients, LEAST).hidden(np.array([0]))
+        for patients in (np.arange(16), np.r_[:16, [0] * 44])
+    )
+    torch.testing.assert_close(once, often)
+    assert not once.allclose(values[:1])
