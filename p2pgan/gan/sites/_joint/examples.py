@@ -1,6 +1,6 @@
 """One site's images as the step of a `joint-` model sees them: described, balanced and clustered.
 
-Shape letters: B batch, D description, G clusters, K classes.
+Shape letters: B batch, D description, G clusters, K classes, M images, L mask labels.
 """
 
 import itertools
@@ -153,13 +153,18 @@ class Examples:
         return chosen
 
     @cached_property
+    def shows_ML(self) -> np.ndarray:
+        """Whether each image of the shard shows each mask label."""
+        if self.masks is None:
+            return np.zeros((len(self.shard), 0), bool)
+        masks = (self.masks[index].ravel() for index in self.shard)
+        numbers = 1 + self.generator.mask_labels
+        return np.array([np.bincount(mask, minlength=numbers)[1:] > 0 for mask in masks])
+
+    @property
     def _showing(self) -> list[np.ndarray]:
         """The places in `shard` of the images that show each mask label."""
-        if self.masks is None:
-            return []
-        numbers = np.arange(1, 1 + self.generator.mask_labels)
-        shown = np.stack([np.isin(numbers, self.masks[index]) for index in self.shard], 1)
-        return [*map(np.flatnonzero, shown)]
+        return [*map(np.flatnonzero, self.shows_ML.T)]
 
     @cached_property
     def _descriptions(self) -> dict[int, Tensor]:

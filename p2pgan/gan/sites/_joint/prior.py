@@ -19,7 +19,7 @@ from torch.nn import functional
 
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
-from p2pgan.gan.sites._joint.rare_labels import RareLabels
+from p2pgan.gan.sites._joint.rare_labels import RareLabels, image_shares
 
 _CLUSTER_MAX: Final = 35
 """A cluster with more descriptions is halved, if both halves have enough patients."""
@@ -205,13 +205,12 @@ def _gaussian(values_MD: Tensor, patients: np.ndarray) -> tuple[Tensor, Tensor, 
 
     It keeps the largest principal axes, and only the diagonal of the remaining covariance.
     """
-    _, places, counts = np.unique(patients, return_inverse=True, return_counts=True)
-    shares_M = torch.from_numpy(1 / (counts[places] * len(counts))).float()
+    shares_M = image_shares(patients)
     mean_D = shares_M @ values_MD
     offsets_MD = values_MD - mean_D
     covariance_DD = offsets_MD.T * shares_M @ offsets_MD
     variances_D, axes_DD = _principal_axes(covariance_DD)
-    variances_D[: max(0, len(mean_D) - len(counts) // _PATIENTS_PER_AXIS)] = 0
+    variances_D[: max(0, len(mean_D) - len(np.unique(patients)) // _PATIENTS_PER_AXIS)] = 0
     kept_DD = axes_DD * variances_D @ axes_DD.T
     rest_D = (covariance_DD - kept_DD).diagonal().clamp(min=0) + _VARIANCE_FLOOR
     variances_D, axes_DD = _principal_axes(kept_DD + rest_D.diag())

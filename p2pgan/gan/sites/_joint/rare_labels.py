@@ -14,6 +14,12 @@ import torch
 from torch import Tensor
 
 
+def image_shares(patients: np.ndarray) -> Tensor:
+    """Returns each image's share of a mean in which all patients count alike."""
+    _, places, counts = np.unique(patients, return_inverse=True, return_counts=True)
+    return torch.from_numpy(1 / (counts[places] * len(counts))).float()
+
+
 class RareLabels:
     """Finds the rare labels among a site's descriptions. `places` are rows of `values_MD`.
 
@@ -64,9 +70,7 @@ class RareLabels:
         """Returns those of a label's values at the site, where all patients count alike."""
         shown_M = self._shown[label]
         values = self._values_MD[shown_M][:, [*self._columns[label]]]
-        patients = self._patients[shown_M]
-        _, places, counts = np.unique(patients, return_inverse=True, return_counts=True)
-        shares = torch.from_numpy(1 / (counts[places] * len(counts))).float()
+        shares = image_shares(self._patients[shown_M])
         means = shares @ values
         return (shares @ (values - means).square()).sqrt(), means
 

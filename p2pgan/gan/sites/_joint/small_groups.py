@@ -55,23 +55,14 @@ class SmallGroups:
         self._admitted: dict[_Waiting, Examples] = {_Waiting(): examples}
         """The site's images without some classes and mask labels."""
 
-    @cached_property
-    def _shows_ML(self) -> np.ndarray:
-        """Whether each image of the shard shows each mask label."""
-        whole, numbers = self.whole, 1 + self.whole.generator.mask_labels
-        if whole.masks is None:
-            return np.zeros((len(whole.shard), 0), bool)
-        masks = (whole.masks[index].ravel() for index in whole.shard)
-        return np.array([np.bincount(mask, minlength=numbers)[1:] > 0 for mask in masks])
-
     def _kept_M(self, waiting: _Waiting) -> np.ndarray:
         is_of_class_M = np.isin(self.whole.labels[self.whole.shard], waiting.classes)
-        kept_M: np.ndarray = ~is_of_class_M & ~self._shows_ML[:, waiting.mask_labels].any(1)
+        kept_M: np.ndarray = ~is_of_class_M & ~self.whole.shows_ML[:, waiting.mask_labels].any(1)
         return kept_M
 
     def _label_shares_L(self, waiting: _Waiting) -> Tensor:
         """Returns the site's share of each mask label, among the images that are not waiting."""
-        shows_LM = self._shows_ML.T & self._kept_M(waiting)
+        shows_LM = self.whole.shows_ML.T & self._kept_M(waiting)
         patients = [len(np.unique(self.whole.patients[shows_M])) for shows_M in shows_LM]
         return (torch.tensor(patients) / self.whole.least).clamp(max=1)
 
