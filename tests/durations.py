@@ -34,6 +34,8 @@ def pytest_configure(config):
     if config.option.measure:
         if config.option.quick:
             raise pytest.UsageError("`--measure` needs the slow tests too, so add `--all`")
+        if config.option.thin_after is not None:
+            raise pytest.UsageError("`--measure` needs every case, so leave out `--thin-after`")
         if not hasattr(config, "workerinput"):
             config.pluginmanager.register(Stopwatch(config.rootpath))
 

@@ -1,4 +1,4 @@
-"""Which tests and cases `--quick` runs."""
+"""Which tests and cases `--quick` and `--thin-after` run."""
 
 import re
 from pathlib import Path
@@ -48,9 +48,24 @@ def test_in_slow_file(): ...
 def test_always(a, seed): ...
 """
 
+LONG = """
+from pytest import mark
 
-def passed(folder):
-    options = "-p", "tests.selection", "--disable-plugin-autoload", "--quick", "-v"
+@mark.slow
+def test_single(): ...
+
+@mark.slow
+@mark.parametrize("a", "abcde")
+def test_slow(a): ...
+
+@mark.parametrize("a", "abc")
+@mark.parametrize("seed", range(4))
+def test_grid(a, seed): ...
+"""
+
+
+def passed(folder, *selection):
+    options = "-p", "tests.selection", "--disable-plugin-autoload", *selection, "-v"
     with Forked("-m", "pytest", *options, folder, cwd=Path(__file__).parents[1]) as run:
         assert run.wait() == 0, run.output
     cases = {}
@@ -64,9 +79,22 @@ def test_the_quick_run_follows_the_markers_and_covers_every_value_of_a_grid(tmp_
     (tmp_path / "test_1.py").write_text(PLAIN)
     (tmp_path / "test_2.py").write_text(SLOW)
     (tmp_path / "test_3.py").write_text("import absent\npytestmark = absent.mark.slow")
-    cases = passed(tmp_path)
-    assert cases == passed(tmp_path)
+    cases = passed(tmp_path, "--quick")
+    assert cases == passed(tmp_path, "--quick")
     counts = {name: len(found) for name, found in cases.items()}
     assert counts == {"plain": 1, "table": 4, "seeds": 2, "grid": 5, "sampled": 2, "always": 2}
     assert cases["seeds"] == ["5", "6"]
     assert {*"".join(cases["grid"])} == {*"abcde1234xyz-"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("minutes", "slow", "grid"), [(0, 2, 3), (1000, 5, 12)])
+def test_a_late_run_keeps_every_function_and_every_promise(tmp_path, minutes, slow, grid):
+    released = tmp_path / "tests" / "released"
+    released.mkdir(parents=True)
+    (tmp_path / "test_1.py").write_text(LONG)
+    (released / "test_2.py").write_text(LONG.replace("test_", "test_released_"))
+    cases = passed(tmp_path, f"--thin-after={minutes}", f"--rootdir={tmp_path}")
+    counts = {name: len(found) for name, found in cases.items()}
+    whole = {"released_single": 1, "released_slow": 5, "released_grid": 12}
+    assert counts == {"single": 1, "slow": slow, "grid": grid, **whole}
