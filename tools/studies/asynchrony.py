@@ -18,15 +18,19 @@ import typer
 
 from p2pgan.cli.options import data_dir
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, merge
+from p2pgan.config.toml import merge
 from p2pgan.inspect.pictures import logarithmic
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Consensus, Scores, VectorSent
 from p2pgan.sim.lockstep import run as lockstep
 from p2pgan.sim.virtual import run as virtual
+from tools.studies._settings import with_defaults
 
 ITERATION_S: Final = 1.0
-"""Of a machine of speed 1: a round of 20 iterations takes 20 virtual seconds."""
+"""The virtual time that an iteration takes on a machine of speed 1."""
+
+PERIOD: Final = 20
+"""The iterations of a round, which are the same for all algorithms."""
 
 MEAN_SPEED: Final = 0.3 * 100 + 0.4 * 10 + 0.3 * 1
 """Of the thesis's three classes; runs last as long as all nodes together need for their
@@ -34,7 +38,8 @@ iterations."""
 
 ALGORITHMS: Final[Mapping[str, Mapping[str, Any]]] = {
     "lockstep": {"algorithm": "gossip"},
-    "push": {"algorithm": "gossip"},
+    "pairs": {"algorithm": "gossip"},
+    "push": {"algorithm": "gossip", "exchange": {"draw": "push"}},
     "push-pull": {"algorithm": "ad-psgd"},
     "gosgd": {"algorithm": "gosgd", "exchange": {"probability": 0.5}},
     "push-sum": {"algorithm": "push-sum"},
@@ -91,13 +96,14 @@ def config_of(algorithm: str, condition: str, base: Mapping[str, Any]) -> RunCon
         "virtual": {"iteration_s": ITERATION_S, "duration_s": duration_s, **keys},
         "daemon": {"checkpoint_every": 1 if condition == "churn" else 0},
         "score": {"samples": 500},
+        "exchange_every": PERIOD,
         "device": "cpu",
     }
     if algorithm == "lockstep":  # all wait for the slowest machine, which has speed 1
         tables["iterations"] = int(duration_s / ITERATION_S)
     else:  # the time is up before anybody has made so many
         tables["iterations"] = 100 * iterations
-    return config_from(merge(base, tables, ALGORITHMS[algorithm]), at="asynchrony")
+    return with_defaults(merge(base, tables, ALGORITHMS[algorithm]), at="asynchrony")
 
 
 def play(algorithm: str, condition: str, base: Mapping[str, Any], out: Path) -> Curve:
@@ -115,7 +121,7 @@ def play(algorithm: str, condition: str, base: Mapping[str, Any], out: Path) -> 
 def curve_of(directory: RunDirectory, algorithm: str, condition: str, seed: int) -> Curve:
     """What a run's log says."""
     points, scored, sent = [], [], 0
-    slowest_s = 20 * ITERATION_S  # in lockstep a round lasts as long as the slowest machine needs
+    slowest_s = PERIOD * ITERATION_S  # in lockstep, a round waits for the slowest machine
     for record in records_of(directory):
         match record.body:
             case VectorSent():

@@ -3,8 +3,8 @@
 python -m tools.studies.inversion --set images=200
 
 The attacker knows the networks that the node began with, and the run's seed, so that it can make
-the node's generated images itself. It looks for a batch of real images whose gradient points where
-the discriminator went (Geiping et al. 2020), and sees:
+the node's generated images itself. It is also given the labels of the round's first batch. It looks
+for real images whose gradient points where the discriminator went (Geiping et al. 2020), and sees:
 
 - `moments, 1 iteration`: the discriminator with Adam's moments (`exchange.moments=travel`), of
   which the first is the gradient itself;
@@ -13,7 +13,7 @@ the discriminator went (Geiping et al. 2020), and sees:
 - `two rounds of gossip`: what a neighbor sends one round after the other, with a mixture between.
 
 What counts is the image of the whole data set that lies nearest to each found one: was it among
-those that the node has learned from? Who guesses is right as often as that share of the data set.
+those that the node has learned from? Who guesses is right as often as that share of those classes.
 """
 
 from collections.abc import Callable, Mapping
@@ -26,11 +26,12 @@ from torch import Tensor
 from torch.nn import functional
 
 from p2pgan.cli.options import data_dir
-from p2pgan.config.toml import config_from, merge, nested
+from p2pgan.config.toml import merge, nested
 from p2pgan.gan.losses import loss
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from tools.studies.sent import images_of, rounds_of
+from tools.studies._settings import with_defaults
+from tools.studies.sent import images_of, logits, rounds_of
 
 STEPS: Final = 1500
 """Of the search."""
@@ -67,11 +68,12 @@ def attack(experiment: Experiment, sight: str, node: int) -> Found:
     else:
         wanted_P = before["D"][node, :size] - after["D"][node, :size]
         is_sign = every == 1
-    fake = _generated(experiment, before["G"][node], node)
-    gradient = _gradient(experiment, before["D"][node, :size], fake)
-    images = search(gradient, wanted_P, (len(fake), *experiment.model.image_shape), is_sign)
     name = experiment.nodes[node]
-    batches = experiment.batches([name])([0], every * round_)
+    batches = list(experiment.batches([name])([0], every * round_))
+    labels_B = batches[every * (round_ - 1)].labels_NB[0]
+    fake = _generated(experiment, before["G"][node], node)
+    gradient = _gradient(experiment, before["D"][node, :size], fake, labels_B)
+    images = search(gradient, wanted_P, (len(labels_B), *experiment.model.image_shape), is_sign)
     everything = images_of(experiment, np.arange(len(experiment.dataset.images))).flatten(1)
     nearest = torch.cdist(images.flatten(1), everything).argmin(1)
     used = torch.zeros(len(everything), dtype=torch.bool)
@@ -79,7 +81,9 @@ def attack(experiment: Experiment, sight: str, node: int) -> Found:
         there = batch.images[0] if batch.terms is None else _present(batch.images, batch.terms)
         if len(there):
             used[torch.cdist(there.flatten(1), everything).argmin(1)] = True
-    return Found(float(used[nearest].float().mean()), float(used.float().mean()))
+    classes = torch.tensor(experiment.dataset.labels)
+    chances = torch.stack([used[classes == one].float().mean() for one in labels_B])
+    return Found(float(used[nearest].float().mean()), float(chances.mean()))
 
 
 def _present(images: Tensor, terms: Any) -> Tensor:
@@ -87,27 +91,26 @@ def _present(images: Tensor, terms: Any) -> Tensor:
     return present
 
 
-def _generated(experiment: Experiment, row_E: Tensor, node: int) -> Tensor:
-    """The images that the node generates for its first discriminator step."""
+def _generated(experiment: Experiment, row_E: Tensor, node: int) -> tuple[Tensor, Tensor]:
+    """The images that the node generates for its first discriminator step, and their labels."""
     generator, batch = experiment.model.generator, experiment.config.batch_size
     assert batch is not None
     latents = next(experiment.latents([experiment.nodes[node]]).draws([0], 1, batch))
     with torch.no_grad():
         views = [view.clone() for view in generator.views(row_E[None, : generator.size])]
-        return generator.apply(views, latents.z_NBZ, training=True)[0]
+        return generator.apply(views, latents.z_NBZ, training=True)[0], latents.labels_NB[0]
 
 
-def _gradient(experiment: Experiment, vector_P: Tensor, fake: Tensor) -> Callable[[Tensor], Tensor]:
-    """The discriminator's gradient `(P,)` as a function of its real images."""
-    network, game = experiment.model.discriminator, loss(experiment.config.train.loss)
+def _gradient(
+    experiment: Experiment, vector_P: Tensor, fake: tuple[Tensor, Tensor], labels_B: Tensor
+) -> Callable[[Tensor], Tensor]:
+    """The discriminator's gradient `(P,)` as a function of real images that have these labels."""
+    game = loss(experiment.config.train.loss)
 
     def gradient(real: Tensor) -> Tensor:
         theta_1P = vector_P[None].clone().requires_grad_()
-        views = network.views(theta_1P)
-        value = game.real.value(network.apply(views, real[None], training=True)[..., 0]).mean()
-        value = (
-            value + game.fake.value(network.apply(views, fake[None], training=True)[..., 0]).mean()
-        )
+        value = game.real.value(logits(experiment, theta_1P, real, labels_B)).mean()
+        value = value + game.fake.value(logits(experiment, theta_1P, *fake)).mean()
         return torch.autograd.grad(value, theta_1P, create_graph=True)[0][0]
 
     return gradient
@@ -162,7 +165,7 @@ def main(
                 "seed": one,
                 "device": "cpu",
             }
-            experiment = prepare(config_from(merge(given, own), at="--set"), data_dir())
+            experiment = prepare(with_defaults(merge(given, own), at="--set"), data_dir())
             found = attack(experiment, sight, 0)
             typer.echo(f"| {one} | {sight} | {found.right:.0%} | {found.chance:.0%} |")
 

@@ -16,14 +16,12 @@ Attackers, each with what it really gets:
 
 Members are the images of the node's shard, the others test images, which no node has. Scores of
 all nodes are put on one scale and pooled. An AUC of 0.5 is guessing, and so are 0.01 true positives
-where there are 0.01 false ones.
+where there are 0.01 false ones. An attacker knows the class of the image that it asks about.
 """
 
 import math
-import tempfile
-import time
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
 from typing import Annotated, Any, NamedTuple
 
 import numpy as np
@@ -36,14 +34,13 @@ from p2pgan.cli.options import data_dir
 from p2pgan.config.toml import config_from, merge, nested
 from p2pgan.data.datasets import to_float
 from p2pgan.gan.judges import Opinion
+from p2pgan.gan.losses import loss
 from p2pgan.gan.md_gan import Batches
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
-from p2pgan.sim.parallel.collectives import RankNodes
-from p2pgan.sim.parallel.ranks import Alone, Ranks
-from tools.studies.sent import images_of, logits, rounds_of
+from tools.studies._settings import with_defaults
+from tools.studies.sent import images_of, logits, rounds_of, unrecorded
 
 FALSE_POSITIVES = 0.01
 OUTSIDERS = 1000
@@ -78,21 +75,27 @@ def measured(attacker: str, inside: Sequence[Tensor], outside: Sequence[Tensor])
     return Leak(attacker, float(roc_auc_score(truth, guess)), caught)
 
 
-def outsiders_of(experiment: Experiment) -> Tensor:
-    """Images that no node has."""
-    return torch.from_numpy(to_float(experiment.dataset.test_images[:OUTSIDERS]))
+def _on_outsiders(experiment: Experiment, vectors_NP: Tensor) -> Tensor:
+    """Returns what the discriminators say of images that no node has."""
+    images = torch.from_numpy(to_float(experiment.dataset.test_images[:OUTSIDERS]))
+    labels_K = torch.tensor(experiment.dataset.test_labels[:OUTSIDERS])
+    return logits(experiment, vectors_NP, images, labels_K)
+
+
+def _on_shard(experiment: Experiment, vectors_NP: Tensor, node: str) -> Tensor:
+    """Returns what the discriminators say of a node's images."""
+    shard = experiment.shards[node]
+    labels_K = torch.tensor(experiment.dataset.labels[shard])
+    return logits(experiment, vectors_NP, images_of(experiment, shard), labels_K)
 
 
 def by_neighbors(experiment: Experiment) -> list[Leak]:
     """From the last discriminators that the nodes of a gossip run send."""
-    *_, last = rounds_of(experiment)
+    (last,) = deque(rounds_of(experiment), maxlen=1)
     network = experiment.model.discriminator
     vectors_NP = last.rows["D"][:, : network.size]
-    outside_NK = logits(network, vectors_NP, outsiders_of(experiment))
-    inside = [
-        logits(network, vectors_NP, images_of(experiment, experiment.shards[node]))
-        for node in experiment.nodes
-    ]
+    outside_NK = _on_outsiders(experiment, vectors_NP)
+    inside = [_on_shard(experiment, vectors_NP, node) for node in experiment.nodes]
     nodes = range(len(inside))
     plain = measured("neighbor", [inside[i][i] for i in nodes], list(outside_NK))
     calibrated = measured(
@@ -131,6 +134,7 @@ class Heard(NamedTuple):
     """One iteration, seen from the coordinator."""
 
     images: Tensor
+    labels: Tensor
     feedback: Tensor
 
 
@@ -143,51 +147,47 @@ class Listening(MdGanLockstep):
 
     def _learn(self, batches: dict[int, Batches], feedback: dict[int, Opinion]) -> None:
         for slot, given in feedback.items():
-            images = batches[slot].images[self._index(slot, "g")]
+            index = self._index(slot, "g")
+            images, labels = batches[slot].images[index], batches[slot].labels_KB[index]
             heard = self.heard.setdefault(slot, [])
-            heard.append(Heard(images.clone(), given.gradient.clone()))
+            heard.append(Heard(images.clone(), labels.clone(), given.gradient.clone()))
             del heard[:-HEARD]
         super()._learn(batches, feedback)
 
 
 def in_split_runs(experiment: Experiment) -> list[Leak]:
     """From discriminators that move, and from feedback, after the last round."""
-    with tempfile.TemporaryDirectory() as folder:
-        shares = RankNodes(Ranks(Alone()), len(experiment.nodes))
-        directory = RunDirectory(Path(folder))
-        run = Listening(experiment, shares, directory, None, time.monotonic, lambda _: None)
+    with unrecorded(Listening, experiment) as run:
         for _ in range(experiment.rounds):
             run._play_round()  # after the last one nothing moves
     (panel,) = run._panels
-    network = experiment.model.discriminator
     vectors_NP = panel.vectors().clone()
     surrogates_NP = torch.stack([surrogate(experiment, run.heard[slot]) for slot in panel.slots])
-    outsiders, found = outsiders_of(experiment), []
+    found = []
     for name, rows_NP in (("next worker", vectors_NP), ("coordinator", surrogates_NP)):
         inside = [
-            logits(network, rows_NP[i : i + 1], images_of(experiment, experiment.shards[worker]))[0]
+            _on_shard(experiment, rows_NP, worker)[i]
             for i, worker in enumerate(run.places[slot] for slot in panel.slots)
         ]
-        found.append(measured(name, inside, list(logits(network, rows_NP, outsiders))))
+        found.append(measured(name, inside, list(_on_outsiders(experiment, rows_NP))))
     return found
 
 
 def surrogate(experiment: Experiment, heard: Sequence[Heard]) -> Tensor:
     """A discriminator `(P,)` whose gradients in images are what was heard."""
     network, rng = experiment.model.discriminator, np.random.default_rng(0)
-    images = torch.stack([one.images for one in heard]).flatten(0, 1)[None].clone()
-    wanted = torch.stack([one.feedback for one in heard]).flatten(0, 1)[None].clone()
+    images, labels, wanted = map(torch.cat, zip(*heard, strict=True))
+    curve = loss(experiment.config.train.loss).fooling
     wanted = wanted * heard[0].images.shape[0]  # each image's own, not the batch's mean
     vector_1P = network.initial_vector(rng, "he")[None].clone().requires_grad_()
     optimiser = torch.optim.Adam([vector_1P], 2e-3)
     scale = wanted.square().mean()
     for _ in range(SURROGATE_STEPS):
-        chosen = torch.from_numpy(rng.integers(images.shape[1], size=128))
-        x = images[:, chosen].requires_grad_()
-        y = network.apply(network.views(vector_1P), x, training=True)[..., 0]
-        fooling = torch.nn.functional.softplus(-y).sum()
+        chosen = torch.from_numpy(rng.integers(len(images), size=128))
+        x = images[chosen].requires_grad_()
+        fooling = curve.value(logits(experiment, vector_1P, x, labels[chosen])).sum()
         (slope,) = torch.autograd.grad(fooling, x, create_graph=True)
-        error = (slope - wanted[:, chosen]).square().mean() / scale
+        error = (slope - wanted[chosen]).square().mean() / scale
         optimiser.zero_grad()
         torch.autograd.backward(error)
         optimiser.step()
@@ -216,10 +216,9 @@ def main(
     for one in seed or [0]:
         for algorithm, attack in ATTACKS.items():
             tables = merge({"device": "cpu"}, given, {"algorithm": algorithm, "seed": one})
-            config = config_from(tables, at="--set")
-            if config.privacy.is_on and attack is by_images:
+            if config_from(tables, at="--set").privacy.is_on and attack is by_images:
                 continue  # it is refused
-            experiment = prepare(config, data_dir())
+            experiment = prepare(with_defaults(tables, at="--set"), data_dir())
             spent = experiment.epsilon(experiment.config.iterations) or math.inf
             for leak in attack(experiment):
                 figures = f"{leak.auc:.3f} | {leak.caught:.3f} | {spent:.3g}"

@@ -16,10 +16,11 @@ import typer
 
 from p2pgan.cli.options import data_dir
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, merge
+from p2pgan.config.toml import merge
 from p2pgan.inspect.pictures import logarithmic
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.lockstep.run import simulate
+from tools.studies._settings import with_defaults
 
 SETTINGS: Final[Mapping[str, Mapping[str, Any]]] = {
     "gossip": {"algorithm": "gossip", "nodes": 10, "iterations": 300, "batch_size": 32},
@@ -56,7 +57,7 @@ class Point:
 def config_of(setting: str, epsilon: float | None, seed: int) -> RunConfig:
     """The configuration of one run."""
     privacy = {} if epsilon is None else {"privacy": {"epsilon": epsilon}}
-    return config_from(merge(SETTINGS[setting], COMMON, privacy, {"seed": seed}), at="privacy")
+    return with_defaults(merge(SETTINGS[setting], COMMON, privacy, {"seed": seed}), at="privacy")
 
 
 def play(config: RunConfig, setting: str, out: Path) -> Point:

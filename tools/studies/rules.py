@@ -15,11 +15,10 @@ from typing import Annotated, Any, Final
 import typer
 
 from p2pgan.cli.options import data_dir
-from p2pgan.config.toml import config_from, flat, merge, nested
+from p2pgan.config.toml import merge, nested
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._resolver import best_settings
-from p2pgan.run.defaults import with_settings
 from p2pgan.sim.lockstep.run import simulate
+from tools.studies._settings import with_defaults
 
 RULES: Final = (
     "mean",
@@ -53,8 +52,7 @@ def play(
         if base["algorithm"] != "md-gan":
             robust["discriminator"] = rule
         tables = merge(base, {"attack": {"kind": attack, "nodes": hostile}, "robust": robust})
-        config = config_from(tables, at=name)
-        config = with_settings(config, best_settings(config, flat(tables), "all nodes", data_dir()))
+        config = with_defaults(tables, at=name)
         simulate(config, data_dir(), directory.path, lambda simulation: None)
     summary: dict[str, Any] = json.loads(directory.summary.read_text())
     return summary

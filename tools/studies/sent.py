@@ -1,18 +1,26 @@
 """What others see of a node, for the attacks of `tools/`: its networks, whenever it sends them."""
 
+import tempfile
+import time
 from collections.abc import Iterator
-from typing import NamedTuple
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 import torch
 from torch import Tensor
 
 from p2pgan.data.datasets import to_float
-from p2pgan.gan.networks import Network
-from p2pgan.mixing.averaging import mix, mixing_rows
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
-from p2pgan.seeds import EVERYONE, stream
+from p2pgan.sim.lockstep.gossip import Exchanged, Lockstep
+from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.sim.parallel.ranks import Alone, Ranks
 from p2pgan.types import Net
+
+S = TypeVar("S", bound=Simulation)
 
 
 class Sent(NamedTuple):
@@ -22,20 +30,36 @@ class Sent(NamedTuple):
     """As they are exchanged: `(N, P)`, or `(N, 3P)` with Adam's moments."""
 
 
+class _Overheard(Lockstep):
+    """A simulation that keeps a copy of the networks that it exchanged last."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.sent = Sent({net: rows.clone() for net, rows in self.cohort.exchanged.items()})
+
+    def _exchange(self, nets: tuple[Net, ...], weights: Any = None) -> Exchanged:
+        self.sent = Sent(self.sent.rows | {net: self.cohort.exchanged[net].clone() for net in nets})
+        return super()._exchange(nets, weights)
+
+
+@contextmanager
+def unrecorded(kind: type[S], experiment: Experiment) -> Iterator[S]:
+    """Opens a simulation that leaves no files."""
+    with tempfile.TemporaryDirectory() as folder:
+        nodes = RankNodes(Ranks(Alone()), len(experiment.nodes))
+        directory = RunDirectory(Path(folder))
+        run = kind(experiment, nodes, directory, None, time.monotonic, lambda _: None)
+        with closing(run):
+            yield run
+
+
 def rounds_of(experiment: Experiment) -> Iterator[Sent]:
     """Plays a run and shows what every node sends, the networks at the start first."""
-    config = experiment.config
-    cohort = experiment.cohort(experiment.nodes, threads=1)
-    draw = experiment.algorithm.draw(config.exchange, lockstep=True)
-    rng = stream(config.seed, EVERYONE, "draws")
-    yield Sent({net: rows.clone() for net, rows in cohort.exchanged.items()})
-    for _ in range(experiment.rounds):
-        cohort.train(experiment.exchange_every)
-        yield Sent({net: rows.clone() for net, rows in cohort.exchanged.items()})
-        for nets in experiment.algorithm.groups:
-            rows = mixing_rows(draw(experiment.overlay.neighbor_indices(), rng))
-            for net in nets:
-                mix(rows, cohort.exchanged[net])
+    with unrecorded(_Overheard, experiment) as run:
+        yield run.sent
+        for _ in range(experiment.rounds):
+            run._play_round()
+            yield run.sent
 
 
 def images_of(experiment: Experiment, indices: np.ndarray) -> Tensor:
@@ -43,8 +67,11 @@ def images_of(experiment: Experiment, indices: np.ndarray) -> Tensor:
     return torch.from_numpy(to_float(experiment.dataset.images[indices]))
 
 
-def logits(network: Network, vectors_NP: Tensor, images: Tensor) -> Tensor:
-    """What each of these discriminators says of each image, `(N, K)`."""
+def logits(experiment: Experiment, vectors_NP: Tensor, images: Tensor, labels_K: Tensor) -> Tensor:
+    """Returns what each of these discriminators says of each labeled image, `(N, K)`."""
+    network = experiment.model.discriminator
     everywhere = images.expand(len(vectors_NP), *images.shape)
-    with torch.no_grad():
-        return network.apply(network.views(vectors_NP), everywhere, training=True)[..., 0]
+    outputs_NKO = network.apply(network.views(vectors_NP), everywhere, training=True)
+    if not experiment.config.train.projection:
+        return outputs_NKO[..., 0]
+    return outputs_NKO[..., 0] + outputs_NKO[:, torch.arange(len(images)), 1 + labels_K.long()]

@@ -6,38 +6,41 @@ import pytest
 import torch
 from torch.nn import functional
 
-from p2pgan.config.exchange import ExchangeConfig
-from p2pgan.config.run import RunConfig
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from tools.studies import inversion as attack_inversion
+from tools.studies._settings import with_defaults
 from tools.studies.inversion import SIGHTS, attack, search
 from tools.studies.sent import rounds_of
 
 pytestmark = pytest.mark.slow
 
 
-def prepared(moments: str, every: int = 1) -> Experiment:
-    config = RunConfig(
-        nodes=2,
-        images=40,
-        iterations=2 * every,
-        exchange_every=every,
-        batch_size=4,
-        exchange=ExchangeConfig(moments=moments),  # type: ignore[arg-type]
-        device="cpu",
-    )
-    return prepare(config, Path())
+def prepared(moments: str, every: int = 1, defaults: str = "best") -> Experiment:
+    tables = {
+        "nodes": 2,
+        "images": 160,
+        "iterations": 2 * every,
+        "exchange_every": every,
+        "batch_size": 4,
+        "exchange": {"moments": moments},
+        "device": "cpu",
+        "defaults": defaults,
+    }
+    return prepare(with_defaults(tables, at="test"), Path())
 
 
-def test_the_true_images_have_the_gradient_that_is_sent() -> None:
+@pytest.mark.parametrize("defaults", ["best", "plain"])
+def test_the_true_images_have_the_gradient_that_is_sent(defaults) -> None:
     """With the first moment, an attacker has exactly what the search compares with."""
-    experiment = prepared("travel")
+    experiment = prepared("travel", defaults=defaults)
+    assert experiment.config.train.projection == (defaults == "best")
     begun, sent = (one.rows for _, one in zip(range(2), rounds_of(experiment), strict=False))
     size = experiment.model.discriminator.size
     fake = attack_inversion._generated(experiment, begun["G"][0], 0)
-    gradient = attack_inversion._gradient(experiment, begun["D"][0, :size], fake)
     (batch,) = experiment.batches(["0"])([0], 1)
+    labels_B = batch.labels_NB[0]
+    gradient = attack_inversion._gradient(experiment, begun["D"][0, :size], fake, labels_B)
     found_P = gradient(batch.images[0])
     assert functional.cosine_similarity(found_P, sent["D"][0, size : 2 * size], dim=0) > 0.9999
 

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 import torch
 
-from p2pgan.config.run import RunConfig
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from tools.studies import membership as attack_membership
+from tools.studies._settings import with_defaults
 from tools.studies.membership import by_images, by_neighbors, in_split_runs, measured
 
 
@@ -22,10 +22,8 @@ def test_whoever_knows_everything_has_everything() -> None:
 
 
 def prepared(algorithm: str) -> Experiment:
-    config = RunConfig(
-        algorithm=algorithm, nodes=2, images=32, iterations=40, batch_size=8, device="cpu"
-    )
-    return prepare(config, Path())
+    tables = {"nodes": 2, "images": 32, "iterations": 40, "batch_size": 8, "device": "cpu"}
+    return prepare(with_defaults({"algorithm": algorithm, **tables}, at="test"), Path())
 
 
 @pytest.mark.slow
