@@ -54,6 +54,7 @@ class Intruder:
         self._run, self.node, self.victim = run, node, victim
         self.boot = f"{time.monotonic_ns() % 10**8:08d}"
         self._counter = 0
+        self._is_paired = run.family.experiment.config.exchange.draw == "pairs"
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.dealer = self._context.socket(zmq.DEALER)
         self.dealer.setsockopt(zmq.LINGER, 0)
@@ -141,6 +142,7 @@ class Intruder:
             "nets": ("G", "D"),
             "round": 1,
             "clock": 9,
+            "weight": 1.0 if self._is_paired else 0.0,
         }
         order = SendVector(**{**fields, **said})
         return [encode(*piece) for piece in split(data, order, chunk_bytes=CHUNK_BYTES)]

@@ -8,6 +8,7 @@ from typing import Final
 import numpy as np
 import zmq
 
+from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.protocol.messages import Refuse, Welcome
 from p2pgan.types import NETS
@@ -65,7 +66,9 @@ REPLAYS: Final = 10_000
 def replay(asked: Asked, count: int = REPLAYS) -> Outcome:
     """One good vector, then the same again and again: over its own connection, over new ones, by a
     later start of its sender, by another member, and in the name of another run."""
-    with besieged(asked, nodes=4) as run, Intruder(run, "2") as member:
+    # A paired node takes a vector only in a meeting, so it would refuse even the first one.
+    pushes = ExchangeConfig(draw="push")
+    with besieged(asked, nodes=4, exchange=pushes) as run, Intruder(run, "2") as member:
         assert isinstance(member.greet(), Welcome), "a member"
         once = member.vector(numbers(run).tobytes())
         answer = member.outcome(once)
@@ -141,6 +144,9 @@ def _poison() -> Mapping[str, Callable[[np.ndarray], tuple[np.ndarray, dict[str,
 
 ITERATIONS: Final = 2000
 
+_UNEXAMINED: Final = frozenset({"TAKEN", "no answer", "weight", "late"})
+"""The answers that do not show that the victim has found a vector's flaw."""
+
 
 def poison(asked: Asked) -> Outcome:
     """A node whose only neighbor sends nothing that it can use ends as if there had been none."""
@@ -160,7 +166,7 @@ def poison(asked: Asked) -> Outcome:
     return Outcome(
         measured=f"{_listed(answers)}; weights after {ITERATIONS} iterations "
         f"{'equal' if is_same else 'NOT equal'} to those of a run without it, to the bit",
-        is_met=is_same and "TAKEN" not in answers.values() and "no answer" not in answers.values(),
+        is_met=is_same and _UNEXAMINED.isdisjoint(answers.values()),
     )
 
 

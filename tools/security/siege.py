@@ -44,7 +44,7 @@ def besieged(
     They do not watch each other as members, so that the places of the others stay theirs.
     """
     config = msgspec.structs.replace(
-        asked.config(CONFIG, nodes=nodes, defaults="plain", **changes),
+        asked.config(CONFIG, nodes=nodes, **changes),
         membership=MembershipConfig(preset="off"),
     )
     empty = [str(node) for node in range(nodes) if str(node) not in honest]
