@@ -4,7 +4,7 @@
     python -m tools.studies.guard cost
     python -m tools.studies.guard accused --count 200
     python -m tools.studies.guard settings
-    python -m tools.studies.guard sites --images brain.npz --seeds 11
+    python -m tools.studies.guard sites --images mednist.npz --seeds 11
 
 Every run is the daemons' code in virtual time, with the default settings. On the digits, a figure
 is the median FID of the final generator over the seeds, from 20,000 samples.

@@ -33,8 +33,8 @@ NEAR: Final = 0.01
 """The quantile of the test images' distances below which a generated image counts as a copy."""
 
 TOO_MANY: Final = 0.05
-"""The fraction of copies above which a generator counts as memorizing. Memorizing generators had
-three in ten or more, and others none (`docs/results/attacks.md`)."""
+"""The fraction of copies above which a generator counts as memorizing. See
+`docs/results/attacks.md` for the fractions of small and large training sets."""
 
 
 _DUPLICATE: Final = 0.15
