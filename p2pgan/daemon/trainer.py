@@ -16,6 +16,7 @@ import traceback
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from p2pgan.daemon._heap import HeapTrimmer
 from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -121,6 +122,7 @@ class Trainer:
 
     def _run(self) -> None:
         work: NodeWork | None = None
+        heap = HeapTrimmer()
         while (job := self._jobs.get()) is not None:
             self._sign = Heartbeat(time.monotonic(), OTHER_WORK)
             try:
@@ -135,6 +137,7 @@ class Trainer:
             self._sign = None
             self._outcomes.put(outcome)
             self._wake()
+            heap.trim_if_due()
 
     def _train(self, work: NodeWork, job: do.Train) -> JobDone:
         """Runs a training job in groups of iterations, and checks for a stop between the groups.

@@ -1,8 +1,11 @@
 """The training thread."""
 
+import mmap
+import platform
 import threading
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -280,3 +283,18 @@ def test_a_round_of_its_own_length_is_announced_and_its_losses_are_means_over_it
     event, total = trainer.outcomes()[0].event, FIRST_SLICE + 1
     assert (announced, event.iterations, event.is_news) == ([total], total, False)
     assert (event.loss_g, event.loss_d) == ((FIRST_SLICE + 6) / total, 10 * FIRST_SLICE / total)
+
+
+def resident_mib():
+    return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE / 2**20
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's heap is trimmed")
+def test_holes_in_the_heap_go_back_to_the_system(trainer, monkeypatch):
+    monkeypatch.setattr("p2pgan.daemon._heap.TRIM_EVERY_S", 0.0)
+    blocks = [np.ones(2**16, np.uint8) for _ in range(2048)]
+    del blocks[::2]  # 64 MiB, between blocks that stay
+    before = resident_mib()
+    trainer.give(do.Save())
+    trainer.close(30.0)
+    assert before - resident_mib() > 32
