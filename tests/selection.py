@@ -21,7 +21,7 @@ EXAMPLES = 25
 """The examples that Hypothesis tries in a quick run, instead of 100."""
 
 NEVER_THINNED = "tests/released/"
-"""Each case in this folder guards another promise to users, so `--thin-after` skips none."""
+"""Each case in this folder guards a different promise, so `--thin-after` skips none."""
 
 
 def pytest_addoption(parser):

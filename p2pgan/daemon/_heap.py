@@ -10,7 +10,7 @@ import time
 from typing import Final
 
 TRIM_EVERY_S: Final = 30.0
-"""The step after a trim has to fetch its pages again, so trims are rare."""
+"""Trims are rare, because they also release what `keep_freed_memory` holds for the next step."""
 
 
 class HeapTrimmer:
