@@ -13,7 +13,8 @@ for real images whose gradient points where the discriminator went (Geiping et a
 - `two rounds of gossip`: what a neighbor sends one round after the other, with a mixture between.
 
 What counts is the image of the whole data set that lies nearest to each found one: was it among
-those that the node has learned from? Who guesses is right as often as that share of those classes.
+those that the node has learned from? Chance is how often a random image with one of the batch's
+labels is among them.
 """
 
 from collections.abc import Callable, Mapping

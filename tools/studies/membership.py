@@ -166,7 +166,7 @@ def in_split_runs(experiment: Experiment) -> list[Leak]:
     found = []
     for name, rows_NP in (("next worker", vectors_NP), ("coordinator", surrogates_NP)):
         inside = [
-            _on_shard(experiment, rows_NP, worker)[i]
+            _on_shard(experiment, rows_NP[i : i + 1], worker)[0]
             for i, worker in enumerate(run.places[slot] for slot in panel.slots)
         ]
         found.append(measured(name, inside, list(_on_outsiders(experiment, rows_NP))))
