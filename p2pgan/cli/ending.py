@@ -10,6 +10,7 @@ from typing import Any
 
 import typer
 
+from p2pgan._temporary import exit_at_once
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.terminal import say
 from p2pgan.text.escaping import printable, shell_word
@@ -26,7 +27,7 @@ def second_interrupt_exits(command: str) -> Iterator[None]:
             if sys.stderr.isatty():
                 os.write(2, b"\x1b[?25h")  # shows the cursor, which the bar has hidden
             os.write(2, line.encode())
-        os._exit(EXIT_INTERRUPTED)
+        exit_at_once(EXIT_INTERRUPTED)
 
     def arm() -> None:
         if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:

@@ -1,11 +1,12 @@
 """Handles Ctrl-C during start-up. This module is imported first, so it imports nothing slow."""
 
-import os
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
 from typing import Final, NoReturn
+
+from p2pgan._temporary import exit_at_once
 
 EXIT_INTERRUPTED: Final = 130
 """The exit status that shells report for a command ended by SIGINT."""
@@ -29,4 +30,4 @@ def ended_by_interrupt() -> Iterator[None]:
 
 def _end(number: int, frame: FrameType | None) -> NoReturn:
     del number, frame
-    os._exit(EXIT_INTERRUPTED)
+    exit_at_once(EXIT_INTERRUPTED)

@@ -22,6 +22,7 @@ from typing import Final
 
 import torch
 
+from p2pgan._temporary import exit_at_once
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.process import ABORTED, run_node
 from p2pgan.daemon.startup import NodePlan, Say
@@ -146,7 +147,7 @@ class _Daemon:
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, lambda *_: self._terminate())
         self.run()
-        os._exit(0)
+        exit_at_once(0)
 
     def run(self) -> None:
         """Runs the node in a thread, and passes the program's stop requests to it until it ends."""

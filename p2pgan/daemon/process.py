@@ -17,6 +17,7 @@ from typing import Final, NoReturn, TypeVar
 import torch
 
 from p2pgan import optional
+from p2pgan._temporary import exit_at_once
 from p2pgan.daemon._local import keep_local
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
@@ -227,7 +228,7 @@ def leave_process(status: int) -> NoReturn:
     for stream_out in (sys.stdout, sys.stderr):
         with suppress(OSError):
             stream_out.flush()
-    os._exit(status)
+    exit_at_once(status)
 
 
 def ignoring_os_errors(tell: Callable[[Told], None]) -> Callable[[Told], None]:

@@ -1,11 +1,9 @@
 """Paths of data sets and temporary runs, and the check against overwriting files."""
 
-import atexit
 import os
-import shutil
-import tempfile
 from pathlib import Path
 
+from p2pgan._temporary import temporary_folder
 from p2pgan.errors import ConfigError, P2PGanError
 
 PathLike = str | os.PathLike[str]
@@ -25,14 +23,7 @@ def absolute(path: PathLike) -> Path:
 
 def temporary(name: str) -> Path:
     """Returns an unused path of that name, in a private folder that is removed at exit."""
-    folder, owner = tempfile.mkdtemp(prefix="p2pgan-"), os.getpid()
-
-    @atexit.register
-    def remove() -> None:
-        if os.getpid() == owner:  # a fork inherits the handler
-            shutil.rmtree(folder, ignore_errors=True)
-
-    return Path(folder) / name
+    return temporary_folder() / name
 
 
 def data_dir() -> Path:

@@ -3,11 +3,9 @@
 Each is read from a temporary copy that lasts as long as the process.
 """
 
-import atexit
 import re
 import shutil
 import tarfile
-import tempfile
 import zipfile
 from collections import defaultdict
 from collections.abc import Callable, Iterable
@@ -15,6 +13,7 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any, Final
 
+from p2pgan._temporary import temporary_folder
 from p2pgan.errors import RecordError
 from p2pgan.record import reader
 from p2pgan.record.parts import BROKEN, members_of
@@ -43,7 +42,7 @@ def unpacked(archive: Path) -> Path:
     Raises:
         RecordError: if the archive is broken or too large, or does not hold exactly one run.
     """
-    folder = _scratch() / archive.name
+    folder = temporary_folder() / archive.name
     try:
         if archive.suffix.lower() == ".zip":
             with zipfile.ZipFile(archive) as zipped:
@@ -110,7 +109,7 @@ def in_order(log: Path) -> Path:
     if not _is_joined(log):
         return log
     try:
-        folder = _scratch()
+        folder = temporary_folder()
         files: dict[str, Path] = {}
         for gulp in reader.skimmed_gulps([log]):
             by_node = defaultdict(list)
@@ -146,9 +145,3 @@ def _is_joined(log: Path) -> bool:
 def _append(path: Path, records: Iterable[Record]) -> None:
     with path.open("ab") as file:
         file.writelines(encode(record.to_dict()) + b"\n" for record in records)
-
-
-def _scratch() -> Path:
-    folder = tempfile.mkdtemp(prefix="p2pgan-")
-    atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    return Path(folder)

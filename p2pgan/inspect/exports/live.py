@@ -3,7 +3,6 @@
 import hashlib
 import heapq
 import json
-import os
 import queue
 import re
 import signal
@@ -16,6 +15,7 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from p2pgan._temporary import exit_at_once
 from p2pgan.config.toml import flat
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.exports.series import MetricPoint, Series
@@ -235,7 +235,7 @@ def serve(name: str, place: str, has_samples: bool) -> None:
         over.set()
         runs.put(None)
         time.sleep(2 * PATIENCE_S)
-        os._exit(1)  # the client hangs, and no parent is left to end it
+        exit_at_once(1)  # the client hangs, and no parent is left to end it
 
     threading.Thread(target=listen, daemon=True).start()
     while run := runs.get():

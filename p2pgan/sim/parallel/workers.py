@@ -11,7 +11,6 @@ On macOS and Windows one process trains.
 import atexit
 import mmap
 import multiprocessing
-import os
 import signal
 import sys
 import threading
@@ -25,6 +24,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan._temporary import exit_at_once
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.gan.checkpoint import Memory
 from p2pgan.gan.cohort import Cohort, Losses, RowViews
@@ -311,4 +311,4 @@ def _end_with_parent() -> None:
     parent = multiprocessing.parent_process()
     assert parent is not None
     parent.join()
-    os._exit(1)
+    exit_at_once(1)
