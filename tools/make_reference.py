@@ -1,4 +1,4 @@
-"""Writes what is generated from the code: six reference pages and `p2pgan/cli/built_in.json`.
+"""Writes what is generated from the code: seven reference pages and `p2pgan/cli/built_in.json`.
 
 python tools/make_reference.py          writes them
 python tools/make_reference.py --check  names those that are out of date, and fails if one is
@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
-from itertools import groupby
+from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +25,7 @@ from p2pgan.cli.completion import BUILT_IN, built_in
 from p2pgan.cli.config import described_settings
 from p2pgan.cli.options import RUN_OPTIONS
 from p2pgan.comparison.recipes import names, recipe
+from p2pgan.config._behaviors import Behaviors, last_without
 from p2pgan.config.reference import Setting, table_meanings
 from p2pgan.config.robust import FORMS, SAME
 from p2pgan.config.run import RunConfig
@@ -403,7 +404,7 @@ DEFAULTS_FOOT = """
 - A *site model* is a [`joint-` model](../methods/generator.md) or an [older one](older.md).
 - *Joint* and *parts* mean a model of that family, and *named model* that the run's `model` is set.
   With a `parts-` model, alike sites may [rotate](older.md#the-rotation) if you name no algorithm.
-- *Revision 5* means 5 or later. New runs have revision 8.
+- Names such as *joint_by_default* are [behaviors](older.md#revisions-and-versions) of all new runs.
 - *Peers* means an algorithm that averages without a coordinator, and *alone* one that sends no
   networks. *Partners for all* means that each node can send to one neighbor and receive from one.
 - *Class folders* means that every site has classes, and that there are 2 to 50 classes with 20
@@ -544,7 +545,26 @@ def _summary(node: Any) -> str:
     return " ".join((ast.get_docstring(node) or "").partition("\n\n")[0].split())
 
 
+def older_page() -> str:
+    """The page as it is, with the lists between its two marks made from the table of behaviors."""
+    begin, end = "<!-- generated from p2pgan/config/_behaviors.py -->", "<!-- end of generated -->"
+    head, rest = (FOLDER / "older.md").read_text(encoding="utf-8").split(begin)
+    _, tail = rest.split(end)
+    table: Any = ast.parse(inspect.getsource(Behaviors)).body[0]
+    rows = defaultdict(list)
+    for row, text in pairwise(table.body):
+        if isinstance(row, ast.Assign):
+            name = ast.unparse(row.targets[0])
+            rows[last_without(name)].append(f"| `{name}` | {' '.join(text.value.value.split())} |")
+    lines = [head + begin, ""]
+    for revision in sorted(rows, reverse=True):
+        title = f"### Revision {revision}" + (" and earlier" if revision > 1 else "")
+        lines += [title, "", "| behavior | without it |", "| --- | --- |", *rows[revision], ""]
+    return "\n".join([*lines, end + tail])
+
+
 PAGES = {
+    "older.md": older_page,
     "python.md": python_page,
     "states.md": states_page,
     "defaults.md": defaults_page,

@@ -10,6 +10,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec.structs import force_setattr
 
+from p2pgan.config._behaviors import LATEST, Behaviors
 from p2pgan.config._mask_labels import check_mask_labels
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig, LogConfig, MembershipConfig
@@ -117,7 +118,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
-    revision: Annotated[int, between(1, 8), LOCAL] = 8
+    revision: Annotated[int, between(1, LATEST), LOCAL] = LATEST
     """Selects the behavior of the version that began a stored run. Set it to 7 to pair a node with
     one of release 0.5.0, to 6 for 0.4.0, and to 5 for 0.3.0 or for that release's default, a
     `parts-` model. The manual's page on older models and versions lists what each revision
@@ -158,6 +159,11 @@ class RunConfig(Table, frozen=True, kw_only=True):
                 at="exchange_every, exchange_epochs",
                 hint="remove one; both set the time between exchanges, in iterations or in epochs",
             )
+
+    @property
+    def _has(self) -> Behaviors:
+        """The behaviors of the run's revision, for use throughout the package."""
+        return Behaviors(self.revision)
 
     @property
     def scorer(self) -> str:

@@ -11,6 +11,7 @@ from typing import Any, Final, Literal, get_args, get_origin
 import msgspec
 import tomli_w
 
+from p2pgan.config._behaviors import last_without
 from p2pgan.config._told_form import form_to_tell
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
@@ -129,9 +130,9 @@ def told_settings(config: RunConfig) -> str:
     """
     tables = to_tables(without_places(config))
     _drop_unset(tables, config, ADDED)
-    for key in ("site",) if config.revision > 7 else ("site", "defaults", "revision"):
+    for key in ("site",) if config._has.told_revision else ("site", "defaults", "revision"):
         del tables[key]
-    if (config.revision > 6 or config.site.aspect) and (form := form_to_tell(config.site)):
+    if (config._has.kept_form or config.site.aspect) and (form := form_to_tell(config.site)):
         tables["site"] = form
     tables.pop("start_from", None)
     # Versions without this key cannot join `gossip-sites` anyway.
@@ -310,7 +311,7 @@ def read_settings(path: Path) -> dict[str, Any]:
     if tables.pop(RUN_TABLE, None) is None:
         return tables
     if str(tables.get("dataset")).startswith("folder:"):  # 0.1.0 splits a folder differently
-        tables.setdefault("revision", 2)
+        tables.setdefault("revision", last_without("site_reader"))
     return as_continued(tables)
 
 

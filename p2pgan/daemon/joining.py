@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from p2pgan import optional
+from p2pgan.config._behaviors import last_without
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._told_form import told_form
 from p2pgan.config.daemon import TABLE_NODES_MAX
@@ -140,8 +141,9 @@ def settings_of(charter: Charter) -> dict[str, Any]:
     Raises:
         ConfigError: if the run's generator has no room for a node that was not in its overlay.
     """
-    # Members tell their revision from 8 on, and a newcomer of revision 7 suits all earlier ones.
-    tables = {"revision": 7, **as_continued(tables_of(charter.config, "the run's settings"))}
+    # Of the revisions that members do not tell, the latest suits all the others.
+    tables = as_continued(tables_of(charter.config, "the run's settings"))
+    tables = {"revision": last_without("told_revision"), **tables}
     if not model_kind(str(tables.get("model"))).traits.admits_newcomers:
         raise ConfigError(
             message="this run's generator has a part for each of its first nodes, and none for a "

@@ -111,7 +111,7 @@ class Log:
         self._progress = Progress(plan.config, time.monotonic)
         if plan.config.membership.preset in ("auto", "lan"):
             self._slow = SlowLinks()
-        if plan.config.revision > 5 and plan.newcomer is None:
+        if plan.config._has.tuned_daemons and plan.newcomer is None:
             self._hint = _EARLIER_RELEASE
         if resumption is None:
             is_anew = restores_checkpoint(plan, experiment)

@@ -86,7 +86,7 @@ def _own_choice(key: str, value: str) -> str:
 def terms_of(config: RunConfig) -> str:
     """Returns what must be equal in all sites' copies of a group file; "" for other overlays."""
     overlay = listed_in(config.overlay)
-    if overlay is None or not is_group(overlay) or config.revision < 8:
+    if overlay is None or not is_group(overlay) or not config._has.run_identity:
         return ""
     edges = sorted(map(sorted, overlay.graph.edges))
     return repr((edges, sorted(flat(settings_in(overlay, config.overlay)).items())))

@@ -111,7 +111,7 @@ def other_sites(
 
 def _units(config: RunConfig, own: list[Survey], images: SiteImages) -> tuple[str, ...]:
     """Returns the units that a node tells. One that follows the others tells none."""
-    if not own or images.is_small or config.revision < 7:
+    if not own or images.is_small or not config._has.kept_form:
         return ()
     return (str(units_of(config.site.units or own[0].units) or ""),)
 
@@ -150,7 +150,7 @@ def _learned(
                 f"warning: `site.fit=crop` crops to the other nodes' proportions, {aspect}; "
                 "for square samples, give it to all nodes"
             )
-    return Others(sites, form if config.revision > 6 else {})
+    return Others(sites, form if config._has.kept_form else {})
 
 
 def _introduction(
@@ -176,7 +176,7 @@ def _introduction(
                 if kept := labels.keys() - {*classes}:
                     say(f"the names of the classes {names_text(kept)} stay at this node")
             # Classes that are all too small must not cost the other sites theirs.
-            could_be_classes = config.revision > 6 and len(labels) <= CLASSES_MAX
+            could_be_classes = config._has.checked_classes and len(labels) <= CLASSES_MAX
             has_classes = is_wanted and bool(
                 classes or config.classes or is_hub or could_be_classes
             )
@@ -185,7 +185,7 @@ def _introduction(
             rounded_up(count), min(sides), channels > 1, has_classes, is_small=is_small
         )
     told = "rounded number, "
-    if own and config.revision > 6:
+    if own and config._has.kept_form:
         share = round(_SHARE_STEPS * own[0].color_share) if config.site.color == "auto" else None
         aspect = config.site.aspect or (SQUARE if _crops(config, given) else own[0].aspect)
         log_ratio = round(_LOG_STEPS * math.log(ratio_of(aspect)))
@@ -211,7 +211,7 @@ def _crops(config: RunConfig, given: Collection[str]) -> bool:
 
 
 def _has_open_aspect(config: RunConfig) -> bool:
-    return config.revision > 6 and config.site.aspect is None
+    return config._has.kept_form and config.site.aspect is None
 
 
 def _classes_to_tell(alone: RunConfig, own: Survey) -> tuple[str, ...]:
@@ -283,7 +283,7 @@ def check_classes(config: RunConfig, given: Collection[str]) -> None:
 def _depends_on_others(config: RunConfig, given: Collection[str]) -> bool:
     """Returns whether any default of a new run depends on the other nodes' images."""
     has_sites = config.data is not None or config.dataset == OWN
-    is_tuned = config.defaults == "best" and config.revision > 5 and not config.privacy.is_on
+    is_tuned = config.defaults == "best" and config._has.tuned_daemons and not config.privacy.is_on
     has_open_classes = not config.classes and _wants_classes(config, given)
     has_open_labels = wants_masks(config) and not config.mask_labels
     has_choices = has_open_classes or has_open_labels or _has_open_aspect(config)

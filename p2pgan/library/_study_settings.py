@@ -63,7 +63,7 @@ def own_classes(config: RunConfig, data: str | None) -> tuple[str, ...]:
             classes from all other sites.
     """
     unnamed = with_settings(with_classes(config, ()), {"data": data})
-    surveys, is_strict = surveys_of(unnamed, data_dir()), config.revision > 6
+    surveys, is_strict = surveys_of(unnamed, data_dir()), config._has.checked_classes
     if not config.classes:
         check_folders(unnamed, surveys, data_dir())
     found = tuple(sorted({name for survey in surveys for name in survey.labels}))

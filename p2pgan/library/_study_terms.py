@@ -89,7 +89,7 @@ def _model_lines(members: Members, plan: Experiment, iterations: int) -> Iterato
         images = f", for {width} x {height} {'gray' if channels == 1 else 'color'} images"
     where = "at the founder's speed" if members.limit_s else "at each site"
     yield f"model: {config.model}{images}; {iterations:,} iterations {where}"
-    if images and config.revision > 4:
+    if images and config._has.reading_plan:
         yield from reading_terms(config)
     if config.mask_labels:
         yield (

@@ -144,7 +144,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "has_separate_parts": run.model.kind.slots > 0,
         # From revision 8 on, copies of an image form a group even if no patients are named.
         "has_patients": data.patients is not None
-        and (data.unit != "image" or run.config.revision < 8),
+        and (data.unit != "image" or not run.config._has.thorough_reading),
         "scorer": run.config.scorer,
         "quality": worst["quality"],
         "copies": worst["copies"],

@@ -316,7 +316,7 @@ def _with_agreed_classes(
 def _may_read_labels(config: RunConfig) -> bool:
     """Whether a user's task or learner trains on files, which may have classes."""
     is_users = is_own(config.model or "") and task_of(config.model) in ("own", "single")
-    return is_users and config.revision > 4 and held_images(config) is None
+    return is_users and config._has.checked_tasks and held_images(config) is None
 
 
 def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:

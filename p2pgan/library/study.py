@@ -168,7 +168,7 @@ def found(
         withdrawn_slots=config.withdrawn_slots,
         continues=bool(config.start_from) and kind.traits.starts_by_site,
         rotates=rotates,
-        ends_together=config.revision > 6 and not kind.slots,
+        ends_together=config._has.time_limit and not kind.slots,
         is_paced=kind.traits.is_paced and not given.keys() & {"exchange_every", "exchange_epochs"},
         classes=classes,
     )
@@ -688,7 +688,7 @@ def _prepared(
     if "daemon.threads" not in flat(site.settings):
         own |= {"daemon.threads": cores()}
     plan = prepare(with_settings(config, own), data_dir(), say, clock="study")
-    if members is not None and config.revision > 4 and plan.config.classes != config.classes:
+    if members is not None and config._has.checked_tasks and plan.config.classes != config.classes:
         message = "the model reads labels, but the founder's images had no classes"
         hint = "found the study again with `--set classes=A,B`"
         raise ConfigError(message=message, at="classes", hint=hint)

@@ -129,7 +129,7 @@ def around_of(
         views: computes the current overlay; it must start from the overlay `company.base`.
     """
     # A vote needs a fixed list of voters, and earlier releases need one for an average too.
-    closing = ("agree",) if design.config.revision > 5 else ("agree", "average")
+    closing = ("agree",) if design.config._has.open_average else ("agree", "average")
     is_closed = design.config.final in closing
     settings = MembershipSettings(
         members=_rows(seat, company),

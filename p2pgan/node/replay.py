@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import numpy as np
 
+from p2pgan.config._behaviors import Behaviors
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import as_replayed
 from p2pgan.errors import CheckFailed, P2PGanError, RecordError
@@ -168,7 +169,7 @@ class _Player:
                 hint=f"replay it with p2pgan {birth.made_by.get('p2pgan', '')}, which wrote it",
             )
         self._path, self._birth = path, birth
-        self._is_older = birth.config.get("revision", 0) < 8
+        self._is_older = not Behaviors(birth.config.get("revision", 1)).exact_replay
         self._asked: deque[tuple[str, Any]] = deque()
         self._machine = machine(birth, self._answer)
         self._story: deque[TapeStep] = deque(maxlen=STORY_EVENTS)

@@ -144,7 +144,7 @@ def _gate(
     `pieces_of` and `read` are passed to `inspection`. Old runs (`revision` 1) use the same factor
     for weights and for Adam's moments, and do not relax it as the rounds go on.
     """
-    if plan.config.revision > 1:
+    if plan.config._has.growing_norms:
         return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds_max)
 
     def alike(arrival: Arrival) -> Sequence[Piece]:
@@ -232,7 +232,7 @@ def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
     These are the weight changes and, if they are sent, the changes of Adam's moments.
     """
     size, values = plan.model.networks[net].size, plan.exchanged_size(net)
-    if plan.config.revision == 1:
+    if not plan.config._has.growing_norms:
         return [Segment(values)]
     behind = [Segment(values - size, varies=True, trained=MOMENTS_NORM)] if values > size else []
     return [Segment(size, trained=_stride(plan, net) * math.sqrt(size)), *behind]
@@ -264,7 +264,7 @@ def of_feedback(parties: "optional.md_parties.Parties") -> Inspection:
     if logits:
         parts.insert(0, Segment(logits, varies=True, trained=math.sqrt(logits)))
     config = parties.config
-    age_max = config.iterations if config.revision > 1 else 0
+    age_max = config.iterations if config._has.growing_norms else 0
     inspect = inspection(config.gate.norm, lambda arrival: [("feedback", parts)], age_max=age_max)
     return lambda arrival, round: inspect(arrival, arrival.round)
 

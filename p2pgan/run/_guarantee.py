@@ -95,20 +95,20 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
     """Returns the guarantee of this `epsilon` and `unit`, with the limits that `config` implies."""
     is_public = config.dataset in DATASETS and config.data is None
     lines = [_CHOICES[choice] for choice in config.privacy.from_images]
-    if config.revision < 5 and not is_public:
+    if not config._has.strict_privacy and not is_public:
         lines = [*_OLD_READING]
     if not is_public:
         lines.append("the layout of the folders, the columns of tables, and the headers of files")
     if not model_kind(config.model).traits.is_private:
         lines.append("the number of images or patients at a site, on which DP-SGD depends")
         lines.append(_STARTING_WEIGHTS)
-    elif config.revision < 5 and config.algorithm == "gossip":
+    elif not config._has.strict_privacy and config.algorithm == "gossip":
         lines.append("the number of images at a site, which was its weight in averages")
     if unit == "patient":
         lines.append("a patient's images at several sites, for whom the ε of each site adds up")
     elif not is_public:
         lines.append("an image that several sites hold, for which the ε of each site adds up")
-    if is_public or config.revision < 3:
+    if is_public or not config._has.secret_noise:
         lines.append("anyone who knows the seed of a simulation, which has drawn its noise")
     limits = (*lines, *ALWAYS_UNCOVERED)
     return Guarantee(epsilon=epsilon, delta=config.privacy.delta, unit=unit, not_covered=limits)
@@ -133,13 +133,13 @@ def unit_in(config: RunConfig, data: Dataset) -> Unit:
     if data.unit == "patient":
         return "patient"
     # Up to revision 4, the pages of a file without an id may have been units of their own.
-    return "file" if data.unit == "file" and config.revision >= 5 else "image"
+    return "file" if data.unit == "file" and config._has.strict_privacy else "image"
 
 
 def check_unit(config: RunConfig, data: Dataset) -> None:
     """Refuses a new private run whose images do not all belong to a unit of the kind asked for."""
     together = config.site.together
-    if config.revision >= 5 and _is_weaker_unit(unit_in(config, data), unit_of(together)):
+    if config._has.strict_privacy and _is_weaker_unit(unit_in(config, data), unit_of(together)):
         raise ConfigError(
             message=f"differential privacy cannot protect every {unit_of(together)}, because "
             f"`site.together={together}` finds no id for some of the images",
@@ -218,7 +218,7 @@ def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee |
     config = plan.config
     record = kept or _migrated(asked, folder, plan)
     if kept is None and has_open_start(folder / "events.jsonl"):
-        if config.revision >= 5:
+        if config._has.strict_privacy:
             raise ConfigError(
                 message="this run began without differential privacy, and a restart cannot protect "
                 "what it has already learned and sent",
@@ -226,11 +226,11 @@ def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee |
                 hint="leave `privacy` unset, or start a new run in another directory",
             )
         record = record.limited(_OPEN_STARTS)
-    if config.revision < 5 and _is_weaker_unit(record.unit, asked.unit):
+    if not config._has.strict_privacy and _is_weaker_unit(record.unit, asked.unit):
         asked = replace(asked, unit=record.unit)  # it resumes, under the unit that holds
     is_same = (asked.delta, asked.unit) == (record.delta, record.unit)
     # A stored run sends its first statistics again, whatever noise its later starts have asked for.
-    if plan.price.is_once and (config.revision >= 5 or not read_ledger(folder / LEDGER)):
+    if plan.price.is_once and (config._has.strict_privacy or not read_ledger(folder / LEDGER)):
         is_same = is_same and math.isclose(record.epsilon, asked.epsilon, rel_tol=_ROUNDING)
     if not is_same:
         raise ConfigError(

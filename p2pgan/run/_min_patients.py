@@ -224,7 +224,7 @@ def small_sites(config: RunConfig) -> list[bool]:
     Such a site has no say in the reading plan and the use of classes. The list is empty if the run
     has no sites or no limit, or if the images cannot be read, which starting the run reports.
     """
-    if config.revision < 7 or patient_limit(config) == 1 or not has_own(config):
+    if not config._has.patient_limit or patient_limit(config) == 1 or not has_own(config):
         return []
     try:
         wanted = wanted_shape(config, model(config.model or "mlp-digits").image_shape)
@@ -313,7 +313,7 @@ def _patients(data: Dataset, shard: Indices) -> int:
 
 def _warn_of_sketches(config: RunConfig, sites: Shards, say: Say) -> None:
     """Warns of the small groups of a `parts-` model, which has no limit up to revision 6."""
-    if config.revision > 6 or model_kind(config.model).traits.small_classes != "warned of":
+    if config._has.patient_limit or model_kind(config.model).traits.small_classes != "warned of":
         return
     if narrow := [site for site, own in sites.items() if _may_isolate(config, *own)]:
         where = f" at {names_text(narrow)}" if any(narrow) else ""

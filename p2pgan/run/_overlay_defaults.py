@@ -49,7 +49,7 @@ def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say)
     listed = system.overlay()
     simulated = system.with_hubs(listed)
     usable, why = unset, ""
-    if config.revision < 7:
+    if not config._has.overlay_defaults:
         usable, why = set(), f"`revision={config.revision}` does not read them unasked"
     elif system.hubs:
         usable = unset - {"virtual.loss"}

@@ -37,7 +37,7 @@ def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
 def has_secrets(config: RunConfig) -> bool:
     """Whether a run protects a user's images by differential privacy."""
     is_public = config.dataset in DATASETS and config.data is None
-    return config.privacy.is_on and config.revision > 2 and not is_public
+    return config.privacy.is_on and config._has.secret_noise and not is_public
 
 
 def can_stretch(config: RunConfig) -> bool:
@@ -48,7 +48,7 @@ def can_stretch(config: RunConfig) -> bool:
 
 def asks_for_limit(config: RunConfig) -> bool:
     """Returns whether the settings ask for `site.min_patients`, whatever the run trains."""
-    is_changed = config.revision > 6 and config.site.min_patients != SiteConfig().min_patients
+    is_changed = config._has.patient_limit and config.site.min_patients != SiteConfig().min_patients
     return is_changed or config.site.small_groups != "auto"
 
 
@@ -63,7 +63,7 @@ def patient_limit(config: RunConfig) -> int:
         return 1
     has_sites = config.data is not None or kind_of(config.dataset) in (OWN, SITES)
     has_sites = has_sites or (task == "sites" and config.dataset not in DATASETS)
-    is_usual = config.revision > 6 and has_sites and task != "single"
+    is_usual = config._has.patient_limit and has_sites and task != "single"
     is_usual = is_usual or kind.traits.small_classes == "left out"
     return config.site.min_patients if is_usual or asks_for_limit(config) else 1
 
@@ -86,9 +86,9 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         label_column=site.label_column,
         patient_column=site.patient_column,
         needs_labels=config.uses_labels or any(asked) or not is_blind,
-        is_old=config.revision < 3,
+        is_old=not config._has.site_reader,
         scratch=None if is_held else optional.image_cache.usual_store(),
-        is_before_plans=config.revision < 5,
+        is_before_plans=not config._has.reading_plan,
         keep_blank=site.keep_blank,
         color=site.color,
         window=site.window,
@@ -98,15 +98,15 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         plan=None if site.plan is None else plan_of(site.plan),
         is_private=has_secrets(config),
         has_whole_files=site._names_groups,
-        is_by_names=config.revision < 6,
+        is_by_names=not config._has.roles_by_structure,
         skip=site.skip,
         together=site.together,
-        counts_patients=config.revision > 6,
+        counts_patients=config._has.patient_limit,
         spares_classes=config.uses_labels,
-        keeps_form=config.revision > 6,
+        keeps_form=config._has.kept_form,
         aspect=site.aspect,
         units=site.units,
-        is_thorough=config.revision > 7,
+        is_thorough=config._has.thorough_reading,
         masks=wants_masks(config),
         mask_labels=config.mask_labels,
         missing_masks=site.missing_masks,
@@ -155,10 +155,10 @@ def read_sites(
         places = [place for _, place in reader.site_places(path)]
         read = partial(reader.read_sites, path, wanted, store=store, say=say)
     with reading_rules(config):
-        if config.revision < 5 or not places:
+        if not config._has.reading_plan or not places:
             return read(), config.site.plan
         least, pools = patient_limit(config), config.site._pools
-        sparing = {"least": least, "keeps_small": pools} if config.revision > 6 else {}
+        sparing = {"least": least, "keeps_small": pools} if config._has.patient_limit else {}
         with (
             optional.image_rules.changed_rules(**sparing),
             optional.image_plan.planned(places, store, wanted.shape) as reading,

@@ -102,7 +102,7 @@ class Resolved:
     def notes(self) -> list[str]:
         """A line on the settings for whose sake the nodes push, if they could meet in pairs."""
         config = self.config
-        if config.defaults == "plain" or not self.run.traits >= {"revision 8", "pushes"}:
+        if config.defaults == "plain" or not self.run.traits >= {"tuned_pushes", "pushes"}:
             return []
         paired = with_settings(config, {"exchange.draw": "pairs"})
         keys = {key for _, key in _conflicts(paired) - _conflicts(config)}
@@ -209,12 +209,12 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
         _take_private(resolved, fetch)
     elif run.config.md.asynchronous:
         _take_asynchronous(resolved, fetch)
-    if run.config.revision > 6 and (resolved.run.sites or run.config.dataset == OWN):
+    if run.config._has.kept_form and (resolved.run.sites or run.config.dataset == OWN):
         _take_form(resolved, is_unaware=run.is_unaware)
     is_tuned = not _is_untuned(resolved.config) or is_single(resolved.config.model)
     held, untuned = _held_back(resolved.run), _OF_ONE_MACHINE
     is_dp_sgd = run.config.privacy.is_on and not resolved.run.model.kind.traits.is_private
-    if is_dp_sgd and run.config.revision > 7:
+    if is_dp_sgd and run.config._has.versatile_pairs:
         untuned = _OF_ONE_MACHINE | _OF_THE_EXCHANGE
     for row in TABLE:
         traits = resolved.run.traits
@@ -290,7 +290,7 @@ def _take_form(resolved: Resolved, *, is_unaware: bool) -> None:
     config, sites = resolved.config, resolved.run.sites
     if config.site.fit == "crop":
         # A network that makes no images cannot show the borders.
-        fit = "auto" if config.revision > 7 and not is_single(config.model) else "pad"
+        fit = "auto" if config._has.automatic_fit and not is_single(config.model) else "pad"
         resolved.take({"site.fit": fit}, "nothing is cropped away")
     are_alike = not is_unaware or config.site.window != "auto" or config.site.plan
     if (
@@ -323,7 +323,7 @@ def _note_swaps(resolved: Resolved) -> None:
 
 def _check_diagnostics(run: Situation, resolved: Resolved) -> None:
     """Raises `ConfigError` if the run has a weaker model for the sake of a diagnostic."""
-    if "model" not in resolved.obstacles or run.config.revision < 7:
+    if "model" not in resolved.obstacles or not run.config._has.checked_diagnostics:
         return
     for key in sorted(key for key in resolved.conflicting if key.startswith(_DIAGNOSTICS)):
         without = with_settings(run.config, {key: value_of(RunConfig(), key)})
@@ -340,7 +340,7 @@ def _keep_limit(resolved: Resolved) -> None:
     """Makes `site.min_patients` hold if the user has set it, or the default model would have it."""
     config = resolved.config
     is_meant = "site.min_patients" in resolved.run.given or "model" in resolved.obstacles
-    if is_meant and config.revision > 6 and patient_limit(config) < config.site.min_patients:
+    if is_meant and config._has.patient_limit and patient_limit(config) < config.site.min_patients:
         resolved.take({"site.small_groups": "omit"}, "the limit on patients holds for this model")
 
 
@@ -477,7 +477,7 @@ def _for_mixture(resolved: Resolved) -> dict[str, Any]:
     run, config, is_own = resolved.run, resolved.config, has_own_images(resolved.config)
     of_gans = ("model", "batch_size", "privacy.clip", "train.", "exchange_epochs", "virtual.train")
     chosen = run.given
-    if config.revision > 7:
+    if config._has.dp_sgd_by_value:
         chosen = [key for key in chosen if value_of(config, key) != value_of(RunConfig(), key)]
     is_for_gan = any(key.startswith(of_gans) and key != "train.conditional" for key in chosen)
     name = config.model or ""
@@ -586,6 +586,6 @@ def _of_start(run: Situation) -> dict[str, Any]:
     elif not pair.classes:
         values["train.conditional"] = False
     # Only weights that all sites share remember a slot that was erased.
-    if withdrawn and not pair.kind.slots and config.revision > 6:
+    if withdrawn and not pair.kind.slots and config._has.inherited_history:
         values["withdrawn_slots"] = sorted(withdrawn)
     return values

@@ -96,7 +96,7 @@ class Situation:
     @property
     def is_earlier_daemon(self) -> bool:
         """Whether it is a daemon that must pair with those of releases before 0.4."""
-        return self.way == "daemon" and self.config.revision < 6
+        return self.way == "daemon" and not self.config._has.tuned_daemons
 
     @property
     def is_unaware(self) -> bool:
@@ -130,15 +130,16 @@ class Situation:
             "built-in data": not has_own_images(config),
             "over 16 pixels": kind.is_site_model or bool(config.size) or side > SMALL_SIDE,
             "class folders": knows_classes
-            and not why_no_classes(labels, by_site=config.revision > 6),
+            and not why_no_classes(labels, by_site=config._has.checked_classes),
             "named classes": bool(config.classes),
             "all classes seen": sees_all and len(config.classes) in (0, _DIGITS),
             "site model": kind.is_site_model,
             "named model": config.model is not None,
-            "revision 5": config.revision > 4,
-            "revision 6": config.revision > 5,
-            "revision 7": config.revision > 6,
-            "revision 8": config.revision > 7,
+            "parts_by_default": config._has.parts_by_default,
+            "joint_by_default": config._has.joint_by_default,
+            "pairs_by_default": config._has.pairs_by_default,
+            "common_average": config._has.common_average,
+            "tuned_pushes": config._has.tuned_pushes,
             "single network": is_alone,
             "built-in GAN": not is_own and not is_alone,
             "own code": is_own,
@@ -208,7 +209,9 @@ class Situation:
     @property
     def _may_pair(self) -> bool:
         """Whether every node can know the whole overlay, and that has no schedule of its own."""
-        if self.config.revision < 8 and any(key.startswith(_OF_PUSHES) for key in self.given):
+        if not self.config._has.versatile_pairs and any(
+            key.startswith(_OF_PUSHES) for key in self.given
+        ):
             return False
         is_group = self.nodes != 1 and self.nodes <= TABLE_NODES_MAX
         return is_group and not _has_other_draw(self.config)
@@ -221,7 +224,7 @@ class Situation:
             is_counted = kind_of(config.dataset) == SITES and config.nodes is None
             return (len(self.sites) if is_counted else config.nodes) != 1
         # Without fixed points, the permutations of a sparse overlay may leave out its bridges.
-        if self._sparse_overlay is not None and config.revision < 7:
+        if self._sparse_overlay is not None and not config._has.pairs_by_default:
             neighbors = self._sparse_overlay.neighbor_indices()
             with suppress(OverlayError):
                 permutation(fixed_points=False)(neighbors, stream(0, EVERYONE, "draws"))
@@ -316,7 +319,7 @@ def mask_marks_of(config: RunConfig, data_dir: Path) -> set[str]:
 
 def check_folders(config: RunConfig, surveys: Sequence[Survey], data_dir: Path) -> None:
     """Raises `DataError` if the classes in `surveys` are folders that may as well be patients."""
-    if config.revision > 6 and any(may_be_patients(one.labels) for one in surveys):
+    if config._has.checked_classes and any(may_be_patients(one.labels) for one in surveys):
         with reading_rules(config):
             for place in _places(config, data_dir):
                 source = sources.images_at(place) if isinstance(place, Path) else None

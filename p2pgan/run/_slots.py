@@ -11,7 +11,7 @@ from p2pgan.overlay.graph import Overlay
 def size_table_of(config: RunConfig, model: Model, overlay: Overlay) -> SizeTable:
     """Returns the table of image counts, with the slots of the overlay's nodes."""
     is_relayed = model.kind.traits.relays_rows
-    nodes = _in_order(overlay) if is_relayed or config.revision > 5 else overlay.nodes
+    nodes = _in_order(overlay) if is_relayed or config._has.ordered_slots else overlay.nodes
     table = SizeTable.of(
         model.sites, nodes, is_trusting=config.robust.is_trusting, _withdrawn=config.withdrawn_slots
     )

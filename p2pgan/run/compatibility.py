@@ -12,6 +12,7 @@ from fnmatch import fnmatchcase
 from functools import cache
 from typing import Final, NamedTuple
 
+from p2pgan.config._behaviors import lacks, last_without
 from p2pgan.config._model_kind import TRAITS as MODEL_TRAITS
 from p2pgan.config._model_kind import Family, model_kind
 from p2pgan.config.robust import DATA_KINDS, SAME, rule_text
@@ -320,7 +321,7 @@ _WRITTEN: Final = (
     Refusal({"images"}, "minutes & replay.alone>0",
             "`--iterations` because `replay.alone` is a share of the iterations",
             "set `replay.alone=0` to send images from the first round"),
-    Refusal(ALL, "minutes & revision=1|2|3|4|5|6",
+    Refusal(ALL, "minutes & " + lacks("time_limit"),
             "`--iterations` because nodes before revision 7 have no time limit"),
     Refusal(ALL, "minutes & clock=lockstep|torchrun|study",
             "the option `--minutes` because this command does not read the setting"),
@@ -335,7 +336,7 @@ _WRITTEN: Final = (
             "`clipped-gossip` because a paired node has one arrival, and cannot outvote it",
             "set `exchange.draw=push`", "exchange.draw=pairs"),
     Refusal({"average"}, f"attack.kind or robust.score_gate or {RULE} or {SPARSE} & "
-            "exchange.draw=pairs & revision=1|2|3|4|5|6|7",
+            "exchange.draw=pairs & " + lacks("versatile_pairs"),
             "another value because pairs take a plain mean of whole networks before revision 8",
             "set `exchange.draw=auto`", "exchange.draw=pairs"),
     Refusal({"own draw", "own mixer"}, "exchange.draw=pairs",
@@ -421,7 +422,8 @@ _WRITTEN: Final = (
     Refusal({"swap"}, "swap.moments=travel & train.optimizer=sgd",
             "`stay` because SGD has no moments",
             "set `swap.moments=stay`", "train.optimizer=sgd"),
-    Refusal(ALL, "privacy.budget & privacy.noise=0 & privacy.epsilon=None & revision>2",
+    Refusal(ALL, "privacy.budget & privacy.noise=0 & privacy.epsilon=None & "
+            f"revision>{last_without('checked_defenses')}",
             "`privacy.epsilon` as well because a budget alone does not turn privacy on"),
     Refusal(ALL, "privacy.epsilon=None & privacy.noise=0 & task=mixture",
             "a target ε (a mixture model is built from private statistics)",
@@ -463,7 +465,7 @@ _WRITTEN: Final = (
     Refusal(ALL, "site.small_groups=pool & model!=joint",
             "`omit` because only a `joint-` model keeps a small group from being sampled by site",
             "use a `joint-` model, which needs the pretrained weights", "model={config.model}"),
-    Refusal(ALL, "site.small_groups=pool & revision=1|2|3|4|5|6",
+    Refusal(ALL, "site.small_groups=pool & " + lacks("patient_limit"),
             "`omit` because nodes before revision 7 cannot protect a pooled group",
             "begin a new run or study, which `--from` can start from this one's checkpoint"),
     Refusal({"split"}, "site.small_groups=pool",

@@ -21,6 +21,7 @@ The values of `model` are families of models, such as `parts`.
 from collections.abc import Set
 from typing import Final, Literal, NamedTuple, get_args
 
+from p2pgan.config._behaviors import lacks
 from p2pgan.config.robust import AIMED, DATA_KINDS
 from p2pgan.gan.losses import LOSSES
 from p2pgan.mixing.algorithms import TRAITS, Family
@@ -201,7 +202,7 @@ COMPONENTS: Final = (
     _C("a permutation", "exchange.draw=permutation", _PEERS, "common_clock"),
     _C("the draw of pairs", "exchange.draw=pairs", {"average"}, "member_table"),
     _C("a last step",
-       "final & final=agree or algorithm!=gossip|gossip-ind or revision=1|2|3|4|5|6|7",
+       "final & final=agree or algorithm!=gossip|gossip-ind or " + lacks("tuned_pushes"),
        needs="member_table"),
     _C("a vote", "final=agree", ALL, loses="private_outputs"),
     _C("a last step at the nodes' own pace", f"final & {_OWN_PACE}", reads="daemon.final_"),

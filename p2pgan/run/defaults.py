@@ -149,35 +149,35 @@ _MORE_ROUNDS: Final = "more nodes need more rounds to mix"
 _MANY_ON_BUILT_IN: Final = ("built-in GAN", "built-in data", "over 10 nodes")
 
 JOINT_ROW: Final = _Row(
-    (*_IMAGES, "revision 6"), {"model": _JOINT_MODEL}, "the best model for your images"
+    (*_IMAGES, "joint_by_default"), {"model": _JOINT_MODEL}, "the best model for your images"
 )
 
 # fmt: off
 TABLE: Final = (
     _Row(("study", "own images"), {"size": _SMALL_SIZE},
         "a study needs a model that tells sites apart", unless=("over 16 pixels", "named model")),
-    _Row((*_IMAGES, "revision 5", "gossip-swap"), {"model": _PARTS_MODEL, **_WHOLE_SWAPS},
+    _Row((*_IMAGES, "parts_by_default", "gossip-swap"), {"model": _PARTS_MODEL, **_WHOLE_SWAPS},
         "the model that a rotation trains", unless=("joins", "named model")),
     _Row((*JOINT_ROW.when, "score gate"), {**JOINT_ROW.values, "algorithm": "gossip-sites"},
         "the score gate needs discriminators that stay local", unless=("named model",)),
     JOINT_ROW,
-    _Row((*_IMAGES, "revision 5"), {"model": _PARTS_MODEL, "algorithm": "gossip-sites"},
-        "the best model of revision 5", unless=("joins", "named model", "revision 6")),
+    _Row((*_IMAGES, "parts_by_default"), {"model": _PARTS_MODEL, "algorithm": "gossip-sites"},
+        "the best model of revision 5", unless=("joins", "named model", "joint_by_default")),
     _Row(_IMAGES, {"model": _PROJECTED_MODEL}, "the best model that this run can train"),
     _Row(_IMAGES, {"model": _PIXEL_MODEL}, "it needs no pretrained weights"),
     _Row(("own images",), {"model": _SMALL_MODEL}, "it fits your images"),
     _Row(("site model",), {"algorithm": "gossip-sites"}, "this model's discriminators stay local",
         unless=("joint",)),
-    _Row(("revision 7", "may pair"), {"exchange.draw": "pairs"}, "a merge uses fresh networks",
-        unless=("study",)),
+    _Row(("pairs_by_default", "may pair"), {"exchange.draw": "pairs"},
+        "a merge uses fresh networks", unless=("study",)),
     _Row(("pairs",), {"final": "average"}, _ONE_RESULT, unless=("early stopping",)),
     _Row(("pairs", "sparse codec", *_MANY_ON_BUILT_IN), {"exchange_every": 32},
         "frequent sparse merges slow the training", unless=("period in passes", "site model")),
     _Row(("pairs", *_MANY_ON_BUILT_IN), {"exchange_every": _PAIRS_PERIOD}, _MORE_ROUNDS,
         unless=("period in passes", "site model")),
-    _Row(("revision 8", "pushes"), {"final": "average"}, _ONE_RESULT,
+    _Row(("tuned_pushes", "pushes"), {"final": "average"}, _ONE_RESULT,
         unless=("early stopping", "study")),
-    _Row(("revision 8", "pushes", *_MANY_ON_BUILT_IN), {"exchange_every": _PAIRS_PERIOD},
+    _Row(("tuned_pushes", "pushes", *_MANY_ON_BUILT_IN), {"exchange_every": _PAIRS_PERIOD},
         _MORE_ROUNDS, unless=("period in passes", "site model", "many nodes")),
     _Row(("joint", "md-gan"), {"exchange_every": 64}, "moves take little of the traffic",
         unless=("period in passes",)),
@@ -190,7 +190,7 @@ TABLE: Final = (
     _Row(("joint", "peers"), {"exchange.weighting": "uniform"}, _SMALL_SITES, unless=("study",)),
     _Row(("joint", "averaging coordinator"), {"fl.weighting": "uniform"}, _SMALL_SITES),
     _Row(("joint", "slow mixing"), {"final": "agree"}, "the mean of distant nodes is blurred",
-        unless=("early stopping", "study", "revision 7")),
+        unless=("early stopping", "study", "pairs_by_default")),
     _Row(("joint", "peers"), {"final": "average"}, _ONE_RESULT, unless=("early stopping", "study")),
     _Row(("joint", "GPU"), {"batch_size": 24}, "it learns more in an iteration",
         unless=("md-gan",)),
@@ -223,7 +223,7 @@ TABLE: Final = (
     _Row(("relativistic", "built-in GAN"), {"train.gradient_penalty": _PENALTY},
         "this loss needs a penalty"),
     _Row(("built-in GAN",), System.best_settings, _BETTER, unless=("averaging coordinator",)),
-    _Row(("built-in GAN", "fl-gan", "revision 7"), System.best_settings, _BETTER),
+    _Row(("built-in GAN", "fl-gan", "common_average"), System.best_settings, _BETTER),
     _Row(("joint",), System.best_settings, _BETTER),
     _Row(("built-in GAN", "built-in data", "all classes seen"), {"train.conditional": True},
         "every discriminator sees all classes"),

@@ -114,7 +114,7 @@ def shared_images(
         whole = replace(
             optional.own_images.own_of_examples(exact, wanted, path, say).dataset, name=FOLDER
         )
-    elif kind == FOLDER and config.revision > 2:
+    elif kind == FOLDER and config._has.site_reader:
         place, note = existing_folder(path, data_dir)
         sites, plan = read_sites(config, replace(wanted, is_shared=True), say, place)
         whole = replace(sites[""].dataset, name=FOLDER, note=note, class_names=sites[""].classes)

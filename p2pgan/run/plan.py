@@ -202,7 +202,7 @@ class RunPlan(ABC):
     def classes_told(self) -> str:
         """A hash of the class names, which peers compare when they connect; empty if unused."""
         is_users = self.model.step == "own" or (self.model.outline and self.model.objective)
-        uses_labels = self.config.uses_labels or (is_users and self.config.revision > 4)
+        uses_labels = self.config.uses_labels or (is_users and self.config._has.checked_tasks)
         if not (self.class_names and uses_labels):
             return ""
         names = repr(self.class_names).encode()
@@ -342,7 +342,7 @@ class RunPlan(ABC):
     @property
     def is_watchful(self) -> bool:
         """Whether nodes name a member whose networks are out of line."""
-        return self.config.robust.guard and self.config.revision > 7
+        return self.config.robust.guard and self.config._has.guard
 
     @property
     def is_defended(self) -> bool:
@@ -488,7 +488,7 @@ class RunPlan(ABC):
         draw = self.algorithm.draw(self.config.exchange, lockstep=False)
         rng = stream(self.config.seed, EVERYONE, "rehearsal")
         rehearsed = rounds(draw, self.overlay.neighbor_indices(), rng)
-        is_lagging = self.config.final == "average" and self.config.revision > 2
+        is_lagging = self.config.final == "average" and self.config._has.longer_last_step
         return max(rehearsed, _AVERAGING_MIN) if is_lagging else rehearsed
 
     def is_scored(self, round_: int) -> bool:
@@ -506,7 +506,7 @@ def model_of(config: RunConfig) -> Model:
         ConfigError: if there is no such model.
     """
     pair = for_classes(model(config.model or ""), config)
-    if config.revision < 5:
+    if not config._has.unit_pixels:
         return before_revision_5(pair)
     if pair.step == "own":
         return optional.own_step.as_started(pair, config.seed)

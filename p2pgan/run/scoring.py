@@ -444,7 +444,7 @@ class Scoring:
     @property
     def _is_even(self) -> bool:
         """Whether all nodes get the same even latents, and real images have fixed class shares."""
-        return self.plan.config.revision > 7
+        return self.plan.config._has.even_scores
 
     @cached_property
     def _draws(self) -> Draws:

@@ -269,7 +269,7 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
             optional.robust.check_rows(text, key, *quorum)
             rule = optional.robust.aggregator(text, key)
             # Clipping limits even a single vector. Stored runs of earlier revisions still open.
-            is_vote = config.revision > 2 and not text.startswith("centred-clipping")
+            is_vote = config._has.checked_defenses and not text.startswith("centred-clipping")
             if rule is not None and is_vote and quorum.size < rows_min(rule):
                 raise ConfigError(
                     message=f"`{text}` needs at least {rows_min(rule)} {quorum.source} to outvote "

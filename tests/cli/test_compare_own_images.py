@@ -109,7 +109,7 @@ def test_stored_runs_keep_their_defaults_when_the_table_of_defaults_changes(monk
 
 
 def test_the_default_may_differ_between_revisions(monkeypatch):
-    row = _Row(("own images",), {"algorithm": "gosgd"}, "it is old", unless=("revision 5",))
+    row = _Row(("own images",), {"algorithm": "gosgd"}, "it is old", unless=("parts_by_default",))
     monkeypatch.setattr(_resolver, "TABLE", (row, *_resolver.TABLE))
     done(f"compare {DATA} --algorithms default --vary revision=4,6 -i 2 {QUICK}")
     done("compare --out c --seeds 2")

@@ -27,7 +27,7 @@ class AveragedFamily(NamedFamily):
     def task(self, setup: Setup) -> SiteTask:
         model, config, shards = self.model, setup.config, setup.data.shards
         # Each site whitens by its own images, so its discriminator would suit no other site.
-        is_whitened = config.revision > 3 and "D" not in setup.sent
+        is_whitened = config._has.whitening and "D" not in setup.sent
         return SiteTask(
             nodes=[*shards],
             groups=[own.to(setup.device) for own in self.groups(setup)],

@@ -44,7 +44,7 @@ def _told_images(experiment: Experiment, node: str) -> int:
     It is exact only for a shard of a data set that all nodes have, and up to revision 6.
     """
     config, images = experiment.config, len(experiment.shards[node])
-    if config.revision < 7 or experiment.dataset.name not in (OWN, SITES):
+    if not config._has.rounded_counts or experiment.dataset.name not in (OWN, SITES):
         return images
     return 1 if config.fl.secure or config.fl.weighting == "uniform" else rounded_up(images)
 

@@ -79,7 +79,7 @@ def _unrecorded(run: Run, spent: float, node: str) -> Guarantee:
     """
     config, unit = run.config, _guarantee.unit_of(run.config.site.together)
     unit = _guarantee.logged_unit(run.directory.event_files(), unit)
-    if unit != "image" and config.revision >= 3 and config.dataset not in DATASETS:
+    if unit != "image" and config._has.site_reader and config.dataset not in DATASETS:
         with suppress(DataError, ConfigError):
             data = training_images(run, node, None, Path(), unheard)
             return _guarantee.described(config, spent, _guarantee.unit_in(config, data))

@@ -36,7 +36,7 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
         return activations(scoring.scorer, images)[1]
 
     step = -(-len(plan.dataset.test_images) // _TESTS_MAX)
-    is_counted = plan.config.revision > 7
+    is_counted = plan.config._has.even_scores
     least = TESTS_MIN if is_counted else 2
     chosen = {node: own[:: min(step, len(own) // least) or 1] for node, own in plan.tests.items()}
     tests = {

@@ -282,7 +282,8 @@ class Run:
 
     def _for_samples(self, node: str) -> Checkpoint:
         saved = self.checkpoint(node)
-        if self.config.revision < 5:  # later runs are refused if samples would lack local state
+        # A checked task is refused if its samples would lack local state.
+        if not self.config._has.checked_tasks:
             self._warn_if_shared_only(saved)
         return saved
 
@@ -357,7 +358,7 @@ class Run:
         if units := units_of(self.config.site.units):
             return units
         why = "some or all have 8 bits, or they were not all read through one window"
-        if self.config.revision < 7 or self.config.defaults == "plain":
+        if not self.config._has.kept_form or self.config.defaults == "plain":
             why = "only runs with the tuned defaults of revision 7 record them"
         raise ConfigError(
             message=f"the units of the real images are not known: {why}",

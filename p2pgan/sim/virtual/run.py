@@ -205,7 +205,7 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
         chunk_bytes=design.config.daemon.chunk_bytes,
         rng=stream(seed, EVERYONE, "network"),
         forgets=has_views(design),
-        tells_thaws=design.config.revision > 7,
+        tells_thaws=design.config._has.stopped_clock,
     )
 
 
@@ -460,7 +460,7 @@ class VirtualRun:
         begun_s, design = time.monotonic(), self.design
         has_hub = self._cohort is None
         networks_of = {} if has_hub else self._honest_networks()
-        is_logged = self.records is not None and design.config.revision > 1
+        is_logged = self.records is not None and design.config._has.closing_records
         if is_logged:
             for node in filter(self._is_cut_short, self.survivors):
                 saved = load(self.directory.checkpoint(node), design.model)
@@ -531,7 +531,7 @@ class VirtualRun:
     ) -> dict[str, dict[Net, Tensor]]:
         """Returns `networks_of` with each generator replaced by its EMA, if `train.ema` is on."""
         config, cohort = self.design.config, self._cohort
-        if cohort is None or not config.train.ema or config.revision == 1:
+        if cohort is None or not config.train.ema or not config._has.closing_records:
             return networks_of
         before = self._trainings.means_before
         return {

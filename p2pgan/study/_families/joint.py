@@ -86,7 +86,8 @@ class JointStudy(SummedStudy):
         return as_contribution(self._plan.first_vectors, self._plan, node)
 
     def first_age(self) -> int | None:
-        if self._plan.config.revision < 7:  # sites of earlier releases must get the same generator
+        # Sites of earlier releases must get the same generator.
+        if not self._plan.config._has.inherited_history:
             return None
         return SiteTable.of(self._plan.first_vectors["G"], self._plan.model.sites).iterations()
 

@@ -90,8 +90,8 @@ class JointFamily(NamedFamily):
             batch=config.batch_size,
             period=config.exchange_every,
             precision=config.train.precision,
-            adapts=config.revision > 6,
-            avoids_mirroring=config.revision > 7,
+            adapts=config._has.fitted_step,
+            avoids_mirroring=config._has.careful_warp,
             has_pairs=config.exchange.draw == "pairs",
         )
 
@@ -122,7 +122,7 @@ class JointFamily(NamedFamily):
                 stages=stages,
                 device=device,
                 masks=data.masks,
-                heeds_edges=config.revision > 7,
+                heeds_edges=config._has.careful_warp,
                 reconstructs=config.algorithm != "md-gan",
             )
             for shard in data.shards.values()
