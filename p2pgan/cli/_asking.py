@@ -2,16 +2,30 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2pgan.cli.runs import run_option
 from p2pgan.cli.terminal import print_json, print_whole, say
 from p2pgan.errors import ConfigError, ProtocolError, TransportError
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     from p2pgan.daemon.control import Answer, Request
+
+RunOption = Annotated[
+    Path | None,
+    run_option(
+        "All daemons in this run directory.  [default for status, peers and scores: the latest]",
+        of_daemons=True,
+    ),
+]
+ControlOption = Annotated[
+    str | None,
+    typer.Option("--control", help="One daemon, by the control address that it printed."),
+]
+
 
 _OF_A_NODE = ("node", "peer", "relay")
 """The fields of a reply that hold a node's id."""

@@ -1,0 +1,172 @@
+"""The commands of `p2pgan node` that show what running daemons do."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, Any, cast
+
+import typer
+
+from p2pgan.cli._asking import ControlOption, RunOption, answers_to, names_in, print_answers
+from p2pgan.cli.options import JsonOption
+from p2pgan.cli.runs import latest_run
+from p2pgan.cli.terminal import say
+from p2pgan.errors import TransportError
+from p2pgan.text.escaping import printable
+
+
+def status(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
+    """Show each running node's state and progress, and for whom it waits.
+
+    Example: p2pgan node status --run runs/demo
+    """
+    from p2pgan.daemon.control import StatusRequest
+
+    run = _queried(run, control)
+    if run is not None and run.is_dir() and not any(run.iterdir()):
+        hint = "a node that waits for the others to start says so in its own output"
+        raise TransportError(message="no node has begun in this folder", at=str(run), hint=hint)
+    answers = answers_to(run, control, StatusRequest(), as_json=json)
+    if not json:
+        _tell_waits(answers, names_in(run))
+    vectors = ("sent", "received", "dropped")
+    rows = [_at_a_glance(answer) for answer in answers]
+    left = ("time_left",) if any("time_left" in row for row in rows) else ()
+    columns = ("node", "phase", "round", "iterations", *left, "ready", "alive", *vectors, "keys")
+    for answer in answers:
+        if answer.get("save_problem"):
+            say(f"node `{answer['node']}` cannot save: {answer['save_problem']}")
+        if answer.get("records_lost"):
+            say(f"node `{answer['node']}` has lost {answer['records_lost']} records")
+        _tell_faults(f"node `{answer.get('node')}`", answer)
+        for gap in answer.get("gaps", ()):
+            say(f"node `{answer['node']}`: {gap}")
+        if answer.get("turned_away"):
+            say(
+                f"node `{answer['node']}` has rejected connections with an unknown key "
+                f"{answer['turned_away']} times"
+            )
+    print_answers(answers, columns, as_json=json, rows=rows)
+
+
+def _tell_waits(answers: list[dict[str, Any]], names: Mapping[str, str]) -> None:
+    """Prints for whom each node waits, and with whom its handshake fails."""
+    import msgspec
+
+    from p2pgan.daemon._waits import Waits
+
+    for answer in answers:
+        waits = msgspec.convert(answer.get("waits", {}), Waits).renamed(names)
+        who = f"node `{printable(answer['node'])}`"
+        if waits.peers:
+            say(f"{who} {waits.current_text()}")
+        if waits.slowest:
+            say(f"{who} {waits.share_text()}")
+        for peer, detail in answer.get("refused", {}).items():
+            say(f"{who} cannot train with `{printable(names.get(peer, peer))}`: {detail}")
+
+
+def _at_a_glance(answer: dict[str, Any]) -> dict[str, Any]:
+    """Returns a node's status reply with formatted table cells added, such as `3/4` peers ready."""
+    from p2pgan.inspect.progress import left_text
+
+    if "error" in answer:
+        return answer
+    known = [answer[state] for state in ("alive", "suspects", "dead")]
+    alive = f"{known[0]}/{sum(known)}" if None not in known else None
+    phase = "degraded" if answer["is_degraded"] else answer["phase"]
+    ready = f"{answer['peers_ready']}/{answer['peers']}"
+    shown = {"phase": phase, "ready": ready, "alive": alive, "keys": _keys(answer)}
+    if answer.get("left_s") is not None:
+        shown["time_left"] = left_text(answer["left_s"])
+    return {**answer, **shown}
+
+
+def _keys(answer: dict[str, Any]) -> str:
+    """Returns `yes` if connections are encrypted, else `no`."""
+    return "yes" if answer["is_encrypted"] else "no"
+
+
+def _link(row: dict[str, Any]) -> str | None:
+    """Returns a short label for how a node is connected to a peer, such as `direct` or `via 3`."""
+    if row["outward"] == row["inward"] != "relayed":
+        return cast("str | None", row["outward"])
+    if "none" in (row["outward"], row["inward"]):
+        return "in only" if row["outward"] == "none" else "out only"
+    return f"via {row['relay']}" if row["relay"] else "shared"
+
+
+def _tell_faults(who: str, answer: dict[str, Any]) -> None:
+    """Prints how often received weights were rejected for reasons that point to a faulty sender.
+
+    `answer` is a node's status reply, and `who` names that node in the printed line.
+    """
+    from p2pgan.protocol.vectors.gate import FAULTS
+
+    reasons = answer.get("dropped_reasons", {})
+    if faults := ", ".join(f"{reasons[name]} `{name}`" for name in FAULTS if name in reasons):
+        say(f"{who}: vectors that cannot be used: {faults}")
+
+
+def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
+    """Show each daemon's links to its neighbors.
+
+    Example: p2pgan node peers --control ipc:///run/user/1000/p2pgan/4711-0a1b2c3d.sock
+    """
+    from p2pgan.daemon.control import PeersRequest
+
+    answers = answers_to(_queried(run, control), control, PeersRequest(), as_json=json)
+    vectors = ("sent", "received", "mixed", "judged", "dropped")
+    columns = ["node", "peer", "state", *vectors, "faults", "keys"]
+    rows: list[dict[str, Any]] = []
+    for answer in answers:
+        links = answer.get("peers", [])
+        shown = [{**answer, **row, "keys": _keys(row), "link": _link(row)} for row in links]
+        rows += shown or [answer]
+        for row in links:
+            _tell_faults(f"node `{answer['node']}`, peer `{row['peer']}`", row)
+    if any(row.get("link") not in (None, "direct") for row in rows):
+        columns.append("link")
+        if not any(row.get("judged") for row in rows):  # 80 columns have no room for both
+            columns.remove("judged")
+    print_answers(answers, tuple(columns), as_json=json, rows=rows)
+
+
+def scores(
+    run: RunOption = None,
+    control: ControlOption = None,
+    now: Annotated[
+        bool, typer.Option("--now", help="Score again; ask later for the result.")
+    ] = False,
+    json: JsonOption = False,
+) -> None:
+    """Show each daemon's latest scores.
+
+    Example: p2pgan node scores --run runs/demo
+    """
+    from p2pgan.config.scorers import metrics_of, worded
+    from p2pgan.daemon.control import ScoresRequest
+
+    answers = answers_to(_queried(run, control), control, ScoresRequest(now=now), as_json=json)
+    if now and any("error" not in answer for answer in answers):
+        say("scoring was requested; these are the previous scores, so ask again later")
+    scorer = max((answer.get("scorer", "") for answer in answers), default="")
+    form = metrics_of(scorer)["fid"].format
+    rows = [
+        {**answer, **{key: _rounded(answer.get(key), form) for key in ("fid", "fid_all", "ms")}}
+        for answer in answers
+    ]
+    of_all = ("fid_all", "nodes_all") if any(row["fid_all"] for row in rows) else ()
+    of_classes = ("ms",) if "ms" in metrics_of(scorer) else ()
+    columns = ("node", "round", "iterations", "fid", *of_all, *of_classes, "samples")
+    answers, rows = worded(answers, scorer), worded(rows, scorer)
+    columns = tuple(worded(dict.fromkeys(columns), scorer))
+    print_answers(answers, columns, as_json=json, rows=rows)
+
+
+def _rounded(score: float | None, form: str) -> str | None:
+    return None if score is None else format(score, form)
+
+
+def _queried(run: Path | None, control: str | None) -> Path | None:
+    """Returns the run that a read-only command queries: the latest, unless an option is given."""
+    return latest_run(of_daemons=True) if run is None and control is None else run
