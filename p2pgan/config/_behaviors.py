@@ -4,13 +4,15 @@ Code asks for a behavior by its name, as in `config._has.guard`. To change what 
 compute or send, add a row with the latest revision, and keep the old code for runs without it.
 """
 
-from typing import Final, NamedTuple
+from dataclasses import dataclass
+from typing import Final
 
 LATEST: Final = 8
 """The revision of a new run."""
 
 
-class _Since(NamedTuple):
+@dataclass(frozen=True)
+class _Since:
     """A row of the table. It reads as true for this revision and all later ones."""
 
     revision: int
