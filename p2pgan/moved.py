@@ -72,6 +72,7 @@ MOVED: Final = {
     "data.folder": "data.folder",
     "data.formats": "data.benchmarks.formats data.types",
     "data.images._tables": "retired",
+    "data.own": "data._own_pixels",
     "data.partition": "data.types",
     "data.poison": "data.partition",
     "data.sheet": "data.picture data.sheets",

@@ -4,7 +4,6 @@ Nothing here leaves the machine: `say` and the errors may name files, but reach 
 terminal.
 """
 
-import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -17,63 +16,27 @@ from p2pgan.data._held_out import MARKED, held_out
 from p2pgan.data._held_out import ImageOrigin as ImageOrigin
 from p2pgan.data._held_out import ImageSpec as ImageSpec
 from p2pgan.data._held_out import chosen_for_tests as chosen_for_tests
+from p2pgan.data._own_pixels import NAMED_MAX, fitted_parts, read_fitted, too_few
+from p2pgan.data._site_places import site_places as site_places
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
-from p2pgan.data.images import _mask_survey, _patients
-from p2pgan.data.images._classes import are_ids, missing_from, with_classes
+from p2pgan.data.images import _patients
 from p2pgan.data.images._copies import COPIES, copied_tests, with_copies_joined
-from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
-from p2pgan.data.images._mask_files import check_complete
-from p2pgan.data.images._mask_fitting import mask_reader
 from p2pgan.data.images._plan import unless_planned
-from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
-from p2pgan.data.images._sequences import Sequences, channel_names, sequences_of
+from p2pgan.data.images._rules import RULES, unless_unused
+from p2pgan.data.images._sequences import Sequences
 from p2pgan.data.images._sparing import with_enough_tests
-from p2pgan.data.images._words import MASK
-from p2pgan.data.images.archive import archive_of, archive_stem
-from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart
-from p2pgan.data.images.cache import forget_withdrawn, shape_name
-from p2pgan.data.images.decode import APART, SUFFIXES
-from p2pgan.data.images.fitting import (
-    FittedImages,
-    fitted,
-    fitted_arrays,
-    fitted_files,
-    tests_first,
-    with_array_masks,
-)
-from p2pgan.data.images.sources import (
-    IMAGES_MIN,
-    TEST_MIN,
-    Arrays,
-    array_masks,
-    images_at,
-    kept_folder,
-    labelled,
-)
-from p2pgan.data.images.tree import (
-    DICOM,
-    ImageTree,
-    is_hidden,
-    plain,
-    spellings,
-)
+from p2pgan.data.images.decode import APART
+from p2pgan.data.images.fitting import FittedImages, tests_first
+from p2pgan.data.images.sources import IMAGES_MIN, TEST_MIN, kept_folder
+from p2pgan.data.images.tree import spellings
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
 from p2pgan.files import natural
-from p2pgan.types import SITE_SEPARATOR
 
 CLASSES_MAX: Final = 100_000
 """Larger integer targets are not treated as class labels."""
-
-DAMAGED_SHARE: Final = 0.05
-"""The share of files that may be damaged. One damaged file is always allowed."""
-
-NAMED_MAX: Final = 10
-"""The maximum number of damaged files or classes that a message lists."""
-
-_SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
 
 
 @dataclass(frozen=True, eq=False)
@@ -112,7 +75,7 @@ def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> 
         return own_of_examples(examples, wanted, str(path), say)
     kept = kept_folder(store, path, say)
     with unless_planned([path], store, wanted.shape):
-        return _parted(path, _read(path, wanted, kept, say), wanted, kept, say)
+        return _parted(path, read_fitted(path, wanted, kept, say), wanted, kept, say)
 
 
 def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: Say) -> OwnImages:
@@ -121,7 +84,7 @@ def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: S
     `at` is the location that error messages give.
     """
     with unless_planned([parts], None, wanted.shape):
-        return _parted(at, _fitted_parts(at, parts, wanted, say), wanted, None, say)
+        return _parted(at, fitted_parts(at, parts, wanted, say), wanted, None, say)
 
 
 def own_of_examples(examples: Examples, wanted: ImageSpec, at: str, say: Say) -> OwnImages:
@@ -158,7 +121,7 @@ def _parted(
     The split is saved in the cache folder `kept`, if one is given.
     """
     if len(found.files) < IMAGES_MIN:
-        raise _too_few(path, len(found.files))
+        raise too_few(path, len(found.files))
     names = wanted.classes or _sorted({file.label for file in found.files})
     places = {name: place for place, name in enumerate(names)}
     groups = _patients.grouped(path, found, wanted.together, say)
@@ -224,158 +187,6 @@ def _parted(
     )
 
 
-def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
-    """Reads and resizes the images at a path."""
-    tree = images_at(path)
-    if isinstance(tree, Arrays):
-        if tree.passed_over_text:
-            say(tree.passed_over_text)
-        if RULES.get().skip:
-            say("warning: `site.skip` leaves out only files, and these images are arrays")
-        for line in tree.parts[0].notes:
-            say(line)
-        if wanted.together == "none" and any(part.groups for part in tree.parts):
-            say('warning: its groups stay together only with `site.together = "folder"`')
-        return _fitted_parts(path, tree.parts, wanted, say)
-    listed, notes = tree, [*tree.remarks]
-    try:
-        tree = with_classes(tree, wanted.classes, notes)
-        for line in (*notes, *_doubts(tree)):
-            say(line)
-        if not tree.files:
-            raise _too_few(path, 0, tree)
-        images = _fitted_tree(tree, wanted, kept, say)
-    finally:
-        if kept is not None:
-            forget_withdrawn(kept, {file.stored: file.stamp for file in listed.files})
-    tree = replace(tree, passed_over=tree.passed_over + images.passed_over)
-    if tree.passed_over:
-        say(tree.passed_over_text)
-    _check_damaged(path, tree, images, say)
-    for kind, count in images.left_out.items():
-        remedy = "`site.keep_blank=true`" if kind.startswith("blank") else "`site.axis=each`"
-        say(f"left out: {count:,} {kind}; {remedy} trains on them")
-    if len(images.files) < IMAGES_MIN:
-        raise _too_few(path, len(images.files), tree)
-    if RULES.get().is_thorough:
-        paths = ["/".join(file.stored) for file in images.files]
-        labels = [file.label * RULES.get().needs_labels for file in images.files]
-        sequences = sequences_of(paths, images.notes, labels, channel_names(listed.tables))
-        images = replace(images, _sequences=sequences)
-    return _with_skipped(images, listed, tree, wanted)
-
-
-def _fitted_tree(tree: ImageTree, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
-    if not RULES.get().masks:
-        return fitted(tree, wanted.shape, kept and kept / shape_name(wanted.shape), say)
-    for line in check_complete(tree):
-        say(line)
-    survey = _mask_survey.of_files(tree, kept)
-    reader = mask_reader(survey, say)
-    cache = kept and kept / shape_name(wanted.shape, reader.key)
-    return replace(fitted_files(tree, wanted.shape, reader, cache, say), mask_marks=survey.marks)
-
-
-def _with_skipped(
-    images: FittedImages, listed: ImageTree, used: ImageTree, wanted: ImageSpec
-) -> FittedImages:
-    """Adds the skipped files to the counts of `images`, and a few of them to its examples."""
-    unlabeled = missing_from(replace(used, files=used.files + used.strays), listed)
-    files = {"masks": listed.masks, "unlabeled images": unlabeled, "stray images": used.strays}
-    counts = Counter({kind: len(some) for kind, some in files.items()})
-    counts["unreadable files"] = len(images.damaged)
-    counts["images without a mask"] = bare = used.passed_over["images without a mask"]
-    counts["other files"] = used.passed_over.total() - used.passed_over["masks"] - bare
-    examples = dict(images.examples)
-    for kind, some in files.items():
-        if some and wanted.shows_skipped:
-            few = replace(listed, files=tuple(evenly_spaced(some, SHOWN_MAX)))
-            with changed_rules(
-                **({"window": "each", "keep_blank": True} if kind == "masks" else {})
-            ):
-                pixels = fitted(few, wanted.shape).pixels
-            if kind == "masks" and pixels.any():  # labels such as 1 and 2 would look black
-                pixels = pixels[pixels.any(axis=(1, 2, 3))]
-                pixels = (pixels * (255 / pixels.max(axis=(1, 2, 3), keepdims=True))).astype(
-                    np.uint8
-                )
-            examples[kind] = pixels[evenly_spaced(range(len(pixels)), SHOWN_MAX)]
-    return replace(images, left_out=images.left_out + counts, examples=examples)
-
-
-def _doubts(tree: ImageTree) -> list[str]:
-    """Returns warnings about files and folders whose names suggest a mistake.
-
-    These are names of screenshots or masks, and class folders that look like patient ids.
-    """
-    lines = []
-    if screens := [name for file in tree.files if _SCREEN.search(name := plain(file.inside[-1]))]:
-        lines.append(
-            f"warning: {len(screens):,} files, such as `{screens[0]}`, are named as screen "
-            "captures, which may show a patient's name"
-        )
-    named = () if RULES.get().is_by_structure else tree.files  # new runs warn only of pairs
-    masks = [path for file in named if MASK.search(path := "/".join(file.stored))]
-    if 0 < len(masks) < len(tree.files) and not RULES.get().keep_masks:
-        lines.append(
-            f"warning: {len(masks):,} files, such as `{masks[0]}`, are named as masks, but have "
-            "many shades and are trained on; move them away if they are masks"
-        )
-    if are_ids(tree):
-        some = f"subfolders such as `{tree.names[0]}` look like patients or storage"
-        if RULES.get().needs_labels:
-            lines.append(f"warning: {some}, but are taken as classes")
-        else:
-            lines.append(
-                f"{some}, and the run uses no classes; `site.together = folder` keeps each "
-                "whole, and `train.conditional = true` makes them classes"
-            )
-    return lines
-
-
-def _fitted_parts(
-    path: Path | str, parts: Sequence[ArrayPart], wanted: ImageSpec, say: Say
-) -> FittedImages:
-    """Resizes arrays and maps their labels to the run's classes."""
-    if RULES.get().labels:
-        hint = "remove `--labels`, and store the labels in an array named `labels`"
-        raise DataError(
-            message="a label table works only with image files, not arrays", at=str(path), hint=hint
-        )
-    if wanted.together == "file":
-        message = "`site.together = file` works only with image files, not arrays"
-        raise DataError(
-            message=message, at=str(path), hint="store the patients in an array `groups`"
-        )
-    if wanted.together not in ("none", "auto") and not all(part.groups for part in parts):
-        raise DataError(
-            message=f"`site.together = {wanted.together}` needs an array `groups`, but there is "
-            "none",
-            at=str(path),
-        )
-    named, notes = [replace(part, labels=()) for part in parts], list[str]()
-    with unless_unused(notes):
-        named = labelled(parts, wanted.classes, path)
-    for line in notes:
-        say(line)
-    found = fitted_arrays(named, wanted.shape)
-    if RULES.get().masks:
-        values = array_masks(parts, str(path))
-        survey = _mask_survey.of_arrays(values, str(path))
-        found = with_array_masks(found, values, mask_reader(survey, say), str(path))
-        return replace(found, mask_marks=survey.marks)
-    if any(part.needs_masks for part in parts):
-        raise DataError(
-            expected="labels that are names or whole numbers, one for each image",
-            got="a picture for each image",
-            at=str(path),
-            hint="if they are masks, pass `masks=True`",
-        )
-    if any(part.masks is not None for part in parts):
-        say("passed over: the array of masks (`--masks` generates masks too)")
-    return found
-
-
 def read_sites(
     path: Path, wanted: ImageSpec, *, store: Path | None, say: Say
 ) -> dict[str, OwnImages]:
@@ -400,76 +211,6 @@ def read_sites(
     return with_all_classes(sites)
 
 
-def _listed_sites(text: str) -> list[tuple[str, Path]]:
-    """Parses a list of image paths, one per node, into `(name, path)` pairs in the given order.
-
-    The name is the last component of the path, or the whole path if any two names would be equal.
-    """
-    paths = [Path(part).expanduser() for part in text.split(SITE_SEPARATOR) if part]
-    if len({path.resolve() for path in paths}) < len(paths):
-        got = ", ".join(f"`{path}`" for path in paths)
-        raise DataError(expected="a different path for each site", got=got, at="the list of sites")
-    are_distinct = len({path.name for path in paths}) == len(paths)
-    return [(path.name if are_distinct else str(path), path) for path in paths]
-
-
-def site_places(path: Path) -> list[tuple[str, Path]]:
-    """Returns the name and path of each node's images.
-
-    `path` is either a list of paths joined by `SITE_SEPARATOR`, or a folder with one subfolder,
-    archive or NumPy file per node. A folder's entries are sorted naturally (2 before 10).
-    """
-    if str(path).endswith(SITE_SEPARATOR):
-        return _listed_sites(str(path))
-    try:
-        below = [each for each in path.iterdir() if not is_hidden(each.name)]
-    except OSError as error:
-        got = error.strerror or str(error)
-        hint = "unpack it first; each node's images may be an archive" if archive_of(path) else ""
-        message = f"cannot list the folder that holds the nodes' images: {got}"
-        raise DataError(message=message, at=str(path), hint=hint) from None
-    places = [(each.name, each) for each in below if each.is_dir()]
-    places += [(each.stem, each) for each in below if each.suffix.lower() in ARRAYS]
-    unpacked = {name for name, _ in places}
-    archives = [(archive_stem(each.name), each) for each in below if each.is_file()]
-    places += [(name, each) for name, each in archives if name and name not in unpacked]
-    names = [name for name, _ in places]
-    images = sorted(each.name for each in below if each.suffix.lower() in {*SUFFIXES, DICOM})
-    twice = sorted(name for name, count in Counter(names).items() if count > 1)
-    if not places or images or twice:
-        wrong = f"the loose image `{images[0]}`" if images else "none"
-        raise DataError(
-            expected="exactly one subfolder, archive or NumPy file for each node",
-            got=f"several for `{twice[0]}`" if twice else wrong,
-            at=str(path),
-        )
-    return sorted(places, key=lambda each: natural(each[0]))
-
-
-def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -> None:
-    """Reports the files that could not be read, and raises `DataError` if there are too many."""
-    count, files = len(found.damaged), len(tree.files)
-    if not count:
-        return
-    if not (archive_of(path) or path).exists():
-        raise DataError(message="the folder disappeared while it was being read", at=str(path))
-    for error in found.damaged[:NAMED_MAX]:
-        say(f"left out: {error.at}: {error.got}")
-    if count > NAMED_MAX:
-        say(f"left out: {count - NAMED_MAX:,} more")
-    first = f"`{found.damaged[0].at}`: {found.damaged[0].got}; {found.damaged[0].hint}"
-    if count > max(1, DAMAGED_SHARE * files):
-        raise DataError(
-            message=f"{count:,} of {files:,} images cannot be read; at most {DAMAGED_SHARE:.0%} "
-            "may be skipped",
-            at=str(path),
-            hint=f"the first is {first}",
-        )
-    marked, read = (sum(bool(file.is_test) for file in one.files) for one in (tree, found))
-    if read < TEST_MIN <= marked and RULES.get().split != "none":
-        say(f"warning: the marked test images cannot be read, so others are held out; see {first}")
-
-
 def _say_found(dataset: Dataset, names: Sequence[str], say: Say) -> None:
     """Prints how many images each split and each class has, so that the user can spot mistakes."""
     labels = np.concatenate([dataset.labels, dataset.test_labels])
@@ -480,16 +221,6 @@ def _say_found(dataset: Dataset, names: Sequence[str], say: Say) -> None:
     train, tests = len(dataset.images), len(dataset.test_images)
     classes = f": {', '.join(listed)}" if names else ""
     say(f"{train:,} images to train on and {tests:,} for tests{classes}")
-
-
-def _too_few(path: Path | str, count: int, tree: ImageTree | None = None) -> DataError:
-    kinds = tree.passed_over if tree else Counter[str]()
-    got = f"{count}" if count else "none"
-    return DataError(
-        expected=f"at least {IMAGES_MIN} images",
-        got=f"{got}; {tree.passed_over_text}" if tree and kinds else got,
-        at=str(path),
-    )
 
 
 def _not_parted(path: Path | str, training: int, tests: int) -> DataError:

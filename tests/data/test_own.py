@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from PIL import Image
 
-from p2pgan.data import own
+from p2pgan.data import _own_pixels
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import ImageTree, images_below
 from p2pgan.data.own import (
@@ -140,7 +140,7 @@ def test_a_folder_that_goes_away_is_told_of(scans: Path, monkeypatch: pytest.Mon
         shutil.rmtree(root)
         return tree
 
-    monkeypatch.setattr(own, "images_at", listed)
+    monkeypatch.setattr(_own_pixels, "images_at", listed)
     with pytest.raises(DataError, match="disappeared"):
         read(scans)
 
