@@ -1,16 +1,16 @@
 """Describes an image by about 60 numbers, on which the decoder of a `joint-` model is conditioned.
 
-A description holds, in this order:
+A description holds, in the order of `JointGenerator.columns`:
 
-| values | what they give |
-| --- | --- |
-| 1 or 3 | the mean color, as brightness and two axes of color |
-| 1 | the logarithm of the contrast |
-| 28 | the shape: the lowest frequencies of the cosine transform |
-| 32 | the texture: a random projection of the frozen network's mean features |
-| 10 | with one mask label, the harmonics of its outline (`layouts.py`) |
-| 6 L | with masks, each label's presence, size, two coordinates, extent and fineness |
-| 1 | the margin of a flat background, or 0 if there is none |
+| part | values | what they give |
+| --- | --- | --- |
+| `color` | 1 or 3 | the mean color, as brightness and two axes of color |
+| `contrast` | 1 | the logarithm of the contrast |
+| `shape` | 28 | the lowest frequencies of the cosine transform |
+| `texture` | 32 | a random projection of the frozen network's mean features |
+| `outline` | 10 | with one mask label, the harmonics of its outline (`layouts.py`) |
+| `objects` | 6 L | with masks, each label's presence, size, two coordinates, extent and fineness |
+| `margin` | 1 | the margin of a flat background, or 0 if there is none |
 
 No scale in it is fitted to data, so sites need not agree on anything, and can join at any time.
 No real image's description leaves its site.
@@ -131,10 +131,9 @@ def _objects(
 
 def mask_columns(generator: JointGenerator) -> list[list[int]]:
     """Returns where a description has each mask label's values, first the label's presence."""
-    count, end = generator.mask_labels, generator.described - 1
-    first = end - 6 * count
-    outline = range(first - generator.outline_size, first)
-    return [[*range(first + label, end, count), *outline] for label in range(count)]
+    count, places = generator.mask_labels, range(generator.described)
+    objects, outline = places[generator.columns["objects"]], places[generator.columns["outline"]]
+    return [[*objects[label::count], *outline] for label in range(count)]
 
 
 def _fixed_normal(generator: JointGenerator, *shape: int) -> Tensor:

@@ -175,10 +175,11 @@ def _are_negatives(own: Classes, other: Classes, channels: int) -> bool:
     shared, scale = sorted(own.keys() & other.keys()), _Scale(own, other)
     means_2KD = torch.stack([torch.stack([one[k].mean_D for k in shared]) for one in (own, other)])
     whole_2KD = means_2KD / scale.units_D
+    columns = JointGenerator.columns_of(channels)
     # A negative has the same contrast, and a texture that no rule predicts.
-    whole_2KD[..., channels] = whole_2KD[..., channels + 1 + JointGenerator.WAVES :] = 0
+    whole_2KD[..., columns["contrast"]] = whole_2KD[..., columns["texture"].start :] = 0
     pattern_2KD = whole_2KD.clone()
-    pattern_2KD[..., :channels] -= pattern_2KD[..., :channels].mean(1, keepdim=True)
+    pattern_2KD[..., columns["color"]] -= pattern_2KD[..., columns["color"]].mean(1, keepdim=True)
     least = [min((one[k] for k in shared), key=lambda each: each.size) for one in (own, other)]
     return all(
         _is_nearer(own_KD + other_KD, own_KD - other_KD, _NEARER, scale.margin(other_KD, *least))

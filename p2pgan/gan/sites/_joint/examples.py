@@ -265,7 +265,8 @@ class Examples:
         asked_BD, shown_BD = real.descriptions_BD.clone(), real.descriptions_BD.clone()
         if paired < len(real.images):
             means, draws = self.clusters.nearby(rng, asked_BD[paired:], real.labels_B[paired:])
-            pattern = slice(self.generator.channels + 1, -1)
+            columns = self.generator.columns
+            pattern = slice(columns["shape"].start, columns["objects"].stop)
             asked_BD[paired:, pattern], shown_BD[paired:] = draws[:, pattern], means
         return asked_BD, shown_BD
 

@@ -69,7 +69,9 @@ def _is_compact(generator: JointGenerator, shown_MHW: np.ndarray) -> bool:
     from scipy import ndimage  # slow to import
 
     holes = np.median([1 - one.sum() / ndimage.binary_fill_holes(one).sum() for one in shown_MHW])
-    values = np.stack([[*harmonics(one), *placement(one), 0, 0] for one in shown_MHW])
+    values = np.zeros((len(shown_MHW), generator.described))
+    values[:, generator.columns["outline"]] = [harmonics(one) for one in shown_MHW]
+    values[:, generator.columns["objects"]] = [[*placement(one), 0] for one in shown_MHW]
     outlines = generator.outline(torch.tensor(values, dtype=torch.float32))
     drawn_MHW = outlines[:, 0, : generator.side, : generator.side].numpy() > 0.5
     both, either = ((way(drawn_MHW, shown_MHW)).sum((1, 2)) for way in (np.minimum, np.maximum))

@@ -66,9 +66,9 @@ class JointGenerator(nn.Module):
         self.start = math.ceil(side / 2**doublings)
         self.widths = [96, 96, 48, 24, 16, 8][:doublings]
         self.outline_size = 2 * len(self.HARMONICS) if mask_labels == 1 else 0
-        of_masks = self.outline_size + 6 * mask_labels
-        self.described = channels + 1 + self.WAVES + self.TEXTURES + of_masks + 1
-        """The size of a description: color, contrast, shape, texture, any objects, and margin."""
+        self.columns = self.columns_of(channels, self.outline_size, mask_labels)
+        self.described: int = self.columns["margin"].stop
+        """The size of a description."""
         self.waves = self.lowest_waves()
         shapes = self.decoder_shapes() | self.prior_shapes() | self.mask_shapes()
         self.weights = nn.ParameterDict({name: torch.zeros(one) for name, one in shapes.items()})
@@ -83,6 +83,25 @@ class JointGenerator(nn.Module):
         self.sizes = nn.Buffer(torch.zeros(max(1, classes), self.SLOTS, 1 + mask_labels))
         """How many images each class has at each site, `(K, S, 1 + L)`. The further values of the
         first class are each site's shares of the patients that a mask label needs."""
+
+    @classmethod
+    def columns_of(cls, channels: int, outline: int = 0, mask_labels: int = 0) -> dict[str, slice]:
+        """Returns where a description has each of its parts.
+
+        `objects` has all mask labels' presence, then their size, two coordinates, extent and
+        fineness.
+        """
+        of_image = {"color": channels, "contrast": 1, "shape": cls.WAVES, "texture": cls.TEXTURES}
+        widths = {**of_image, "outline": outline, "objects": 6 * mask_labels, "margin": 1}
+        columns, end = {}, 0
+        for name, width in widths.items():
+            columns[name] = slice(end, end + width)
+            end += width
+        return columns
+
+    def part(self, descriptions: Tensor, first: str, last: str = "") -> Tensor:
+        """Returns the columns of one part of the descriptions, or of all from `first` to `last`."""
+        return descriptions[:, self.columns[first].start : self.columns[last or first].stop]
 
     def lowest_waves(self) -> list[tuple[int, int, int]]:
         """Returns the channel and the two frequencies of each cosine wave in a description.
@@ -319,14 +338,16 @@ class JointGenerator(nn.Module):
         with a flat background, whose mirror image shows nothing. `known_masks` has the label
         numbers of the first images, if they are reconstructions.
         """
-        given = torch.cat([noise, descriptions[:, :-1], self.code(labels)], 1)
+        given = torch.cat(
+            [noise, self.part(descriptions, "color", "objects"), self.code(labels)], 1
+        )
         style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
         pattern, maps, places = self.pattern(weights, noise, style, descriptions, known_masks)
         shown = (self.side + 1) // 2  # the maps have half the resolution, and may reach further
         beyond = (places[:, :shown, :shown].abs() - 1).relu()
-        mirrored = beyond.mean((1, 2, 3)) * (descriptions[:, -1] < 0.25)
+        mirrored = beyond.mean((1, 2, 3)) * (self.part(descriptions, "margin")[:, 0] < 0.25)
         pattern = pattern[..., : self.side, : self.side]
-        shape = descriptions[:, self.channels + 1 :][:, : self.WAVES]
+        shape = self.part(descriptions, "shape")
         pattern = self.rgb(pattern + self.blurred(shape * weights["sketch"]))
         color, contrast = self.tone(descriptions)
         shift = color.clamp(-0.95, 0.95) / 1.01
@@ -352,7 +373,7 @@ class JointGenerator(nn.Module):
         maps = maps.lerp(maps.detach(), 0.75)  # the images matter more to these maps
         hidden = torch.cat([maps, 2 * pixels], 1).contiguous(memory_format=torch.channels_last)
         hidden = functional.conv2d(hidden, inner, weights["mask_in_bias"], 1, 1).permute(0, 2, 3, 1)
-        film = self.dense(weights, "mask_film", 2 * descriptions[:, : self.channels + 1])
+        film = self.dense(weights, "mask_film", 2 * self.part(descriptions, "color", "contrast"))
         scale, shift = film[:, None, None].chunk(2, 3)
         hidden = functional.silu(torch.addcmul(shift, hidden, 1 + scale))
         hidden = hidden + functional.silu(self.dense(weights, "mask_mix", hidden))
@@ -463,7 +484,8 @@ class JointGenerator(nn.Module):
 
     def fineness(self, descriptions: Tensor) -> Tensor:
         """Returns `(B, L, 1, 1)`: above 1 for a scattered label, and below -1 for a compact one."""
-        return descriptions[:, -1 - self.mask_labels : -1, None, None]
+        *_, fineness = self.part(descriptions, "objects").chunk(6, 1)
+        return fineness[..., None, None]
 
     def has_layout(self, descriptions: Tensor) -> Tensor:
         return (self.fineness(descriptions).abs() > 1).to(descriptions.dtype)
@@ -477,9 +499,9 @@ class JointGenerator(nn.Module):
 
     def outline(self, descriptions: Tensor) -> Tensor:
         """Fills the described outline of a model's sole label, `(B, 1, H, W)`."""
-        values = descriptions[:, -7 - self.outline_size : -1, None, None]
-        cosines, sines = values[:, :-6].chunk(2, 1)
-        presence, size, across, down, *_ = values[:, -6:].chunk(6, 1)
+        values = descriptions[..., None, None]
+        cosines, sines = self.part(values, "outline").chunk(2, 1)
+        presence, size, across, down, *_ = self.part(values, "objects").chunk(6, 1)
         steps = torch.arange(self.start * 2 ** len(self.widths), device=values.device)
         line = (2 * steps + 1) / self.side - 1
         across, down = line - across / self.PLACE_GAIN, line[:, None] - down / self.PLACE_GAIN
@@ -504,7 +526,7 @@ class JointGenerator(nn.Module):
         Each lies within a cell of one of several turned grids, so their number costs no time.
         """
         side, count = self.start * 2 ** len(self.widths), self.mask_labels
-        objects = descriptions[:, -1 - 6 * count : -1, None, None]
+        objects = self.part(descriptions, "objects")[..., None, None]
         presence, size, *_, fineness = objects.chunk(6, 1)
         size = self.size_if_present(presence, size)
         area = (size / self.SIZE_GAIN).clamp(0.05, 0.9).square() * (presence > 0)
@@ -547,7 +569,7 @@ class JointGenerator(nn.Module):
         side = self.start * 2**stage
         reach = self.start * 2 ** len(self.widths) / self.side  # maps may overhang the image
         line = reach * (2 * torch.arange(side, device=descriptions.device) + 1) / side - 1
-        objects = descriptions[:, None, None, -1 - 6 * self.mask_labels : -1]
+        objects = self.part(descriptions, "objects")[:, None, None]
         presence, size, across, down, extent, _ = objects.chunk(6, 3)
         across = line[:, None] - across / self.PLACE_GAIN
         down = line[:, None, None] - down / self.PLACE_GAIN
@@ -612,9 +634,11 @@ class JointGenerator(nn.Module):
     def tone(self, descriptions: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the mean color `(B, C, 1, 1)` and the contrast `(B, 1, 1, 1)` of each image."""
         units = self.constant(self.COLOR_UNITS[: self.channels], descriptions)
-        color = self.rgb((descriptions[:, : self.channels] / units)[..., None, None])
-        contrast = (descriptions[:, self.channels] / 2 - self.CONTRAST_SHIFT).clamp(-5, 1).exp()
-        return color.clamp(-1, 1), contrast[:, None, None, None]
+        color = self.rgb((self.part(descriptions, "color") / units)[..., None, None])
+        contrast = (
+            (self.part(descriptions, "contrast") / 2 - self.CONTRAST_SHIFT).clamp(-5, 1).exp()
+        )
+        return color.clamp(-1, 1), contrast[..., None, None]
 
     def flattened(self, images: Tensor, descriptions: Tensor) -> Tensor:
         """Makes the background exactly flat in the images whose description has a margin.
@@ -630,9 +654,10 @@ class JointGenerator(nn.Module):
         # Wider gaps add nothing to the sum, and an exponential that underflows is slow.
         best = (-127.5 * gaps).clamp_(min=-40.0).exp_().sum(2).argmax(1)
         colors = pixels.gather(2, best[:, None, None].expand(-1, self.channels, 1))[..., None]
-        margins = (2 * descriptions[:, -1]).round().clamp(1e-4, float(self.MARGIN_MAX)) / 127.5
+        levels = (2 * self.part(descriptions, "margin")).round()
+        margins = levels.clamp(1e-4, float(self.MARGIN_MAX)) / 127.5
         offsets = images - colors
-        pulls = (2 - offsets.abs().amax(1, keepdim=True) / margins[:, None, None, None]).clamp(0, 1)
+        pulls = (2 - offsets.abs().amax(1, keepdim=True) / margins[..., None, None]).clamp(0, 1)
         return images - pulls * offsets
 
 

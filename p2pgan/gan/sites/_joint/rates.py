@@ -38,7 +38,7 @@ _ROUND_MIN: Final = 4
 
 def softness_of(generator: JointGenerator, variances_D: Tensor) -> float:
     """Returns how soft images are, from 0 to 1, whose descriptions vary so much within a kind."""
-    of_shape = variances_D[generator.channels + 1 :][: generator.WAVES]
+    of_shape = variances_D[generator.columns["shape"]]
     excess = float(of_shape.mean().sqrt()) - _RIGID_SPREAD
     return min(1.0, max(0.0, excess / (_SOFT_SPREAD - _RIGID_SPREAD)))
 

@@ -51,9 +51,10 @@ def test_the_outline_of_a_masks_description_is_that_mask(seed, side):
     rng = np.random.default_rng(seed)
     shown = dotted(rng.uniform(18, 32, (3, 2)), (11, 11))[:side, :side]
     values = [[*harmonics(one), *placement(one), -2, 0] for one in (shown, 0 * shown)]
-    layouts = JointGenerator(1, side, 0, 1).layouts(
-        torch.randn(2, 64), torch.tensor(values).float()
-    )
+    generator = JointGenerator(1, side, 0, 1)
+    descriptions = torch.zeros(2, generator.described)
+    generator.part(descriptions, "outline", "margin").copy_(torch.tensor(values))
+    layouts = generator.layouts(torch.randn(2, 64), descriptions)
     drawn, empty = layouts[:, 0, :side, :side].numpy() > 0.5
     assert (drawn != shown).sum() < 0.05 * shown.sum()
     assert not empty.any()

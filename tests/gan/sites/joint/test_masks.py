@@ -141,5 +141,5 @@ def test_a_flat_background_does_not_swallow_a_faint_object():
     generator, made = new_joint(1, 16, 0, mask_labels=1), torch.zeros(1, 3, 16, 16)
     made[:, 0, :2], made[:, 1], made[:, 2, 0] = 0.02, 1, 2
     generator.decode = lambda *_, **__: made
-    images = generator.finished({}, None, torch.full((1, 1), 2.0), None, False)
+    images = generator.finished({}, None, torch.full((1, generator.described), 2.0), None, False)
     assert images[0, 0, :3, 0].tolist() == pytest.approx([0.02, 0, 0])
