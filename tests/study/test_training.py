@@ -85,10 +85,12 @@ def test_the_result_makes_no_images_of_a_removed_site(name):
 
 
 @pytest.fixture
-def averaged(tmp_path):
+def averaged(tmp_path, request):
     """A run whose generator all sites average, and a function that trains its first round."""
     write_shaded(tmp_path / "images", "dark", 40, side=16)
     settings = {"data": str(tmp_path / "images"), "model": "pixel-16-gray", "batch_size": 4}
+    if classes := getattr(request, "param", ()):
+        settings |= {"classes": classes, "train": {"conditional": True}}
     plan = prepare(
         config_from(settings | {"nodes": 1, "algorithm": "gossip-sites"}, at="test"), tmp_path
     )
@@ -112,15 +114,21 @@ def test_the_sites_average_their_changes_but_not_their_image_counts(averaged):
 
 
 @pytest.mark.always
+@pytest.mark.parametrize(
+    "averaged", [[], ["dark", "light"]], indirect=True, ids=["plain", "classes"]
+)
 def test_a_site_keeps_making_the_images_of_one_that_is_away(averaged):
     plan, change = averaged
     teacher = plan.first_vectors["G"].clone()
-    plan.size_table.write(plan.size_table.view(teacher), "away", torch.ones(1, 16))
-    latents = torch.randn(16, plan.model.latent)
+    classes = plan.model.classes
+    sizes = torch.zeros(max(1, classes), plan.model.sites[2])
+    sizes[-1] = 1  # of several classes, the one that this site lacks
+    plan.size_table.write(plan.size_table.view(teacher), "away", sizes)
+    latents = torch.randn(16, plan.model.latent - classes)
 
     def images(vector):
         own = plan.size_table.only(vector, "away")
-        return plain_generator(plan.model, own, conditional=False).native(latents)
+        return plain_generator(plan.model, own, conditional=bool(classes)).native(latents)
 
     def forgotten(teachers):
         return (images(teacher + change(teachers, 1)) - images(teacher)).abs().mean()

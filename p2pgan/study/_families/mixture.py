@@ -14,6 +14,7 @@ class MixtureStudy(SlotStudy):
         table = replica.members.size_table(self._plan.model.sites)
         table.view(mean_P).zero_()
         for site in replica.contributions.keys() & table.slots:
-            (rows_SV,) = table.view(replica.contributions[site].sum_P)
+            # The algorithm may put the discriminator behind the generator.
+            (rows_SV,) = table.view(replica.contributions[site].sum_P[: len(mean_P)])
             table.view(mean_P)[0, table.slot(site)] = rows_SV[rows_SV[:, 0].argmax()]
         return super().assemble(mean_P, replica)

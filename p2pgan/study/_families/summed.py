@@ -72,7 +72,8 @@ class SummedStudy:
         model, config = self._plan.model, self._plan.config
         if isinstance(task := getattr(work.row.cohort, "task", None), SiteTask):
             plain = partial(plain_generator, model, conditional=config.train.conditional)
-            modules = [plain(one).native for one in teachers]
+            # A teacher draws its own classes, so it needs no wrapper that takes labels.
+            modules = [plain(one).layers for one in teachers]
             task.rehearse(modules, iterations, config.batch_size or 1, rng)
 
     def train(
