@@ -305,7 +305,7 @@ class Algorithm:
 
     def sends_apart(self, config: RunConfig) -> bool:
         """Returns whether a node sends generator and discriminator to different neighbors."""
-        return len(self.groups) > 1 and config.revision > 1
+        return len(self.groups) > 1 and config._has.separate_partners
 
     def swaps_due(self, round_: int, config: RunConfig) -> tuple[Net, ...]:
         """Returns the networks that neighbors swap with each other after round `round_`."""

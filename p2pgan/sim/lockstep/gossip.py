@@ -439,7 +439,7 @@ class Lockstep(Simulation):
             body = schema.Averaged(
                 origin=plan.nodes[root],
                 nodes=len(members),
-                shares=shares if plan.config.revision > 7 and is_listable(plan.nodes) else None,
+                shares=shares if plan.config._has.shared_work and is_listable(plan.nodes) else None,
                 left_out=names or None,
             )
             for index in members:
@@ -536,7 +536,7 @@ class Lockstep(Simulation):
     def _has_common_average(self) -> bool:
         """Whether the generator's moving average is the coordinator's, and not each node's own."""
         plan = self.experiment
-        is_common = plan.config.revision >= 7 or plan.model.kind.is_joint
+        is_common = plan.config._has.common_average or plan.model.kind.is_joint
         return bool(self._federation and plan.config.train.ema and is_common)
 
     def _follow(self, mean_P: Tensor, added: int) -> None:
