@@ -37,14 +37,15 @@ PARTS: Final = {
     "pairs": (
         (
             "protocol/gossip/_fresh_pairs.py protocol/gossip/_pace.py protocol/gossip/_progress.py "
-            "protocol/gossip/_claims.py"
+            "protocol/gossip/_claims.py protocol/gossip/_shared_work.py "
+            "protocol/gossip/_transfers.py"
         ),
         _IN_PAIRS,
     ),
     "last-mean": (
         (
             "protocol/gossip/_last_mean.py protocol/gossip/_shares.py protocol/gossip/_missing.py "
-            "protocol/gossip/_confirmation.py"
+            "protocol/gossip/_confirmation.py protocol/gossip/_ending.py"
         ),
         _IN_PAIRS,
     ),

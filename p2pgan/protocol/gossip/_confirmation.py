@@ -129,6 +129,11 @@ class Confirmation:
         bits = reversed(f"{self._holders:b}")
         return [node for node, bit in zip(self._members, bits, strict=False) if bit == "1"]
 
+    def saved(self, length: tuple[int, float]) -> Vote:
+        """Returns the vote for a checkpoint. It holds only for a run of this `length`."""
+        holders, missing = self.holders, self.missing
+        return Vote(length=length, holders=holders, is_fetched=self.is_fetched, missing=missing)
+
     def recall(self, vote: Vote) -> None:
         """Restores the vote of an earlier start, with the nodes that were known to share it."""
         self.has_vote, self.is_fetched = True, vote.is_fetched

@@ -8,19 +8,30 @@ because noise would then shorten the rounds again and again.
 """
 
 import math
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace
 
+from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol._time_limit import TimeLimit
-from p2pgan.protocol.messages import MAX_SECONDS, Speed
+from p2pgan.protocol.core import Core
+from p2pgan.protocol.instructions import Send
+from p2pgan.protocol.links.handshake import Link
+from p2pgan.protocol.messages import MAX_COUNT, MAX_SECONDS, Elapsed, Speed
 from p2pgan.protocol.settings import PeerSettings
 
 SLACK: Final = 1.1
 """The factor by which a node's round may outlast that of the fastest machine."""
 
+WAIT_MIN_S: Final = 0.25
+"""The shortest timeout. Below it, the delays of a busy machine would pass for a slow link."""
+
 TIME_NEWS_S: Final = 1.0
 """A neighbor's time is news if it is so far ahead of a node's own."""
+
+_BEHIND_S: Final = 5.0
+"""A node answers a neighbor whose time is so far behind its own, which no delay explains."""
 
 _VALID_ROUNDS: Final = 16
 """The rounds after which a machine's speed is forgotten, since that machine may have left."""
@@ -116,6 +127,44 @@ class Pace:
         overtime_s = min(_OVERTIME_ROUNDS * self.round_s or math.inf, _OVERTIME_MAX_S)
         return max(0.0, self.limit.left_s(now)) + overtime_s
 
+    def is_complete(self, rounds: int, iterations: int) -> bool:
+        """Returns whether a node has trained all that the run asks for."""
+        has_all_rounds = rounds >= self._settings.rounds or not self.is_regular
+        return has_all_rounds and iterations >= self._settings.iterations
+
+    def joined_at(self, rounds: int, iterations: int) -> tuple[int, int]:
+        """Returns the rounds and iterations of a newcomer, given those of its first networks."""
+        settings = self._settings
+        if self.limit.is_set:  # no number of iterations is due, so it counts only its own
+            return min(rounds, settings.rounds - 1), 0
+        if iterations >= settings.iterations:  # the last round may be shorter
+            return settings.rounds, settings.iterations
+        return iterations // settings.exchange_every, iterations
+
+    def resumed_at(self, rounds: int, done: int) -> int:
+        """Returns the rounds that are over at a checkpoint with `done` iterations in `rounds`.
+
+        Raises:
+            LocalProtocolError: if the checkpoint does not fit the run.
+        """
+        settings, every = self._settings, self._settings.exchange_every
+        is_short = done % every and rounds == done // every + 1
+        if is_short and done < settings.iterations and self.is_regular:
+            # If a finished run is extended, its short last round is completed first.
+            rounds -= 1
+        fits = 0 <= rounds <= settings.rounds and 0 <= done <= settings.iterations
+        begun = min(rounds * every, settings.iterations)
+        is_timed = self.limit.is_set  # timed rounds may have any length
+        is_behind = (is_timed or settings.pairing is not None) and 0 <= done <= begun
+        if not is_behind and not (fits and (is_timed or begun <= done <= begun + every)):
+            raise LocalProtocolError(
+                message=f"the checkpoint has {done} iterations in {rounds} rounds, which does "
+                f"not fit a run of {settings.iterations} iterations in rounds of {every}",
+                at="checkpoint",
+                hint="resume with the run's original settings",
+            )
+        return rounds
+
     def restore(self, used_s: float) -> None:
         self.limit, self.used_s = TimeLimit(self._settings.limit_s, used_s), used_s
 
@@ -182,6 +231,32 @@ class Pace:
             due = math.ceil(left / (settings.rounds - rounds)) if rounds < settings.rounds else 0
             length = min(max(usual, due), CATCH_UP_MAX * usual)
         return min(length, left)
+
+
+class TimeNews:
+    """Keeps a pushing node's time in step with its neighbors'. Pairs do that in their offers."""
+
+    def __init__(self, core: Core, settings: PeerSettings, pace: Pace) -> None:
+        self._core, self._settings, self._pace = core, settings, pace
+
+    def tell(self, links: Iterable[Link]) -> None:
+        if not self._pace.limit.is_running or self._settings.pairing is not None:
+            return
+        used_s = min(self._pace.limit.used_s(self._core.now), MAX_COUNT)
+        for link in links:
+            if link.is_ready and link.route is not None and not link.is_older:
+                message = Elapsed(clock=self._core.tick(), used_s=used_s)
+                self._core.emit(Send(peer=link.peer, message=message))
+
+    def hear(self, link: Link, used_s: float) -> bool:
+        """Takes a neighbor's time, and returns whether it is news."""
+        if not self._settings.trusts_time or self._pace.limit.is_held:
+            return False
+        own_s = self._pace.limit.used_s(self._core.now)
+        if self._settings.stops_clock and used_s < own_s - _BEHIND_S:
+            self.tell([link])
+        self._pace.limit.hear(used_s, self._core.now)
+        return used_s > own_s + TIME_NEWS_S
 
 
 def _round_s(speed: Speed) -> float:

@@ -210,7 +210,7 @@ def test_a_slow_link_is_not_awaited_and_carries_changes_on_request():
     assert node.meet(2, is_slow=True)[0].data == b"less"
     assert not node.pairs.is_waiting
     assert node.said("B")[-1].is_slow
-    assert node.pairs.slowest_transfer_s == node.pace.transfer_s == 3.0
+    assert node.pairs.transfers.slowest_s == node.pace.transfer_s == 3.0
 
 
 def with_links(transfers_s, **choices):

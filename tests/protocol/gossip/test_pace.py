@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from p2pgan.protocol.gossip._pace import Pace
+from p2pgan.protocol.gossip._pace import Pace, TimeNews
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Speed
@@ -81,9 +81,7 @@ def test_a_peer_of_an_earlier_release_is_not_told_the_time(party_of, monkeypatch
     for member in map(party.members.get, "AB"):
         us = replace(member.settings.identity, settings=(("revision", "7"),), lists_settings=True)
         member.machine = PeerMachine(replace(member.settings, identity=us))
-    monkeypatch.setattr(
-        PeerMachine, "_hear_time", lambda peer, *_: told.add(peer.statistics().node)
-    )
+    monkeypatch.setattr(TimeNews, "hear", lambda news, *_: told.add(news._core.us.node))
     party.start()
     party.settle()
     assert told == {"A", "B"}
