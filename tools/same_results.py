@@ -6,6 +6,7 @@ Each side is a commit or the folder of a checkout, and NEW defaults to this chec
 Every algorithm runs for a few iterations in both simulators, as do variants with other features.
 So does every family of models with the tuned defaults, on small sites that the tool draws. Those
 cases need the pretrained network, and also export their generator and withdraw a site.
+Each revision then runs the main algorithms and its default model, with its own tuned defaults.
 
 The tool compares hashes of the saved tensors and of the log records, and exits with status 1 if a
 case differs or fails. Rounding depends on the processor and on PyTorch, so no hashes are stored:
@@ -114,6 +115,7 @@ FAMILIES: dict[str, dict[str, Any]] = {
     "joint, fl-gan": FL_GAN,
     "joint, md-gan": MD_GAN,
     "joint, clipped-gossip": {"robust.generator": "clipped-gossip"},
+    "joint, masks": {"masks": True},
     "parts": {"model": "parts-17-gray-x3", "algorithm": "gossip-sites"},
     "parts, deep rotation": {"model": "parts-17-gray-deep-x3", "algorithm": "gossip-swap"},
     "projected": {"model": "projected-17-gray"},
@@ -132,6 +134,15 @@ FAMILIES: dict[str, dict[str, Any]] = {
 
 FAMILIES_RESUMED = ("joint", "joint, fl-gan", "joint, md-gan", "parts")
 FAMILIES_RESTARTED = ("joint", "parts", "pixel")
+
+OF_EACH_REVISION: dict[str, dict[str, Any]] = {
+    "gossip": {},
+    "gossip-ind": {"algorithm": "gossip-ind", "final": "average"},
+    "fl-gan": FL_GAN,
+    "md-gan": MD_GAN,
+    "privacy": {"privacy.noise": 1.0, "privacy.clip": 2.0},
+}
+"""Settings that are laid over `BASE` in every revision."""
 
 SHORTENED = {
     "WARM_UP": 2,
@@ -162,7 +173,8 @@ class Case(NamedTuple):
 
 
 def cases() -> dict[str, Case]:
-    """Returns all cases by name, for the algorithms of the imported package."""
+    """Returns all cases by name, for the algorithms and revisions of the imported package."""
+    from p2pgan.config.run import RunConfig
     from p2pgan.mixing.algorithms import ALGORITHMS
 
     settings = {name: {"algorithm": name} for name in ALGORITHMS} | VARIANTS
@@ -172,6 +184,15 @@ def cases() -> dict[str, Case]:
     for clock in CLOCKS:
         for name, own in FAMILIES.items():
             every[f"{clock}: family {name}"] = Case(clock, own, is_on_sites=True)
+        for revision in range(1, RunConfig().revision + 1):
+            title, tuned = (
+                f"{clock}: revision {revision}",
+                {"revision": revision, "defaults": "best"},
+            )
+            for name, own in OF_EACH_REVISION.items():
+                every[f"{title}, {name}"] = Case(clock, tuned | own)
+            if revision < RunConfig().revision:  # the latest is among the families
+                every[f"{title}, sites"] = Case(clock, tuned, is_on_sites=True)
     resumed = (*RESUMED, *(f"family {each}" for each in FAMILIES_RESUMED))
     for name in (*(f"lockstep: {each}" for each in resumed), "virtual: gossip"):
         every[f"{name}, resumed"] = every[name]._replace(is_resumed=True)
@@ -197,7 +218,7 @@ def shorten_schedules() -> Hashes:
     return real
 
 
-def _write_sites(root: Path) -> None:
+def _write_sites(root: Path, *, has_masks: bool) -> None:
     """Draws noisy images for `SITES`, of the smallest size that gets the default model."""
     import numpy as np
     from PIL import Image
@@ -209,6 +230,9 @@ def _write_sites(root: Path) -> None:
             for number in range(14):
                 pixels = rng.integers(60, size=(17, 17), dtype=np.uint8) + 180 * (name == "light")
                 Image.fromarray(pixels).save(root / site / name / f"{number}.png")
+                if has_masks:
+                    disc = np.hypot(*(np.indices((17, 17)) - 7 - number % 3)) < 4 + number / 7
+                    Image.fromarray(disc).save(root / site / name / f"{number}_mask.png")
 
 
 def run_case(case: Case) -> Hashes:
@@ -240,7 +264,7 @@ def _played(case: Case, run: Path) -> Hashes:
     settings = (ON_SITES if case.is_on_sites else BASE) | case.settings
     settings = {key: value for key, value in settings.items() if value is not None}
     if case.is_on_sites:
-        _write_sites(Path("sites"))
+        _write_sites(Path("sites"), has_masks="masks" in settings)
     if case.is_restarted:
         settings |= {"iterations": 2}
         simulate(out="earlier", **_nested(settings))
