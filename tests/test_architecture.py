@@ -468,6 +468,34 @@ def test_few_places_ask_which_family_a_model_is_of() -> None:
     assert len(counts) <= FAMILY_TEST_FILES_MAX, counts
 
 
+def compared_revisions(source: Source) -> Iterator[int]:
+    """Yields the lines that compare a revision with a number, in code or in a condition's text."""
+    for node in source.nodes:
+        if isinstance(node, ast.Compare):
+            text = ast.unparse(node)
+            if re.search(r"\brevision\b", text) and re.search(r"\b(\d+|LATEST)\b", text):
+                yield node.lineno
+        elif isinstance(node, ast.Constant) and re.search(
+            r"(^|& |or )revision[<>!=]+\d", str(node.value)
+        ):
+            yield node.lineno
+
+
+@pytest.mark.always
+def test_only_the_table_of_behaviors_knows_the_numbers_of_revisions() -> None:
+    """Other code asks `config._has.NAME`, with a name from `config/_behaviors.py`."""
+    suspects = [source for source in sources() if "revision" in source.text]
+    assert [f"{one.inside}:{line}" for one in suspects for line in compared_revisions(one)] == []
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["c.revision > 7", "3 <= revision", "c['revision'] in (1, 2)", "'minutes & revision=1|2'"],
+)
+def test_a_comparison_of_the_revision_is_seen(text: str) -> None:
+    assert list(compared_revisions(Source("run/plan.py", text))) == [1]
+
+
 def test_every_part_has_its_place_in_the_layers() -> None:
     assert {source.part for source in sources()} <= MAY_IMPORT.keys()
 
