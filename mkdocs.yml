@@ -29,6 +29,7 @@ nav:
       - guides/long-runs.md
   - Several machines:
       - guides/three-servers.md
+      - guides/group-changes.md
       - guides/daemons.md
       - guides/three-hospitals.md
       - guides/network.md

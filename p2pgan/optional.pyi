@@ -27,6 +27,7 @@ from p2pgan.overlay.formats import edgelist as edgelist
 from p2pgan.overlay.formats import cytoscape as cytoscape
 from p2pgan.record import bundles as bundles
 from p2pgan.run.results import saved as saved_runs
+from p2pgan.run.results import _finished as last_result
 
 # Coordinators
 from p2pgan.mixing import fl_gan as fl_rules
@@ -135,6 +136,7 @@ __all__ = [
     "image_rules",
     "joint_family",
     "judges",
+    "last_result",
     "last_step",
     "last_step_lockstep",
     "last_step_machine",

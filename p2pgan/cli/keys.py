@@ -36,6 +36,15 @@ def new(
             "`overlay new --sites`. An existing key is kept.  [port: 5550]",
         ),
     ] = None,
+    dials_out: Annotated[
+        bool,
+        typer.Option(
+            "--dials-out", help="Print the line of a site that takes no calls, instead of --host."
+        ),
+    ] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Put the existing key aside, and make a new one.")
+    ] = False,
 ) -> None:
     """Make a CURVE key pair for each node.
 
@@ -50,10 +59,15 @@ def new(
     from p2pgan.daemon.joining import any_name
     from p2pgan.daemon.network.keys import AUTHORIZED, check_new, create
 
-    if host is not None:
-        _introduce(nodes or [], host, out, as_json=json)
+    if host is not None and dials_out:
+        message, hint = "a site that only dials out has no host", "leave one of the two out"
+        raise ConfigError(message=message, at="--host, --dials-out", hint=hint)
+    if host is not None or dials_out:
+        _introduce(nodes or [], host, out, as_json=json, replaces=replace)
         return
     wanted = dict.fromkeys(nodes or [any_name()])
+    for node in wanted if replace else ():
+        _put_aside(out, node)
     for node in wanted:  # all of them first: a refusal leaves nothing behind
         check_new(out, node)
     public_keys = {node: create(out, node).public for node in wanted}
@@ -69,10 +83,23 @@ def new(
     )
 
 
-def _introduce(nodes: list[str], host: str, out: Path, *, as_json: bool) -> None:
+def _put_aside(out: Path, node: str) -> None:
+    from p2pgan.daemon.network._identity import retire
+
+    say(f"the old key is now in {retire(out, node)}; delete that folder once no run needs it")
+
+
+def _introduce(
+    nodes: list[str], host: str | None, out: Path, *, as_json: bool, replaces: bool
+) -> None:
     """Prints the line of one site, and makes its key pair unless it has one."""
     from p2pgan.daemon.joining import any_name
-    from p2pgan.daemon.network._site_lines import check_site_name, site_address, site_line
+    from p2pgan.daemon.network._site_lines import (
+        caller_address,
+        check_site_name,
+        site_address,
+        site_line,
+    )
     from p2pgan.daemon.network.keys import SECRET, create, only_owner, own_pair
 
     if nodes[1:]:
@@ -81,13 +108,15 @@ def _introduce(nodes: list[str], host: str, out: Path, *, as_json: bool) -> None
             at="--host",
             hint="let each site run this command on its own machine",
         )
-    address = site_address(host, "--host")
+    address = None if host is None else site_address(host, "--host")
     node = nodes[0] if nodes else only_owner(out) or any_name()
     check_site_name(node)
+    if replaces:
+        _put_aside(out, node)
     secret = out / f"{node}{SECRET}"
     is_kept = secret.exists()
     public = (own_pair if is_kept else create)(out, node).public
-    line = site_line(node, address, public)
+    line = site_line(node, address or caller_address(public), public)
     if as_json:
         print_json({"folder": str(out), "public_keys": {node: public}, "line": line})
         return

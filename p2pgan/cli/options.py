@@ -84,7 +84,7 @@ RUN_OPTIONS: dict[str, Any] = {
         "`p2pgan config model` lists, or your own as FILE.py:NAME.",
         "by the data set; joint-… for your images",
     ),
-    "start_from": _option(_TRAINING, str, "Start all nodes from this checkpoint.", "--from"),
+    "start_from": _option(_TRAINING, str, "Start from this run or checkpoint.", "--from"),
     "iterations": _option(
         _TRAINING, int, "Generator steps per node.", "--iterations", "-i", default="3000"
     ),

@@ -3,8 +3,9 @@
 import textwrap
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -29,6 +30,8 @@ PADDING_MAX = 120
 
 _GROUP = "A group of servers"
 """The heading of the options that make a group file."""
+
+_EDITION = "The next edition of a group file"
 
 SpecArgument = Annotated[
     str,
@@ -142,6 +145,43 @@ def new(
             rich_help_panel=_GROUP,
         ),
     ] = None,
+    add: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="The lines of new sites, and of sites with a new key or address.",
+            rich_help_panel=_EDITION,
+        ),
+    ] = None,
+    remove: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="SITE", help="A site that leaves; repeatable.", rich_help_panel=_EDITION
+        ),
+    ] = None,
+    keep_images: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="SITE",
+            help="A site that leaves, but whose images are still to be generated; repeatable.",
+            rich_help_panel=_EDITION,
+        ),
+    ] = None,
+    unset: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="KEY",
+            help="A setting to take out of the file; repeatable.",
+            rich_help_panel=_EDITION,
+        ),
+    ] = None,
+    graph: Annotated[
+        str | None,
+        typer.Option(metavar="SPEC", help="Another graph, such as ring.", rich_help_panel=_EDITION),
+    ] = None,
+    fresh: Annotated[
+        bool, typer.Option("--fresh", help="Begin a new generator.", rich_help_panel=_EDITION)
+    ] = False,
 ) -> None:
     """Create an overlay: the graph of which nodes may talk to each other.
 
@@ -149,7 +189,12 @@ def new(
     shared settings, and every site starts with `p2pgan node start --overlay FILE`. With --sites,
     SPEC is `complete` unless you give another, and the sites take its places in order.
 
+    If SPEC is a group file, the result is its next edition. That keeps all that you do not change,
+    and trains the group's generator further. It may replace the last file without --force.
+
     Example: p2pgan overlay new --sites sites.txt --minutes 30 --out group.json
+
+    Example: p2pgan overlay new group.json --add west.txt --out group.json
 
     Example: p2pgan overlay new watts-strogatz:4,0.1 --nodes 20 --seed 7 --out my-overlay.json
 
@@ -164,107 +209,111 @@ def new(
         )
     places = [] if hosts is None else _places(hosts, nodes, address_base)
     count = nodes if hosts is None else len(places) - hub
-    members = {}
-    if sites is not None:
-        members = _members(sites, hub=hub, others=(nodes, hosts, address_base))
-        hub = COORDINATOR in members
-        count = len(members) - hub
-    overlay = _resolve(spec or "complete", count, seed, allow_disconnected=allow_disconnected)
+    typed = {"minutes": minutes, "iterations": iterations}
+    sources = Sources(typed, config, assigned or ())
+    last = _last_edition(spec)
+    is_changed = any((add, remove, keep_images, unset, graph, fresh))
+    is_copy = last is None or _format_of(out, format) != "json"
+    is_group = bool(sites or config or sources.given() or is_changed or not is_copy)
+    resolve = partial(_resolve, seed=seed, allow_disconnected=allow_disconnected)
+    if not is_group:
+        overlay = _placed(resolve(spec, count), hub=hub, base=address_base, places=places)
+        _put_out(overlay, out, format, force=force, as_json=as_json)
+        return
+
+    from p2pgan.cli import _group_file as group_file
+    from p2pgan.library._group_check import check_group
+
+    _check_json(out, format)
+    changes = group_file.Changes(
+        add=add,
+        remove=remove or (),
+        keep_images=keep_images or (),
+        unset=unset or (),
+        graph=partial(resolve, graph) if graph else None,
+        fresh=fresh,
+    )
+    others = nodes, hosts, address_base
+    members = group_file.listed_members(sites, hub=hub, others=others) if sites else {}
+    if allow_disconnected:
+        sources = replace(sources, options=typed | {"allow_disconnected": True})
+    if last is None:
+        if members:
+            hub = COORDINATOR in members
+            count = len(members) - hub
+        drawn = resolve(spec or "complete", count)
+        changes.check_none()
+        overlay = _placed(drawn, hub=hub, base=address_base, places=places)
+        overlay = group_file.first_edition(overlay, members, sources)
+    else:
+        hub = hub and not members and COORDINATOR not in last.nodes
+        overlay = _placed(_resolve(spec, count, seed), hub=hub, base=address_base, places=places)
+        overlay = group_file.next_edition(last, overlay, members, sources, changes)
+        force = force or (out is not None and out.resolve() == Path(spec).resolve())
+    check_group(overlay, last)
+    _put_out(overlay, out, format, force=force, as_json=as_json)
+    if out is not None and not as_json:
+        typer.echo("\n".join(group_file.group_lines(overlay, last)))
+    group_file.warn_of(overlay, last)
+    if out is not None and not as_json:
+        say(f"next: give this file to every site, which runs {_start_command(overlay, out)}")
+
+
+def _last_edition(spec: str) -> "Overlay | None":
+    from p2pgan.overlay._group import is_group, listed_in
+
+    listed = listed_in(spec) if spec else None
+    return listed if listed is not None and is_group(listed) else None
+
+
+def _placed(overlay: "Overlay", *, hub: bool, base: str | None, places: list[str]) -> "Overlay":
+    """Adds any coordinator, and the addresses of `--address-base` or `--hosts`."""
+    from p2pgan.overlay.addresses import numbered_addresses
+
     if hub:
         overlay = overlay.with_hub(COORDINATOR)
-    if address_base is not None:
-        from p2pgan.overlay.addresses import numbered_addresses
-
-        addresses = numbered_addresses(address_base, overlay.nodes, "--address-base")
-        overlay = overlay.with_addresses(addresses)
+    if base is not None:
+        overlay = overlay.with_addresses(numbered_addresses(base, overlay.nodes, "--address-base"))
     if places:
         overlay = overlay.with_addresses(dict(zip(overlay.nodes, places, strict=True)))
-    sources = Sources({"minutes": minutes, "iterations": iterations}, config, assigned or ())
-    is_group = bool(members or config or sources.given())
-    if is_group:
-        _check_json(out, format)
-        sources = _with_inherited(sources, spec or "complete")
-        overlay = _as_group(overlay, members, sources, allow_disconnected=allow_disconnected)
+    return overlay
+
+
+def _put_out(
+    overlay: "Overlay", out: Path | None, format: str | None, *, force: bool, as_json: bool
+) -> None:
+    from p2pgan.overlay.files import render
+
     if out is None:
-        from p2pgan.overlay.files import render
-
         typer.echo(render(overlay, format or "json").decode(), nl=False)
-        return
-    _write(overlay, out, format, force=force)
-    _tell_written(overlay, out, as_json=as_json)
-    if is_group and not as_json:
-        _echo_settings(overlay)
-        file, more = shell_word(out.name), "" if overlay.public_keys else ", with its keys"
-        if sources.given().get("dataset", "own" if members else "") == "own":
-            start = f"`p2pgan node start --overlay {file} --data PATH`"
-        else:
-            start = f"`p2pgan node start --overlay {file}`{more}"
-        say(f"next: give this file to every site, which runs {start}")
+    else:
+        _write(overlay, out, format, force=force)
+        _tell_written(overlay, out, as_json=as_json)
 
 
-def _members(sites: Path, *, hub: bool, others: Iterable[object]) -> dict[str, dict[str, Any]]:
-    """Reads `--sites`, and returns each site's address and key by its name.
+def _start_command(group: "Overlay", out: Path) -> str:
+    from p2pgan.overlay._group import settings_in
 
-    Raises:
-        OverlayError: if a line is wrong, or one of the `others` options names the nodes too.
-    """
-    from p2pgan.daemon.network._site_lines import read_sites
-    from p2pgan.library._servers import machine_of
-    from p2pgan.overlay._group import checked_sites
-    from p2pgan.text.wording import names_text
+    start = f"p2pgan node start --overlay {shell_word(out.name)}"
+    if settings_in(group, group.name).get("dataset") == "own":
+        return f"`{start} --data PATH`"
+    return f"`{start}`" if group.public_keys else f"`{start}`, with its keys"
 
-    if any(option is not None for option in others):
-        raise OverlayError(
-            message="`--sites` cannot be combined with `--hosts`, `--nodes` or `--address-base`",
-            at="--sites",
-            hint="leave those out; the sites' lines have their addresses",
-        )
-    members = checked_sites(read_sites(sites), str(sites))
-    if hub and COORDINATOR not in members:
-        hint = f"its machine prints one with `p2pgan keys new {COORDINATOR} --host HOST`"
-        raise OverlayError(message="the coordinator has no line", at=str(sites), hint=hint)
-    local = [node for node, about in members.items() if not machine_of(about["address"])]
-    if 0 < len(local) < len(members):
-        say(f"warning: other machines cannot call the loopback address of {names_text(local)}")
-    return members
+
+def _format_of(out: Path | None, format: str | None) -> str:
+    from p2pgan.overlay.files import format_of
+
+    return format or (format_of(out) if out else "json")
 
 
 def _check_json(out: Path | None, format: str | None) -> None:
-    from p2pgan.overlay.files import format_of
-
-    if (chosen := format or (format_of(out) if out else "json")) != "json":
+    if (chosen := _format_of(out, format)) != "json":
         raise OverlayError(
             expected="JSON, the format that holds a group's settings",
             got=f"`{chosen}`",
             at="--format" if format else "--out",
             hint="write the group file as `group.json`",
         )
-
-
-def _with_inherited(sources: Sources, spec: str) -> Sources:
-    """Returns `sources` above the settings of `spec`, if that is a group file."""
-    from p2pgan.overlay._group import is_group, listed_in, settings_in
-
-    if (earlier := listed_in(spec)) is None or not is_group(earlier):
-        return sources
-    return replace(sources, _group=(settings_in(earlier, spec), spec))
-
-
-def _as_group(
-    overlay: "Overlay",
-    members: dict[str, dict[str, Any]],
-    sources: Sources,
-    *,
-    allow_disconnected: bool,
-) -> "Overlay":
-    """Returns `overlay` with the sites in `members`, if any, and with the settings of `sources`."""
-    from p2pgan.library._group import new_settings
-    from p2pgan.overlay._group import as_group, with_sites
-
-    settings = new_settings(sources, has_sites=bool(members), has_hub=COORDINATOR in overlay.nodes)
-    if allow_disconnected:
-        settings["allow_disconnected"] = True
-    return as_group(with_sites(overlay, members) if members else overlay, settings)
 
 
 def _places(hosts: str, nodes: int | None, address_base: str | None) -> list[str]:
@@ -301,6 +350,8 @@ def show(
 
         print_json(to_node_link(overlay))
         return
+    from p2pgan.overlay._group import dials_out
+
     _echo_overlay(overlay)
     between = ", " if any(" " in node for node in overlay.nodes) else " "
     rows = (
@@ -308,7 +359,7 @@ def show(
             _labelled(overlay, node),
             str(len(peers)),
             between.join(peers),
-            overlay.address(node) or "-",
+            "dials out" if dials_out(overlay.address(node)) else overlay.address(node) or "-",
         )
         for node in overlay.nodes
         for peers in [overlay.neighbors(node)]
@@ -445,10 +496,12 @@ def _echo_overlay(overlay: "Overlay") -> None:
 
 
 def _echo_settings(overlay: "Overlay") -> None:
+    from p2pgan.overlay._editions import edition_text
     from p2pgan.overlay._group import is_group, settings_in, settings_text
 
     if is_group(overlay):
         typer.echo(f"settings: {settings_text(settings_in(overlay, overlay.name))}")
+        typer.echo(edition_text(overlay))
 
 
 def _labelled(overlay: "Overlay", node: str) -> str:

@@ -128,8 +128,10 @@ def open_run(path: Path, model: str | None, checkpoint: str) -> "Run":
 
     `model` names the user's own model code, if any. `checkpoint` is `last`, `best` or `personal`.
     """
+    from p2pgan.run.results._finished import to_sample
     from p2pgan.run.results.saved import Run
 
+    path = to_sample(path, checkpoint, say)
     opened = Run.open(path, admit("model", model)).at_checkpoint(checkpoint)
     return replace(opened, say=say)
 

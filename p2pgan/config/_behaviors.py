@@ -7,7 +7,7 @@ compute or send, add a row with the latest revision, and keep the old code for r
 from dataclasses import dataclass
 from typing import Final
 
-LATEST: Final = 8
+LATEST: Final = 9
 """The revision of a new run."""
 
 
@@ -30,6 +30,14 @@ class Behaviors:
 
     def __init__(self, revision: int) -> None:
         self.revision = revision
+
+    agreed_start = _Since(9)
+    """Nodes compare neither the editions of their group files nor what they start from, and no
+    group file may be a later edition. Key files from before the run admit their owners, and a
+    site's own settings may weaken the group's protection."""
+    inherited_settings = _Since(9)
+    """Checkpoints carry no settings. `--from` passes on neither the reading plan nor the limit on
+    patients, adds no classes, and trains a `joint-` generator as it does a young one."""
 
     confirmation = _Since(8)
     """A run does not confirm its result."""

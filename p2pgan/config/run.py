@@ -85,8 +85,12 @@ class RunConfig(Table, frozen=True, kw_only=True):
     """Image side in pixels, 8 to 256, of the model that a new run chooses for your own images.
     It is the shorter side of the samples. `None`: that of the images, up to 128."""
     start_from: Annotated[str | None, LOCAL] = None
-    """A checkpoint of the same model that all nodes start from (`--from`). The optimizers and the
-    iteration count start afresh."""
+    """A checkpoint that all nodes start from; `--from` also takes a run's folder. The optimizers
+    and the iteration count start afresh."""
+    start_fingerprint: Annotated[str, LATER] = ""
+    """The fingerprint of the generator that daemons start from. `node start` sets it."""
+    edition: Annotated[str, LATER] = ""
+    """The code of the edition of a daemon's group file. `node start` sets it."""
     withdrawn_slots: Annotated[tuple[int, ...], LATER] = ()
     """The generator's slots of sites that have withdrawn from an earlier run, which no node takes
     while others are free. `--from` sets it."""
@@ -119,10 +123,10 @@ class RunConfig(Table, frozen=True, kw_only=True):
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
     revision: Annotated[int, between(1, LATEST), LOCAL] = LATEST
-    """Selects the behavior of the version that began a stored run. Set it to 7 to pair a node with
-    one of release 0.5.0, to 6 for 0.4.0, and to 5 for 0.3.0 or for that release's default, a
-    `parts-` model. The manual's page on older models and versions lists what each revision
-    keeps."""
+    """Selects the behavior of the version that began a stored run. Set it to 8 to pair a node with
+    one of release 0.6.0, to 7 for 0.5.0, to 6 for 0.4.0, and to 5 for 0.3.0 or for that release's
+    default, a `parts-` model. The manual's page on older models and versions lists what each
+    revision keeps."""
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()

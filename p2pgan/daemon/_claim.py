@@ -1,6 +1,7 @@
 """Makes the folder of a new run, which several daemons on one machine may do at once."""
 
 from p2pgan.errors import RecordError
+from p2pgan.record._earlier import EARLIER
 from p2pgan.record.rundir import RunDirectory
 
 
@@ -19,7 +20,7 @@ def claim(directory: RunDirectory) -> None:
 
 def _is_in_the_making(directory: RunDirectory) -> bool:
     """Returns whether another node has created the directory or is creating it right now."""
-    if directory.run_toml.is_file():
+    if directory.run_toml.is_file() or (directory.path / EARLIER).is_dir():
         return True
     first = directory.overlay_json.name
     try:

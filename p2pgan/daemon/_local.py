@@ -27,6 +27,8 @@ class Local(msgspec.Struct, frozen=True):
     """The values that differ from those in `run.toml`, by dotted key."""
     address: str | None = None
     advertised: str | None = None
+    old_keys: dict[str, int] = {}
+    """When each key file that admits nobody to this run was written, by its node."""
 
 
 def local_of(directory: RunDirectory, node: str | None) -> Local | None:

@@ -9,11 +9,14 @@ from contextlib import closing
 from queue import SimpleQueue
 from typing import Final, NamedTuple, Self
 
+from p2pgan import optional
+from p2pgan.config._editions import DIALS_OUT, edition_number
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.inspect.progress import left_text
+from p2pgan.errors import ConfigError, TransportError
 from p2pgan.protocol.instructions import Reply, Send
-from p2pgan.protocol.links._meeting import Meeting
+from p2pgan.protocol.links._handover import Giver, Taker
+from p2pgan.protocol.links._meeting import NO_IMAGES, Meeting
 from p2pgan.protocol.messages import SiteImages
 from p2pgan.text.wording import names_text, printable
 
@@ -56,6 +59,9 @@ class Attendance:
         say: Callable[[str], None],
     ) -> None:
         self.meeting, self._settings, self._say = meeting, settings, say
+        self.giver: Giver | None = None
+        """Hands out the agreed start, once this node has it."""
+        self._taker: Taker | None = None
         self._steps = SimpleQueue[tuple[_Step, Future[None]]]()
         self._leaving, self._ended = threading.Event(), Future[None]()
         self._thread = threading.Thread(
@@ -92,6 +98,37 @@ class Attendance:
                 end=lambda: [] if meeting.running else meeting.conclude(),
             )
         )
+
+    def gather(self, classes: Collection[str]) -> None:
+        """Waits to hear of all nodes, in a run whose settings do not depend on their images.
+
+        The findings stay open for the `classes` of later nodes, unless some node has not come.
+        """
+        meeting = self.meeting
+        self._take(
+            _Step(
+                tell=lambda: meeting.tell(NO_IMAGES, classes),
+                awaited=lambda: () if meeting.is_over or meeting.has_begun else meeting.absent,
+                limit_s=self._comparing_s,
+                end=lambda: meeting.conclude() if meeting.absent and not meeting.has_begun else [],
+            )
+        )
+
+    def fetch(self, taker: Taker) -> None:
+        """Lets `taker` get its file from a neighbor.
+
+        Raises:
+            TransportError: if none has sent it in time.
+        """
+        self._taker = taker
+        limit_s = self._settings.start_wait_s + READING_PATIENCE * self._settings.wait_s
+        self._take(_Step(list, lambda: () if taker.file else [""], lambda: limit_s, is_told=False))
+        if taker.file is None:
+            raise TransportError(
+                message="no neighbor has sent the generator that the run starts from",
+                at="--overlay",
+                hint="check that a site which has it is running, and start all nodes again",
+            )
 
     def earlier_classes(self) -> tuple[str, ...]:
         """Returns the class names of the nodes that are ready already, if they answer soon."""
@@ -137,7 +174,7 @@ class Attendance:
             self._ended.set_exception(error)
 
     def _follow(self, step: _Step, transport: Transport) -> None:
-        _send(transport, step.tell())
+        send_all(transport, step.tell())
         began_s, reminder = time.monotonic(), Reminder()
         is_long = step.is_told and self._settings.start_wait_s > 0
         while (awaited := step.awaited()) and not self._leaving.is_set():
@@ -146,17 +183,36 @@ class Attendance:
                 if is_long:
                     self._say(f"warning: waiting no longer for {names_text(awaited)}")
                 break
-            if is_long and reminder.is_due((*awaited, *self.meeting.absent), now):
+            if is_long and reminder.is_due(
+                (*awaited, *self.meeting.absent, *self.meeting.strangers), now
+            ):
                 reasons = {peer: way.reason or "" for peer, way in transport.ways().items()}
                 for line in waiting_lines(self.meeting, awaited, left_s, reasons):
                     self._say(line)
             self._answer(transport)
         if not self._leaving.is_set():
-            _send(transport, step.end())
+            send_all(transport, step.end())
 
     def _answer(self, transport: Transport) -> None:
         for event in transport.poll(_POLL_S):
-            _send(transport, self.meeting.handle(event))
+            send_all(transport, self.meeting.handle(event))
+            send_all(transport, self.giver.part_for(event) if self.giver else [])
+            send_all(transport, self._taker.handle(event, time.monotonic()) if self._taker else [])
+        if self._taker is not None:
+            send_all(transport, self._taker.search(self.meeting.connections, time.monotonic()))
+        check_latest(self.meeting)
+
+
+def check_latest(meeting: Meeting) -> None:
+    """Raises `ConfigError` if a neighbor has a later edition of the group file."""
+    if later := meeting.later:
+        node = max(later, key=later.__getitem__)
+        raise ConfigError(
+            message=f"this site has edition {edition_number(meeting.findings.edition or '')} of "
+            f"the group file, but `{node}` has edition {later[node]}",
+            at="--overlay",
+            hint="get the latest file from the organizer, and start again",
+        )
 
 
 class Reminder:
@@ -182,17 +238,23 @@ def waiting_lines(
     absent = [node for node in awaited if node in meeting.absent]
     groups = {"to start": absent, "to get ready": [*{*awaited} - {*absent}]}
     who = " and for ".join(f"{names_text(nodes)} {what}" for what, nodes in groups.items() if nodes)
-    limit = f", for up to {left_text(left_s)} more" if math.isfinite(left_s) else ""
+    limit = (
+        f", for up to {optional.time_left.left_text(left_s)} more" if math.isfinite(left_s) else ""
+    )
     lines = [f"waiting for {who}{limit}"]
     for node in absent:
         if node in meeting.strangers:
-            lines.append(f"  `{node}` has other nodes, edges or settings; all need the same file")
+            number, own = meeting.strangers[node], edition_number(meeting.findings.edition or "")
+            what = f"edition {number}" if 0 < number < own else "other nodes, edges or settings"
+            lines.append(f"  `{node}` has {what}; all need the same file and version")
+        elif DIALS_OUT in reasons.get(node, ""):
+            lines.append(f"  `{node}` only dials out, and has not called")
         elif reasons.get(node):
             lines.append(f"  `{node}` at {reasons[node]}")
     return [*map(printable, lines)]
 
 
-def _send(transport: Transport, orders: Orders) -> None:
+def send_all(transport: Transport, orders: Orders) -> None:
     for order in orders:
         if isinstance(order, Send):
             transport.send(order.peer, order.message)

@@ -26,6 +26,7 @@ from p2pgan.config.toml import (
 from p2pgan.daemon._claim import claim
 from p2pgan.daemon._local import local_of, node_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
+from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import save
 from p2pgan.gan.models import as_stored
 from p2pgan.node.roles import whole_overlay
@@ -145,17 +146,24 @@ def share_directory(
     start = start_of(experiment)
     if not directory.run_toml.is_file():
         _make_shared(experiment, directory, run)
-        if start is not None:
+        if start is not None and not experiment.config.start_fingerprint:
             save(directory.start, start, experiment.model)
     if resume:
         _check_same_overlay(whole_overlay(experiment), directory)
     if resume and name_of(directory) == run and is_there(directory.node_events(node)):
         extend_daemons(experiment, directory, node)
+    _check_same_keys(whole_overlay(experiment), directory)
     _check_same_run(experiment.config, directory, run)
     _check_log(directory, node, resume=resume)
-    _check_same_keys(whole_overlay(experiment), directory)
+    _keep_start(experiment.config, directory)
     _follow_addresses(whole_overlay(experiment), directory)
     return directory
+
+
+def _keep_start(config: RunConfig, directory: RunDirectory) -> None:
+    """Stores an agreed start as it is, so that a resumed node can still hand it to a late one."""
+    if config.start_fingerprint and config.start_from and not directory.start.is_file():
+        write_atomic(directory.start, Path(config.start_from).read_bytes(), CheckpointError)
 
 
 def _check_same_overlay(given: Overlay, directory: RunDirectory) -> None:
@@ -245,7 +253,10 @@ def _make_shared(experiment: Experiment, directory: RunDirectory, run: str) -> N
 def _write_run_toml(experiment: Experiment, directory: RunDirectory, run: str) -> None:
     """Creates `run.toml`. Of nodes that do so at once the first wins, since each relies on it."""
     about = {"name": run, "versions": versions(), "commit": commit() or ""}
-    text = to_toml(experiment.config, **{RUN_TABLE: about})
+    config = experiment.config
+    if config.start_fingerprint and config.start_from:
+        config = replace(config, start_from=str(directory.start))
+    text = to_toml(config, **{RUN_TABLE: about})
     draft = directory.path / f"run.toml.{secrets.token_hex(4)}.part"
     write_text_atomic(draft, text)
     try:
@@ -364,6 +375,8 @@ def resumed_config(
     if isinstance(given.get("model"), str):
         given = {**given, "model": as_stored(given["model"], was.model)}
     wanted = config_from(merge(tables, given), at="options")
+    if was.start_from and {*wanted.classes} <= {*was.classes}:  # the start has decided their order
+        wanted = replace(wanted, classes=was.classes)
     _check_length(was, wanted, given, f"--resume {directory}")
     was = replace(was, minutes=wanted.minutes)
     if (total := wanted.iterations) > was.iterations:
@@ -399,7 +412,7 @@ def resumed_config(
     if wanted.model != was.model:
         # Raises if the user-defined networks differ from the run's.
         optional.saved_runs.Run.open(directory.path, wanted.model)
-    if directory.start.is_file() and wanted.start_from == was.start_from:
+    if directory.start.is_file() and (was.start_fingerprint or wanted.start_from == was.start_from):
         return replace(wanted, start_from=str(directory.start))
     return wanted
 

@@ -15,6 +15,7 @@ import msgspec
 
 from p2pgan import optional
 from p2pgan.daemon import control
+from p2pgan.daemon._meeting import send_all
 from p2pgan.daemon._waits import WaitMeter
 from p2pgan.daemon.health import Health, Observed, Reach, Watcher, standing
 from p2pgan.daemon.network.transport import ControlRequest, Transport
@@ -22,8 +23,9 @@ from p2pgan.daemon.trainer import Trainer
 from p2pgan.node.host import Ended, EventHandler, Forger, Host, Recorder, Surroundings
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
+from p2pgan.protocol.links._handover import Giver
 from p2pgan.protocol.machine import Machine
-from p2pgan.protocol.messages import ReadLog
+from p2pgan.protocol.messages import AskStart, ReadLog, StartPart
 from p2pgan.protocol.statistics import PeerMachineStatistics
 from p2pgan.record.schema import PeerRefused
 from p2pgan.types import Net
@@ -82,6 +84,7 @@ class NodeLoop:
         self._settle: Callable[[], None] = lambda: None
         self._records_lost: Callable[[], int] = lambda: 0
         self._log_server: optional.remote_logs.LogServer | None = None
+        self._giver: Giver | None = None
 
     @property
     def addresses(self) -> tuple[str, str]:
@@ -118,12 +121,14 @@ class NodeLoop:
         """
         self._records_lost = records_lost
 
-    def lend(self, librarian: "optional.remote_logs.LogServer") -> None:
+    def lend(
+        self, librarian: "optional.remote_logs.LogServer", *, _giver: Giver | None = None
+    ) -> None:
         """Sets the server that lets other machines fetch this node's log.
 
-        Without one, such requests get no answer.
+        Without one, such requests get no answer. `_giver` answers the nodes that start late.
         """
-        self._log_server = librarian
+        self._log_server, self._giver = librarian, _giver
 
     def watch(self, watcher: Watcher) -> None:
         """Registers a callback for health snapshots."""
@@ -255,7 +260,9 @@ class NodeLoop:
                 if self._log_server is not None:
                     self._log_server.ask(item.route, item.caller, item.message)
             else:
-                events.append(item)
+                send_all(self._transport, self._giver.while_running(item) if self._giver else [])
+                if not isinstance(getattr(item, "message", None), AskStart | StartPart):
+                    events.append(item)
         return events
 
     def _serve_log(self) -> None:

@@ -6,11 +6,12 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
+from pathlib import Path
 from types import FrameType
 from typing import Final, NoReturn, TypeVar
 
@@ -18,6 +19,7 @@ import torch
 
 from p2pgan import optional
 from p2pgan._temporary import exit_at_once
+from p2pgan.config.run import RunConfig
 from p2pgan.daemon._local import keep_local
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
@@ -41,12 +43,14 @@ from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
 from p2pgan.overlay import files as overlay_files
 from p2pgan.protocol import events as ev
+from p2pgan.protocol.links._handover import Giver
 from p2pgan.record._closing import next_command, outcome_lines
 from p2pgan.record._problems import INCOMPLETE, INTERRUPTED, SUCCEEDED, warnings_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run._guarantee import recorded
+from p2pgan.run._start_file import StartFile
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.text.escaping import printable, shell_word
@@ -157,7 +161,7 @@ def _run_locked(
             loop.settle_by(log.settle)
             loop.provide(parts.snapshot, parts.seal, parts.attacker, parts.write, parts.differences)
             loop.overhear(tape.through)
-            loop.lend(log_server)
+            loop.lend(log_server, _giver=_giver(plan.config, overlay.nodes))
             loop.count_lost(lambda: writer.lost)
             loop.watch(partial(_stop_if_diverged, plan, experiment, loop))
             loop.watch(lambda health: log.tell_lasting(health.waits))
@@ -189,6 +193,13 @@ def _stop_if_diverged(
     is_worker = experiment.algorithm.has_coordinator and plan.node != COORDINATOR
     if health.is_diverged and not is_worker and health.standing != "ending":
         loop.wish(ev.StopRequested(reason=_DIVERGED))
+
+
+def _giver(config: RunConfig, nodes: Collection[str]) -> Giver:
+    has_start = config.start_fingerprint and config.start_from
+    file = StartFile.read(Path(config.start_from or "").expanduser()) if has_start else None
+    content = file.for_neighbor(config.algorithm).content() if file else b""
+    return Giver(nodes, config.edition, config.start_fingerprint, content)
 
 
 def _log_server(
@@ -292,6 +303,8 @@ def _tell(
         say("each site's generator differs a little; `--final average` at all nodes avoids that")
     for line in outcome_lines(outcome):
         say(line)
+    if outcome.state != "finished":
+        optional.last_result.to_sample(plan.directory, "last", say)  # it names any earlier result
     if outcome.state == "interrupted":
         say("next: continue with the same command and `--resume`")
     else:

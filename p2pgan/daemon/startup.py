@@ -142,7 +142,8 @@ def keyring_of(plan: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
     folder = folder_of(plan.config.keys, RunDirectory(plan.directory).keys)
     if folder is None:
         return None
-    return Keyring(folder, plan.node, overlay.public_keys if plan.newcomer is None else {}, say)
+    listed = overlay.public_keys if plan.newcomer is None else {}
+    return Keyring(folder, plan.node, listed, say, _old=plan.local.old_keys if plan.local else {})
 
 
 def known_members(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> KnownMembers:

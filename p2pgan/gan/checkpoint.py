@@ -124,6 +124,8 @@ class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
     rating: Rating | msgspec.UnsetType = msgspec.UNSET
     withdrawn_slots: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
     outcome: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
+    settings: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET
+    """The run's classes, mask labels, reading plan and the like, by dotted key."""
 
 
 def about_of(path: Path) -> CheckpointHeader | None:
@@ -146,8 +148,12 @@ def save(path: Path, checkpoint: Checkpoint, model: Model) -> None:
     write_atomic(path, encode(checkpoint, model), CheckpointError)
 
 
-def encode(checkpoint: Checkpoint, model: Model) -> bytes:
-    """Returns the content of a checkpoint file."""
+def encode(checkpoint: Checkpoint, model: Model | CheckpointHeader) -> bytes:
+    """Returns the content of a checkpoint file. Another file's header may stand for its model."""
+    if isinstance(model, CheckpointHeader):
+        model_name, layout, settings = model.model, model.layout, model.settings
+    else:
+        model_name, layout, settings = model.name, model.digest(), model._settings
     vectors: dict[str, Tensor] = {
         net: checkpoint.vectors[net] for net in NETS if net in checkpoint.vectors
     }
@@ -159,8 +165,8 @@ def encode(checkpoint: Checkpoint, model: Model) -> bytes:
     vectors |= {KEPT + name: kept[name] for name in sorted(kept)}
     tensors = {name: vector.contiguous().cpu() for name, vector in vectors.items()}
     about = CheckpointHeader(
-        model=model.name,
-        layout=model.digest(),
+        model=model_name,
+        layout=layout,
         run=checkpoint.run,
         node=checkpoint.node,
         iterations=checkpoint.iterations,
@@ -170,13 +176,14 @@ def encode(checkpoint: Checkpoint, model: Model) -> bytes:
         rating=checkpoint.rating or msgspec.UNSET,
         withdrawn_slots=checkpoint.withdrawn_slots or msgspec.UNSET,
         outcome=checkpoint.outcome or msgspec.UNSET,
+        settings=settings or msgspec.UNSET,
     )
     metadata = {METADATA_KEY: msgspec.json.encode(about).decode()}
     return safetensors.torch.save(tensors, metadata)
 
 
-def load(path: Path, model: Model) -> Checkpoint:
-    """Reads a checkpoint and verifies that it belongs to `model`.
+def load(path: Path, model: Model | None) -> Checkpoint:
+    """Reads a checkpoint and verifies that it belongs to `model`, if one is given.
 
     Raises:
         CheckpointError: if the file is missing, corrupt, or of another model.
@@ -195,13 +202,15 @@ def load(path: Path, model: Model) -> Checkpoint:
                     hint="give a file of a run, such as `nodes/0/best.safetensors`",
                 )
             about = msgspec.json.decode(header, type=CheckpointHeader)
-            _check_model(path, about, model)
+            if model is not None:
+                _check_model(path, about, model)
             stored = file.keys()
             names = [name for name in (*NETS, EMA) if name in stored]
             names += sorted(name for name in stored if name.startswith(KEPT))
             tensors: dict[str, Tensor] = {name: file.get_tensor(name) for name in names}
             state = base64.b64decode(about.state, validate=True)
-    except (SafetensorError, OSError, ValueError, RecursionError) as error:
+            digest = _digest(tensors, state)
+    except (SafetensorError, OSError, TypeError, ValueError, RecursionError) as error:
         raise CheckpointError(
             message=f"cannot read the checkpoint: `{error}`", at=str(path)
         ) from None
@@ -211,12 +220,13 @@ def load(path: Path, model: Model) -> Checkpoint:
         )
     for name, tensor in tensors.items():
         _check_vector(path, name, tensor, model)
-    if _digest(tensors, state) != about.sha256:
+    if digest != about.sha256:
         raise CheckpointError(
             message="the checkpoint is damaged: its content does not match its SHA-256",
             at=str(path),
         )
-    local = tensors.get(KEPT + _LOCAL) if model.step == "own" else None
+    may_be_task = model.step == "own" if model else about.outline
+    local = tensors.get(KEPT + _LOCAL) if may_be_task else None
     return Checkpoint(
         local=b"" if local is None else local.numpy().tobytes(),
         vectors={net: tensors[net] for net in NETS if net in tensors},
@@ -264,10 +274,10 @@ def _check_model(path: Path, about: CheckpointHeader, model: Model) -> None:
         )
 
 
-def _check_vector(path: Path, name: str, vector: Tensor, model: Model) -> None:
+def _check_vector(path: Path, name: str, vector: Tensor, model: Model | None) -> None:
     if name.startswith(KEPT):  # only the caller knows the expected shape
         return
-    size = model.networks["D" if name == "D" else "G"].size
+    size = model.networks["D" if name == "D" else "G"].size if model else vector.numel()
     if vector.shape != (size,) or vector.dtype != torch.float32:
         raise CheckpointError(
             expected=f"the checkpoint to hold {size} float32 weights for this network",

@@ -84,6 +84,8 @@ class Model:
     used."""
     completion: Completion | None = field(default=None, compare=False)
     """Set while a user's model still needs real examples, as one with lazy layers does."""
+    _settings: dict[str, Any] = field(default_factory=dict, compare=False, repr=False)
+    """The settings of its run that checkpoints carry."""
 
     @property
     def networks(self) -> dict[Net, Network]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
+from itertools import product
 from typing import Any, Final
 
 from p2pgan.config.run import RunConfig
@@ -27,6 +28,14 @@ _OF_ONE_SITE: Final = (
 
 _OF_THE_FILE: Final = ("overlay", "nodes")
 
+_UNSHARED: Final = {
+    ("virtual.", "engine.threads", "engine.block_nodes"): "only a simulation reads it",
+    ("attack.",): "it would make sites attack their group",
+    ("edition", "start_fingerprint", "withdrawn_slots", "privacy.from_images"): "each node sets it",
+    ("site.share_classes", "daemon.inherit", "daemon.tape_mb"): "each site chooses it for itself",
+}
+"""Further settings and tables that a new file cannot get, and why. Stored files may have them."""
+
 
 def new_settings(sources: Sources, *, has_sites: bool, has_hub: bool) -> dict[str, Any]:
     """Returns the settings for a new group file, once they are checked as far as that is possible.
@@ -44,6 +53,12 @@ def new_settings(sources: Sources, *, has_sites: bool, has_hub: bool) -> dict[st
         )
     tables = ({"dataset": OWN} if has_sites else {}) | sources.given()
     _check_shared(tables, "the group's settings")
+    for key, (starts, why) in product(
+        flat(replace(sources, _group=None).given()), _UNSHARED.items()
+    ):
+        if key.startswith(starts):
+            message = f"a group file cannot hold `{key}`, since {why}"
+            raise ConfigError(message=message, at="the group's settings", hint="leave it out")
     config = config_from(tables, at="the group's settings")
     chosen = algorithm(config.algorithm)
     compatibility.check(RunConfig(algorithm=config.algorithm), "daemons", chosen)
@@ -85,6 +100,8 @@ def _own_choice(key: str, value: str) -> str:
 
 def terms_of(config: RunConfig) -> str:
     """Returns what must be equal in all sites' copies of a group file; "" for other overlays."""
+    if config.edition:
+        return config.edition
     overlay = listed_in(config.overlay)
     if overlay is None or not is_group(overlay) or not config._has.run_identity:
         return ""

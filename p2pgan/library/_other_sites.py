@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from p2pgan.config._mask_labels import ANY
@@ -32,12 +33,15 @@ from p2pgan.data.images.sources import Survey
 from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.gan.models import BUILT_IN, fitting_site_model, model
 from p2pgan.gan.scoring import resnet
+from p2pgan.library._agreed_start import AgreedStart
+from p2pgan.library._arrival import Arrival
 from p2pgan.library._group import terms_of
 from p2pgan.library.node_options import NodeOptions
 from p2pgan.library.paths import data_dir
 from p2pgan.mixing._counts import rounded_up
 from p2pgan.overlay.graph import Overlay
-from p2pgan.protocol.links._meeting import NO_IMAGES, READING, Meeting
+from p2pgan.protocol.links._handover import Taker
+from p2pgan.protocol.links._meeting import NO_IMAGES, READING, Meeting, Proposal
 from p2pgan.protocol.messages import MAX_LISTED, MAX_MASK_MARKS, Findings, SiteImages
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory
@@ -52,7 +56,7 @@ from p2pgan.run.images import Say, own_images, unheard
 from p2pgan.run.prepare import check_images, with_model
 from p2pgan.run.systems import system_of
 from p2pgan.text.escaping import shell_word
-from p2pgan.text.wording import names_text
+from p2pgan.text.wording import names_text, printable
 from p2pgan.types import COORDINATOR
 
 _PLENTY: Final = 1_000
@@ -75,7 +79,13 @@ class Others(NamedTuple):
 
 @contextmanager
 def other_sites(
-    config: RunConfig, given: Collection[str], options: NodeOptions, say: Say, *, is_new: bool
+    config: RunConfig,
+    given: Collection[str],
+    options: NodeOptions,
+    arrival: Arrival,
+    say: Say,
+    *,
+    is_new: bool,
 ) -> Iterator[Others]:
     """Meets the run's other daemons, and yields what the resolver should know of their images.
 
@@ -83,30 +93,53 @@ def other_sites(
     The node answers the others until the context ends, and its address is free again afterwards.
     """
     node, compares = options.id or COORDINATOR, is_new and _depends_on_others(config, given)
-    waits = config.daemon.start_wait_s > 0 and not options.resume
-    overlay = _overlay_to_meet(config) if compares or waits else None
+    waits, start = arrival.waits, arrival.start
+    overlay = _overlay_to_meet(config) if compares or waits or arrival.continues else None
     if overlay is None or node not in overlay.nodes:
         yield Others([], {})
         return
-    address, keys = options.address or overlay.address(node), _keys(config, options, overlay, say)
+    address = options.address or overlay.address(node)
+    keys = _keys(config, options, overlay, arrival, say)
     own = surveys_of(config, data_dir()) if compares else []
     is_unfit = compares and not own and node != COORDINATOR
-    has_run = waits and options.out and is_there(RunDirectory(options.out).node_events(node))
+    needs_room = waits and not (options.resume or arrival.replaces_run)
+    has_run = needs_room and options.out and is_there(RunDirectory(options.out).node_events(node))
     if is_unfit or has_run or not address or not (keys or options.insecure or is_local(address)):
         yield Others([], {})  # starting the node reports what is wrong
         return
     neighbors = {peer: at for peer in overlay.neighbors(node) if (at := overlay.address(peer))}
-    meeting = Meeting(node, overlay.nodes, READING if compares else NO_IMAGES, (), terms_of(config))
+    proposal = Proposal(
+        edition=config.edition if config._has.agreed_start else UNSET,
+        start=(start and start.offer) or UNSET,
+        is_resumed=options.resume or UNSET,
+    )
+    first = READING if compares else NO_IMAGES
+    meeting = Meeting(node, overlay.nodes, first, (), terms_of(config), proposal)
     address = prepared_address(address, say, is_open=keys is None and options.insecure)
     transport = partial(Transport, address, neighbors, say=say, keys=keys)
     with Attendance(meeting, transport, config.daemon, say) as attendance:
         others = Others([], {})
         if compares:
-            images, classes = _introduction(config, given, own, say, is_hub=node == COORDINATOR)
+            alone = replace(config, start_from=None)
+            images, classes = _introduction(alone, given, own, say, is_hub=node == COORDINATOR)
             marks = shortened(own[0].mask_marks) if own else []
             attendance.compare(images, classes, _units(config, own, images), marks)
             others = _learned(config, given, own, meeting, _begun(meeting, neighbors, keys), say)
-        yield others._replace(waiting=attendance) if waits else others
+        elif arrival.continues:
+            attendance.gather(config.classes if config.privacy.is_on else ())
+        if start is not None and (compares or arrival.continues):
+            _get_start(start, attendance, say)
+            attendance.giver = start.giver(overlay.nodes)
+        yield others._replace(waiting=attendance) if waits or arrival.continues else others
+
+
+def _get_start(start: AgreedStart, attendance: Attendance, say: Say) -> None:
+    """Makes `start` the one that the meeting has agreed on, which a neighbor may have to send."""
+    meeting = attendance.meeting
+    fingerprint, edition = meeting.start, meeting.findings.edition or ""
+    if start.agree(fingerprint, () if meeting.has_begun else meeting.absent):
+        say(printable(f"asking the neighbors for the generator {fingerprint}"))
+        attendance.fetch(Taker(edition, fingerprint, lambda file: start.accept(file, fingerprint)))
 
 
 def _units(config: RunConfig, own: list[Survey], images: SiteImages) -> tuple[str, ...]:
@@ -130,6 +163,8 @@ def _learned(
     say: Say,
 ) -> Others:
     """Returns the result of a meeting, or that of nodes which have `begun`, and warns of losses."""
+    if meeting.start and begun is None:  # that generator has its form already
+        return Others(_surveys(meeting.findings, config.classes), {})
     if begun is None and meeting.unheard:
         say(f"warning: the model is chosen without the images of {names_text(meeting.unheard)}")
     if begun and own and (lost := _losses(config, given, own[0], begun.sites[0])):
@@ -288,7 +323,9 @@ def _depends_on_others(config: RunConfig, given: Collection[str]) -> bool:
     has_open_labels = wants_masks(config) and not config.mask_labels
     has_choices = has_open_classes or has_open_labels or _has_open_aspect(config)
     is_open = config.model is None or (model_kind(config.model).is_site_model and has_choices)
-    return has_sites and is_tuned and is_open and not config.start_from
+    return (
+        has_sites and is_tuned and is_open and (config._has.agreed_start or not config.start_from)
+    )
 
 
 def _overlay_to_meet(config: RunConfig) -> Overlay | None:
@@ -300,12 +337,15 @@ def _overlay_to_meet(config: RunConfig) -> Overlay | None:
     return None
 
 
-def _keys(config: RunConfig, options: NodeOptions, overlay: Overlay, say: Say) -> Keyring | None:
+def _keys(
+    config: RunConfig, options: NodeOptions, overlay: Overlay, arrival: Arrival, say: Say
+) -> Keyring | None:
     if options.out is None and config.keys == "auto":
         return None
     folder = folder_of(config.keys, RunDirectory(options.out or Path()).keys)
-    node = options.id or COORDINATOR
-    return None if folder is None else Keyring(folder, node, overlay.public_keys, say)
+    if folder is None:
+        return None
+    return Keyring(folder, arrival.node, overlay.public_keys, say, _old=arrival.old_keys)
 
 
 def _surveys(findings: Findings, named: Collection[str]) -> list[Survey]:

@@ -8,7 +8,7 @@ from typing import Any, Final
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network.names import is_loopback, look_up, name_in
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.overlay._group import is_group, listed_in
+from p2pgan.overlay._group import dials_out, is_group, listed_in
 from p2pgan.overlay.addresses import host_of, with_host
 
 START_WAIT_S: Final = 4_200.0
@@ -55,8 +55,11 @@ def machine_of(address: str) -> str:
 def behind_router(address: str) -> str | None:
     """Returns the address to listen at if `address` belongs to another machine, and else `None`.
 
-    The public address of a cloud server is usually that of a router, which passes calls on.
+    The public address of a cloud server is usually that of a router, which passes calls on. A
+    site that only dials out opens no port to other machines.
     """
+    if dials_out(address):
+        return "tcp://127.0.0.1:*"
     if not machine_of(address) or name_in(address) in dict(socket.if_nameindex()).values():
         return None
     numbers = [host_of(one) or "" for one in look_up(address).addresses]

@@ -1,20 +1,14 @@
 """Warns those who use a stored generator of how its run has ended, and of what it lacks."""
 
-from contextlib import suppress
 from typing import Final
 
-import msgspec
-
-from p2pgan.errors import P2PGanError
-from p2pgan.gan.checkpoint import about_of
 from p2pgan.inspect._named import site_names
-from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record._problems import warnings_of
 from p2pgan.record._withdrawn import withdrawn
-from p2pgan.record.schema import RunOutcome
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.images import Say
+from p2pgan.run.results._finished import stored_outcome
 from p2pgan.run.results._gaps import gaps_of
 from p2pgan.run.results.saved import Run
 from p2pgan.text.escaping import printable
@@ -34,7 +28,7 @@ _OF_THE_WEIGHTS: Final = (
 
 def warn_if_unfinished(run: Run, nodes: list[str], say: Say) -> None:
     """Warns if the run has not succeeded, and of what the generators of `nodes` lack."""
-    problems, outcome = [], _outcome(run, nodes)
+    problems, outcome = [], stored_outcome(run.directory, nodes[0])
     if outcome and outcome.state in ("failed", "incomplete"):
         say(f"warning: the outcome of this generator's run is `{outcome.state}`")
         problems += [one for one in outcome.problems if one.code not in _OF_THE_WEIGHTS]
@@ -44,16 +38,6 @@ def warn_if_unfinished(run: Run, nodes: list[str], say: Say) -> None:
             problems += gaps_of(run.config, run.model, generator_P, slots, run.class_names)
     for line in warnings_of(problems):
         say(f"warning: {printable(line)}")
-
-
-def _outcome(run: Run, nodes: list[str]) -> RunOutcome | None:
-    """Returns the outcome that a node has stored with its last checkpoint, or else the run's."""
-    with suppress(P2PGanError, msgspec.ValidationError):
-        header = about_of(run.directory.checkpoint(nodes[0]))
-        if header and header.outcome:
-            return msgspec.convert(header.outcome, RunOutcome)
-        return outcome_of(run.directory)
-    return None
 
 
 def _slots(run: Run) -> dict[str, int]:

@@ -11,6 +11,8 @@ from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.inspect._named import site_names
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files as overlay_files
+from p2pgan.overlay._editions import history_of
+from p2pgan.record._earlier import earlier_runs
 from p2pgan.record._withdrawn import note_withdrawal, withdrawn
 from p2pgan.record.writer import exclusive
 from p2pgan.run._slots import size_table_of
@@ -110,6 +112,9 @@ class Withdrawal:
             note_withdrawal(directory, self.node, is_finished=False)
             warnings = self.erasure.carry_out()
             note_withdrawal(directory, self.node, is_finished=True)
+        for earlier in (Run.open(one.path) for one in earlier_runs(directory)):
+            if earlier.model.sites and self.node in _known_nodes(earlier):
+                warnings += Withdrawal.of(earlier, self.node).carry_out()
         return warnings
 
     def erased(self) -> Iterator[str]:
@@ -123,6 +128,8 @@ class Withdrawal:
             yield "the checkpoints of the site's own node"
         if pictures := erasure.pictures():
             yield f"{count_text(len(pictures), 'file')} with stored samples or previews"
+        if earlier := earlier_runs(self.run.directory):
+            yield f"the same in the earlier results in {earlier[0].path.parent}"
         if not erasure.keeps_state:
             yield "the state for resuming, so only a new run with `--from` can train further"
 
@@ -159,6 +166,7 @@ class Withdrawal:
 def _known_nodes(run: Run) -> list[str]:
     """Returns the nodes that have trained in a run, also those that joined it later."""
     nodes = [*run.overlay.nodes, *run.saved_nodes, *withdrawn(run.directory)]
+    nodes += history_of(run.overlay).sites
     for path in sorted(run.directory.path.glob(f"nodes/*/{run.directory.overlay_json.name}")):
         nodes += overlay_files.read(path).nodes
     return [node for node in dict.fromkeys(nodes) if node != COORDINATOR]

@@ -3,7 +3,6 @@
 import dataclasses
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +20,7 @@ from p2pgan.daemon._meeting import Attendance
 from p2pgan.daemon._progress import plan_line
 from p2pgan.daemon.directory import find_run, join_directory, resumed_config
 from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
-from p2pgan.daemon.network._identity import check_member, overridden
+from p2pgan.daemon.network._identity import check_member
 from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.daemon.startup import NodePlan, check_addresses
 from p2pgan.data.benchmarks.read import MissingDataError
@@ -30,8 +29,11 @@ from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.gan.models import model, task_of
+from p2pgan.library._arrival import Arrival
+from p2pgan.library._edition_at_site import EditionAtSite
 from p2pgan.library._group import with_group
 from p2pgan.library._other_sites import check_classes, other_sites
+from p2pgan.library._protection import check_not_weaker
 from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.library.briefing import Forecast
@@ -40,7 +42,7 @@ from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.node import roles
 from p2pgan.overlay import files
-from p2pgan.overlay._group import is_group, listed_in
+from p2pgan.overlay._group import dials_out, is_group, listed_in, settings_in
 from p2pgan.overlay.graph import composed
 from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.record.rundir import RunDirectory
@@ -50,8 +52,8 @@ from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, held_images
 from p2pgan.run.prepare import prepare, with_model, with_worker
+from p2pgan.run.start import start_of
 from p2pgan.text.escaping import shell_word
-from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -99,8 +101,15 @@ def _plan(
     It answers the other nodes of a new run until `meeting` closes.
     """
     config = options.local(sources.config())
-    options = _in_group(config, options.named(config), say)
+    options = options.named(config)
+    edition = EditionAtSite.of(config, composed(options.id or COORDINATOR), options.out)
     there = _run_there(sources, options) if options.resume else None
+    if edition is not None and (edition.replaces_run or edition.follows(there)):
+        options, there = options._replace(resume=False), None  # an edition is a run of its own
+    options = _in_group(config, options, say)
+    if edition is not None:
+        home = there or (RunDirectory(options.out) if options.out else None)
+        edition.check_folder(home, resumes=options.resume)
     if there is not None:
         options = options.resumed(there)
         named = composed(options.id or COORDINATOR)
@@ -126,14 +135,27 @@ def _plan(
         config = with_settings(config, server_defaults(config, given))
     if config.daemon.start_wait_s and not options.resume:
         _check_before_waiting(config, options)
-    others = other_sites(config, given, options, say, is_new=is_new)
+    named = composed(options.id or COORDINATOR)
+    if there is not None:
+        arrival = Arrival.resumed(config, named, there, given)
+    elif options.resume:  # there is no such run, which `share_directory` reports
+        arrival = Arrival(node=named, waits=False)
+    else:
+        given |= (held := edition.held_settings(given) if edition else {})
+        config = _in_edition(with_settings(config, held), edition)
+        arrival = Arrival.new(config, named, edition, say)
+    for line in arrival.key_lines(config):
+        say(line)
+    others = other_sites(config, given, options, arrival, say, is_new=is_new)
     sites, form, waiting = meeting.enter_context(others)
+    if arrival.start is not None:
+        config = with_settings(config, arrival.start.settings())
     _warn_of_overrides(_changes_to(form, given), say)
     config = with_settings(config, {key: form[key] for key in form if key not in given})
-    facts = {"sites": sites, "has_met": True, "given": form | given} if sites else {}
+    facts = {"sites": sites, "has_met": True, "given": form | given} if sites else {"given": given}
     best = resolved(config, sources, "daemon", say, **facts).values if is_new else {}
     config = with_settings(config, best)
-    if facts:
+    if sites:
         check_classes(config, given)
     else:
         config = _with_agreed_classes(config, options, waiting)
@@ -159,17 +181,24 @@ def _plan(
         experiment = _in_time(experiment, node, given)
     name = options.run or _usual_name(experiment, plain, best)
     path = options.out or Path("runs") / name
-    share = partial(
-        directories.share_directory, experiment, path, name, node, resume=options.resume
-    )
-    # A node that is stopped while it waits leaves no run behind, so the group can still change.
     directory = RunDirectory(path)
-    is_deferred = waiting is not None and not directory.run_toml.is_file()
+
+    def share() -> None:
+        arrival.make_room()
+        directories.share_directory(experiment, path, name, node, resume=options.resume)
+        arrival.move_in(directory)
+
+    start_of(experiment)  # it raises if the networks do not fit
+    arrival.review(experiment, say)
+    # A node that is stopped while it waits changes nothing, so the group can still change.
+    has_result = arrival.replaces_run or arrival.extended is not None
+    is_deferred = waiting is not None and (has_result or not directory.run_toml.is_file())
     if not is_deferred:
         share()
     _brief(experiment, node, say, resumes=options.resume)
     if waiting is not None:
         waiting.start_together(experiment.config.classes)
+        arrival.check_company(waiting.meeting)
     if is_deferred:
         share()
     if data is not None:
@@ -186,9 +215,21 @@ def _plan(
         is_insecure=options.insecure,
         environment=dict(sources.environment),
         resume=options.resume,
-        local=Local(unshared(experiment.config, directory), options.address, options.advertised),
+        local=Local(
+            unshared(experiment.config, directory),
+            options.address,
+            options.advertised,
+            arrival.old_keys,
+        ),
     )
     return plan, experiment
+
+
+def _in_edition(config: RunConfig, edition: EditionAtSite | None) -> RunConfig:
+    """Returns a new run's settings with the code of its edition, if they keep to that file."""
+    if edition is not None:
+        check_not_weaker(config, settings_in(edition.group, config.overlay))
+    return replace(config, edition=edition.code if edition else "", start_fingerprint="")
 
 
 def _check_before_waiting(config: RunConfig, options: NodeOptions) -> None:
@@ -213,15 +254,10 @@ def _in_group(config: RunConfig, options: NodeOptions, say: Say) -> NodeOptions:
         check_member(Path(config.keys), group, node and composed(node), config.overlay)
     if node is None or node not in group.nodes:
         return options
-    keys = Keyring(Path(config.keys), node, group.public_keys)
-    if stale := overridden(keys, group):
-        say(
-            f"warning: the files in {keys.folder} replace the group's keys of {names_text(stale)}; "
-            "delete those files unless they are newer"
-        )
     listed = group.address(node)
     if options.address is None and listed and (inside := behind_router(listed)):
-        say(f"note: {listed} is not this machine's address, so a router must pass calls on to it")
+        if not dials_out(listed):
+            say(f"note: {listed} is not this machine's address, so a router must pass calls on")
         return options._replace(address=inside)
     return options
 

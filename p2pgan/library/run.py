@@ -47,6 +47,7 @@ from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import RunOutcome, Scores
 from p2pgan.run.own_code.loading import admit
 from p2pgan.run.results import saved
+from p2pgan.run.results._finished import to_sample
 from p2pgan.run.results.best_node import taken
 from p2pgan.run.results.personal import personalise
 from p2pgan.run.scoring import spread_out
@@ -637,7 +638,8 @@ def open(path: PathLike, *, model: ModelLike | None = None, checkpoint: Kept = "
         RecordError: if the path is not a run directory.
         CheckpointError: if `model` differs from the run's; the error says how.
     """
-    return Run(saved.Run.open(absolute(path), admit("model", model)).at_checkpoint(checkpoint))
+    folder = to_sample(absolute(path), checkpoint, _say)
+    return Run(saved.Run.open(folder, admit("model", model)).at_checkpoint(checkpoint))
 
 
 def _say(line: str) -> None:

@@ -144,7 +144,7 @@ class Sources:
             (_assigned_tables(self.assignments), "--set"),
             (self.arguments, "arguments"),
         ]
-        return [(admitted(tables), at) for tables, at in layers]
+        return [(admitted(_with_checkpoint(tables)), at) for tables, at in layers]
 
     def _checked(self, beneath: Sequence[Layer]) -> list[Layer]:
         layers = [
@@ -162,6 +162,19 @@ class Sources:
         typed = merge(*(tables for tables, at in self._typed if at != "environment"))
         _check_one_length(typed, "options")
         return layers
+
+
+def _with_checkpoint(tables: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Replaces a run's folder as `start_from` by the checkpoint that `sample` would take."""
+    start = tables.get("start_from")
+    if not (start and isinstance(start, str) and absolute(start).is_dir()):
+        return tables
+    from p2pgan.run.results._finished import to_sample
+    from p2pgan.run.results.best_node import taken
+    from p2pgan.run.results.saved import Run
+
+    run = Run.open(to_sample(absolute(start), "last", lambda line: None))
+    return {**tables, "start_from": str(run.file(taken(run, None).node))}
 
 
 def _check_one_length(tables: Mapping[str, Any], at: str) -> None:

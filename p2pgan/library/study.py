@@ -112,7 +112,6 @@ def found(
         P2PGanError: for settings that a study cannot run, and images that cannot be read.
     """
     _check_free(path)
-    sources = _with_result(sources)
     sites, minutes, wait = (wanted[key] for key in ("sites", "minutes", "wait_minutes"))
     check(2 <= sites <= SITES_MAX, "--sites", f"2 to {SITES_MAX} sites", sites)
     for option, value in (("--minutes", minutes), ("--wait", wait)):
@@ -184,15 +183,6 @@ def found(
         )
     _create(folder, members, site, plan)
     return described(members, plan, site)
-
-
-def _with_result(sources: Sources) -> Sources:
-    """Returns `sources`, in which a study's folder after `--from` stands for its checkpoint."""
-    start = sources.options.get("start_from")
-    if not start or not (folder := StudyFolder(Path(start).expanduser())).exists:
-        return sources
-    checkpoint = folder.directory.checkpoint(folder.site.name)
-    return replace(sources, options={**sources.options, "start_from": str(checkpoint)})
 
 
 def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:
@@ -383,7 +373,6 @@ def join(
         ticket.name,
     ):
         return True
-    sources = _with_result(sources)
     site = _checked(
         site, {key: value for key, value in flat(sources.given()).items() if is_local(key)}
     )

@@ -7,14 +7,17 @@ from typing import Any, Final
 
 import networkx as nx
 
+from p2pgan.config._editions import DIALS_OUT
 from p2pgan.config.toml import flat
 from p2pgan.errors import OverlayError
 from p2pgan.overlay import files
+from p2pgan.overlay.addresses import host_of
 from p2pgan.overlay.graph import Overlay, RawGraph, RawNode, assemble, json_text
 from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.text.escaping import printable
+from p2pgan.text.wording import names_text
 
-_SETTINGS: Final = "group_settings"
+SETTINGS: Final = "group_settings"
 """The attribute of the graph that has the settings, as nested tables."""
 
 
@@ -27,15 +30,33 @@ def listed_in(spec: str) -> Overlay | None:
 
 
 def is_group(overlay: Overlay) -> bool:
-    return _SETTINGS in overlay.graph.graph
+    return SETTINGS in overlay.graph.graph
+
+
+def dials_out(address: str | None) -> bool:
+    """Returns whether this is the address of a site that takes no calls."""
+    return (host_of(address or "") or "").endswith(DIALS_OUT)
+
+
+def check_callable(group: Overlay) -> None:
+    """Raises `OverlayError` if the sites cannot meet, because too many of them only dial out."""
+    callers = [node for node in group.nodes if dials_out(group.address(node))]
+    graph = nx.Graph(group.graph)
+    graph.remove_edges_from(group.graph.subgraph(callers).edges)
+    if nx.number_connected_components(graph) > len(group.components()):
+        raise OverlayError(
+            message=f"the sites cannot all meet, since {names_text(callers)} only dial out",
+            at=f"overlay `{group.name}`",
+            hint="let a site open a port, and link the others to it",
+        )
 
 
 def settings_in(overlay: Overlay, at: str) -> Mapping[str, Any]:
     """Returns the settings of a group. Raises `OverlayError` if they are no table."""
-    tables = overlay.graph.graph[_SETTINGS]
+    tables = overlay.graph.graph[SETTINGS]
     if not isinstance(tables, dict):
         raise OverlayError(
-            expected=f"a table of settings as `{_SETTINGS}`",
+            expected=f"a table of settings as `{SETTINGS}`",
             got=f"`{json_text(tables)}`",
             at=at,
             hint="use the JSON file that `p2pgan overlay new` has made",
@@ -45,11 +66,11 @@ def settings_in(overlay: Overlay, at: str) -> Mapping[str, Any]:
 
 def settings_text(tables: Mapping[str, Any]) -> str:
     """Returns settings as `--set` takes them, such as `minutes=30, train.loss=hinge`."""
-    texts = (f"{key}={_value_text(value)}" for key, value in flat(tables).items())
+    texts = (f"{key}={value_text(value)}" for key, value in flat(tables).items())
     return printable(", ".join(texts)) or "the defaults"
 
 
-def _value_text(value: object) -> str:
+def value_text(value: object) -> str:
     if isinstance(value, str):
         return value
     return json.dumps(value, ensure_ascii=False).removesuffix(".0")
@@ -58,7 +79,7 @@ def _value_text(value: object) -> str:
 def as_group(overlay: Overlay, settings: Mapping[str, Any]) -> Overlay:
     """Returns a copy of `overlay` that holds these settings."""
     graph = nx.Graph(overlay.graph)
-    graph.graph[_SETTINGS] = dict(settings)
+    graph.graph[SETTINGS] = dict(settings)
     return Overlay(overlay.name, graph)
 
 
@@ -66,15 +87,11 @@ def checked_sites(sites: Sequence[RawNode], at: str) -> dict[str, dict[str, Any]
     """Returns the attributes of each site by its id.
 
     Raises:
-        OverlayError: if there are fewer than two, or an id, address or key is invalid or repeated.
+        OverlayError: if there is none, or an id, address or key is invalid or repeated.
     """
-    if len(sites) < 2:
-        raise OverlayError(
-            expected="the lines of at least two sites",
-            got=str(len(sites)),
-            at=at,
-            hint="each site prints its line with `p2pgan keys new NAME --host HOST`",
-        )
+    if not sites:
+        hint = "each site prints its line with `p2pgan keys new NAME --host HOST`"
+        raise OverlayError(message="the list has no site", at=at, hint=hint)
     return dict(assemble(RawGraph({}, sites, ()), at).nodes(data=True))
 
 

@@ -12,7 +12,8 @@ and number has a bound, each bound a name and a reason.
     Standing, Branch, Inquire,
     Leave, LeaveAck                    ->
                                        <-       Welcome, Refuse, Credit, VectorAck, Invitation,
-                                                Leave, LeaveAck
+                                                Begun, Leave, LeaveAck
+    AskStart, StartPart,
     Ping, Pong, Ask, Rumors, Summing,
     Join, ForwardJoin, Neighbor,
     NeighborReply, Disconnect,
@@ -497,6 +498,25 @@ class SiteImages(msgspec.Struct, frozen=True, array_like=True):
     """The share of images with color in 120ths, if that and not `has_color` should decide."""
 
 
+_Code = Annotated[str, msgspec.Meta(max_length=32, pattern=r"\A[0-9a-f-]*\Z")]
+"""A fingerprint, or the code of an edition. It is empty for none."""
+
+
+class Start(msgspec.Struct, frozen=True, array_like=True, order=True):
+    """A generator that a node could start from. Nodes agree on the greatest one."""
+
+    is_chosen: bool
+    """Whether a user has named it with `--from`."""
+    is_result: bool
+    """Whether a run has ended with it, as the generator of its group."""
+    edition: Count
+    withdrawals: Count
+    """How many sites have been erased from it."""
+    length: Count
+    """The iterations, or the seconds, that its run was asked to train."""
+    fingerprint: _Code
+
+
 class Findings(msgspec.Struct, frozen=True, kw_only=True):
     """What a daemon has heard of all sites' images; see `protocol.links._meeting`."""
 
@@ -516,6 +536,11 @@ class Findings(msgspec.Struct, frozen=True, kw_only=True):
     """What the sites' masks hold, in the notation of `data.images._mask_agreement`."""
     readiness: Annotated[bytes, msgspec.Meta(max_length=MAX_LISTED)] = b""
     """A counter for each node, which is odd while it is ready to train; empty until one is."""
+    edition: _Code | UnsetType = UNSET
+    """The edition of the nodes' group file; unset if they do not agree on their start."""
+    start: Start | UnsetType = UNSET
+    is_resumed: bool | UnsetType = UNSET
+    """Whether the nodes have chosen their settings at an earlier start."""
 
 
 class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):
@@ -539,6 +564,31 @@ class Invitation(_Message, frozen=True, kw_only=True, tag="invitation"):
     part: Count
     parts: Annotated[int, msgspec.Meta(ge=1, le=MAX_COUNT)]
     data: Annotated[bytes, msgspec.Meta(max_length=MAX_INVITATION_BYTES)]
+
+
+class Begun(_Message, frozen=True, kw_only=True, tag="begun"):
+    """Tells a node that is still in the meeting what the sender's run has started from."""
+
+    edition: _Code
+    fingerprint: _Code
+
+
+class AskStart(_Message, frozen=True, kw_only=True, tag="ask_start"):
+    """Requests the file that a run starts from, from byte `begin` on. It needs no handshake."""
+
+    edition: _Code
+    fingerprint: _Code
+    begin: Count
+
+
+class StartPart(_Message, frozen=True, kw_only=True, tag="start_part"):
+    """The reply to `AskStart`."""
+
+    digest: TableDigest
+    """The digest of the whole file."""
+    begin: Count
+    total_bytes: Annotated[int, msgspec.Meta(ge=1, le=MAX_VECTOR_BYTES)]
+    data: Annotated[bytes, msgspec.Meta(min_length=1, max_length=MAX_INVITATION_BYTES)]
 
 
 class ReadLog(_Message, frozen=True, kw_only=True, tag="read_log"):
@@ -827,6 +877,9 @@ Message = (
     | Summing
     | Inquire
     | Invitation
+    | Begun
+    | AskStart
+    | StartPart
     | ReadLog
     | LogPart
     | Talk

@@ -15,6 +15,7 @@ RUN/start.safetensors                   the initial networks, if any were given
 RUN/state.zip                           the state from which a lockstep simulation resumes
 RUN/summary.json                        the result, as `--json` prints it
 RUN/withdrawn.json                      the nodes that `p2pgan withdraw` has erased
+RUN/earlier/<name>/                     a result from before the daemons trained further
 RUN/pictures/                           samples and curves
 """
 

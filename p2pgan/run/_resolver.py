@@ -16,16 +16,22 @@ from p2pgan.config._model_kind import TRAITS, model_kind
 from p2pgan.config._sample_form import SQUARE
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DINO, RANDOM
-from p2pgan.config.toml import RUN_TABLE, flat, read_tables, value_of
+from p2pgan.config.toml import value_of
 from p2pgan.data.datasets import FOLDER, OWN, SITES, kind_of
 from p2pgan.data.images._mask_agreement import agreed_labels
 from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.gan.checkpoint import about_of
-from p2pgan.gan.models import BUILT_IN, fitting_site_model, is_single, model
+from p2pgan.gan.models import fitting_site_model, is_single, model
 from p2pgan.gan.scoring import dino, resnet
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
+from p2pgan.run._inheritance import (
+    check_fits,
+    earlier_config,
+    header_of_start,
+    inherited,
+    is_built_in,
+    with_new_classes,
+)
 from p2pgan.run._mask_settings import check_masks, check_possible, wants_masks, with_masks
 from p2pgan.run._min_patients import NoLargeClassError, small_sites
 from p2pgan.run._reading import can_stretch, patient_limit
@@ -182,10 +188,12 @@ def best_settings(
 
 def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     resolved = Resolved(replace(run, given=_settled_keys(run.config, run.given)))
+    check_fits(run.config, run.given)
     resolved.take(_of_start(run), "the checkpoint of `--from` has it")
     if has_masks := wants_masks(resolved.config):
         _check_masks_wanted(resolved)
     if run.config.defaults == "plain":
+        _add_classes(resolved)
         _keep_limit(resolved)
         return resolved
     if not run.sites and run.config.virtual.train == "networks":
@@ -193,6 +201,7 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
             resolved.run,
             sites=surveys_of(with_settings(run.config, {"masks": has_masks}), run.data_dir),
         )
+    _add_classes(resolved)
     if has_masks:
         _take_masks(resolved, fetch)
     if run.small and (plan := run.plan_of_large_sites()):
@@ -245,7 +254,7 @@ def _check_masks_wanted(resolved: Resolved) -> None:
     if "masks" in run.given and not config.masks:
         message = "`masks` is off, but `mask_labels`, the model or `--from` asks for masks"
         raise ConfigError(message=message, at="masks", hint="leave out one of them")
-    about = about_of(Path(config.start_from).expanduser()) if config.start_from else None
+    about = header_of_start(config)
     if about and not model_kind(about.model).mask_labels:
         message = f"cannot generate masks: the checkpoint's model, `{about.model}`, makes none"
         raise ConfigError(message=message, at="--masks, --from", hint="leave out one of the two")
@@ -555,30 +564,27 @@ def _held_back(run: Situation) -> set[str]:
 
 
 def _of_start(run: Situation) -> dict[str, Any]:
-    """Returns the `model`, class settings and withdrawn slots of the checkpoint `start_from`.
+    """Returns the `model` of the checkpoint `start_from`, and the settings that go with it.
 
-    The class settings come from the `run.toml` of the run that saved the checkpoint, or else are
-    inferred from its network layout. The result is empty unless the model is a built-in one.
+    Without any stored settings, those for classes are inferred from the networks' layout. The
+    result is empty unless the model is a built-in one.
     """
-    config = run.config
-    path = Path(config.start_from or "").expanduser()
-    about = about_of(path) if config.start_from else None
+    config, about = run.config, header_of_start(run.config)
     if about is None or config.model not in (None, about.model, about.model.partition("-masks")[0]):
         return {}
-    if about.model not in BUILT_IN and not model_kind(about.model).is_site_model:
+    if not is_built_in(about):
         return {}
     pair, values = model(about.model), dict[str, Any](model=about.model)
     withdrawn = {*(about.withdrawn_slots or ())}
-    run_toml = RunDirectory(path.resolve().parent.parent.parent).run_toml
-    if run_toml.is_file() and read_tables(run_toml).get(RUN_TABLE, {}).get("name") == about.run:
-        stored = flat(read_tables(run_toml))
-        plain = {"classes": [], "train.conditional": False, "train.projection": False}
-        values |= {key: stored.get(key, value) for key, value in plain.items()}
-        if pair.kind.mask_labels and "mask_labels" in stored:
-            values |= {"masks": True, "mask_labels": stored["mask_labels"]}
-        if run.is_unaware and "site.aspect" in stored:
-            values["site.aspect"] = stored["site.aspect"]
-        withdrawn.update(stored.get("withdrawn_slots", ()))
+    if earlier := earlier_config(config.start_from):
+        values |= inherited(earlier, config, run.given)
+        if not has_own_images(config):
+            values = {key: value for key, value in values.items() if not key.startswith("site.")}
+        if earlier.mask_labels:
+            values["masks"] = True
+        if run.is_unaware and earlier.site.aspect:
+            values["site.aspect"] = earlier.site.aspect
+        withdrawn.update(earlier.withdrawn_slots)
     elif about.layout != pair.digest() and not is_single(about.model):
         values["train.conditional"] = True
         if not has_own_images(config):
@@ -589,3 +595,22 @@ def _of_start(run: Situation) -> dict[str, Any]:
     if withdrawn and not pair.kind.slots and config._has.inherited_history:
         values["withdrawn_slots"] = sorted(withdrawn)
     return values
+
+
+def _add_classes(resolved: Resolved) -> None:
+    """Gives the classes of the checkpoint `start_from` their labels, and new ones the next."""
+    run, config = resolved.run, resolved.config
+    earlier = earlier_config(config.start_from) if config._has.inherited_settings else None
+    if not (earlier and earlier.train.conditional and earlier.classes and config.train.conditional):
+        return
+    found = [*config.classes]
+    if "classes" in resolved.values:
+        is_one_of_several = run.way == "study" or (run.is_unaware and run.nodes > 1)
+        names = {name for site in run.sites for name in site.labels}
+        found = [] if is_one_of_several else sorted(names)
+    elif not run.model.kind.traits.gathers_classes and {*found} != {*earlier.classes}:
+        return  # the user gives the labels other names
+    classes = with_new_classes(config, earlier.classes, found)
+    resolved.run = replace(run, config=with_settings(config, {"classes": classes}))
+    resolved.values["classes"] = classes
+    resolved.reasons["classes"] = "those of `--from` come first, and then any new ones"

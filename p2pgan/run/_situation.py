@@ -33,6 +33,7 @@ from p2pgan.overlay.analysis import overlay_gap
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
+from p2pgan.run._inheritance import earlier_config
 from p2pgan.run._reading import reading_rules
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import device_of, with_model
@@ -44,6 +45,8 @@ Way = Literal["all nodes", "daemon", "study"]
 
 SMALL_SIDE: Final = 16
 """Images of at most this side get a model without a pretrained network."""
+
+LONG_BATCH: Final = 24
 
 LONG_ITERATIONS: Final = 640
 """With time for so many large batches, a `joint-` model learns at least as much from them as from
@@ -173,6 +176,10 @@ class Situation:
 
     @property
     def _is_long(self) -> bool:
+        """Whether the run is long, or continues one that has had the large batch of such a run."""
+        earlier = self.config._has.inherited_settings and earlier_config(self.config.start_from)
+        if earlier and (earlier.batch_size or 0) >= LONG_BATCH:
+            return True
         if self.config.minutes is None:
             return self.config.iterations >= LONG_ITERATIONS
         return self.config.minutes >= LONG_MINUTES * max(1, self.model.kind.side / 64) ** 2

@@ -5,6 +5,7 @@ from dataclasses import replace
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import Model
 from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.overlay._editions import history_of
 from p2pgan.overlay.graph import Overlay
 
 
@@ -12,6 +13,8 @@ def size_table_of(config: RunConfig, model: Model, overlay: Overlay) -> SizeTabl
     """Returns the table of image counts, with the slots of the overlay's nodes."""
     is_relayed = model.kind.traits.relays_rows
     nodes = _in_order(overlay) if is_relayed or config._has.ordered_slots else overlay.nodes
+    if is_relayed:  # no newcomer takes the slot of a site that the generator has known
+        nodes = [*history_of(overlay).sites, *nodes]
     table = SizeTable.of(
         model.sites, nodes, is_trusting=config.robust.is_trusting, _withdrawn=config.withdrawn_slots
     )

@@ -137,7 +137,7 @@ COMPONENTS: Final = (
        "daemon.drain_s daemon.chunk_bytes daemon.checkpoint_every"),
     _C("daemons", "clock=daemons",
        reads="keys daemon.threads daemon.checkpoint_s daemon.stalled_s daemon.http daemon.tape_mb "
-       "daemon.readers daemon.relays daemon.start_wait_s"),
+       "daemon.readers daemon.relays daemon.start_wait_s edition start_fingerprint"),
     _C("a study", "clock=study", reads="daemon.threads daemon.checkpoint_s",
        loses="individual_updates averaged_arrivals plain_mean common_clock"),
     _C("simulations", "clock=lockstep|torchrun|virtual", reads="engine.threads engine.block_nodes"),

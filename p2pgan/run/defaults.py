@@ -17,7 +17,7 @@ from p2pgan.config.toml import config_from, merge, nested, to_tables
 from p2pgan.config.values import Table
 from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
 from p2pgan.gan.models import RESIDUAL
-from p2pgan.run._situation import LONG_ITERATIONS, Situation, has_own_images
+from p2pgan.run._situation import LONG_BATCH, LONG_ITERATIONS, Situation, has_own_images
 from p2pgan.run.systems import System
 
 Shell = Literal["all nodes", "one node"]
@@ -194,7 +194,7 @@ TABLE: Final = (
     _Row(("joint", "peers"), {"final": "average"}, _ONE_RESULT, unless=("early stopping", "study")),
     _Row(("joint", "GPU"), {"batch_size": 24}, "it learns more in an iteration",
         unless=("md-gan",)),
-    _Row(("joint", "long run"), {"batch_size": 24},
+    _Row(("joint", "long run"), {"batch_size": LONG_BATCH},
         "it suits a long run; the batch is 6 if a time limit allows fewer than "
         f"{LONG_ITERATIONS} iterations"),
     _Row(("site model",), {"batch_size": 6}, _TUNED),

@@ -32,6 +32,8 @@ from p2pgan.gan.models import CLASSIFIERS, Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
+from p2pgan.overlay._editions import history_of
+from p2pgan.run._inheritance import earlier_config, header_of_start
 from p2pgan.run._reading import patient_limit
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
@@ -99,6 +101,8 @@ class Experiment(RunPlan):
             agreed += ("pairs", config.seed)  # the seed draws the partners
         if config.withdrawn_slots:
             agreed += (sorted(config.withdrawn_slots),)
+        if config.edition:  # not even `daemon.may_differ` lets two editions merge
+            agreed += (config.edition,)
         if self.counts_samples:
             agreed += ("samples",)
         if is_own(config.train.loss):
@@ -167,9 +171,10 @@ class Experiment(RunPlan):
     def _given_model(self) -> Model:
         """The model of the checkpoint `start_from`.
 
-        It is this run's, but may have any number of parts, or an older classifier's pixel range.
+        It is this run's, but may have any number of parts, fewer classes, or an older classifier's
+        pixel range.
         """
-        about = about_of(Path(self.config.start_from or "").expanduser())
+        about = header_of_start(self.config)
         older = (
             before_revision_5(model(self.model.name)) if self.model.name in CLASSIFIERS else None
         )
@@ -179,6 +184,10 @@ class Experiment(RunPlan):
         is_alike = about and model_kind(about.model).with_slots(kind.slots) == kind
         if about and is_alike and kind.traits.starts_by_site:
             return model(about.model).with_classes(self.model.classes)
+        earlier = earlier_config(self.config.start_from) if kind.traits.gathers_classes else None
+        known = earlier.classes if earlier and earlier.train.conditional else ()
+        if known and self.model.classes and self.config.classes[: len(known)] == known:
+            return self.model.with_classes(len(known))
         return self.model
 
     @cached_property
@@ -206,13 +215,24 @@ class Experiment(RunPlan):
         if self.model.name in CLASSIFIERS and self._given_model.digest() != self.model.digest():
             vectors["G"] = for_unit_range(self.model, vectors["G"])
         if self.model.sites:
-            self.model.family.forget_sites(vectors["G"])
+            vectors["G"] = self._given_model.family.carried_over(
+                vectors["G"], self.model, *self._carried_slots()
+            )
         if not all(vector_P.isfinite().all() for vector_P in vectors.values()):
             raise CheckpointError(
                 message="the checkpoint has diverged: its weights are not finite",
                 at=f"--from {path}",
             )
         return vectors
+
+    def _carried_slots(self) -> tuple[list[int], list[int]]:
+        """Returns the slots of a group's sites that go on, and of former ones that are kept."""
+        history, table = history_of(self.overlay), self.size_table
+        if table is None or not (self.config.edition and history.continues):
+            return [], []
+        # A robust rule lets no site correct its row at nodes that are not its neighbors.
+        staying = self.nodes if table.is_trusting else ()
+        return [*map(table.slot, staying)], [*map(table.slot, history.kept)]
 
     @cached_property
     def random_vectors(self) -> Mapping[Net, Tensor]:

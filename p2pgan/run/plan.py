@@ -9,7 +9,7 @@ import zlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
@@ -17,6 +17,7 @@ from torch import Tensor
 
 from p2pgan import optional
 from p2pgan.compression.codec import Codec, Sender
+from p2pgan.config._inherited import carried_settings
 from p2pgan.config._sample_form import aspect_text, ratio_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DISTANCE as DISTANCE
@@ -510,6 +511,8 @@ def model_of(config: RunConfig) -> Model:
         return before_revision_5(pair)
     if pair.step == "own":
         return optional.own_step.as_started(pair, config.seed)
+    if config._has.inherited_settings and not pair.outline:
+        return replace(pair, _settings=carried_settings(config))
     return pair
 
 

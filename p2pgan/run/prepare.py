@@ -38,6 +38,7 @@ from p2pgan.run.images import (
     RunImages,
     Say,
     by_node,
+    check_apart,
     check_small,
     drawn_by_content,
     for_scores,
@@ -88,17 +89,7 @@ def prepare(
         ConfigError, OverlayError, DataError: if the configuration cannot be run.
     """
     chosen = algorithm(config.algorithm)
-    loss(config.train.loss)
-    config = with_model(config)
-    check_masks(config)
-    pair = model(config.model or "")
-    side = pair.image_shape[-1]
-    check(config.size in (None, side), "size", f"{side}, the image size of the model", config.size)
-    aspect, expected = config.site.aspect, "`1:1`, unless a built-in generator learns your images"
-    check(ratio_of(aspect) == 1 or can_stretch(config), "site.aspect", expected, aspect)
-    compatibility.check(config, clock)  # before any image is read
-    batch_size = config.batch_size or pair.batch_size
-    config = msgspec.structs.replace(config, batch_size=batch_size)
+    config = _before_reading(config, clock)
     gather = _from_own if has_own(config) else _from_shared
     if is_coordinator and chosen.has_coordinator:
         gather = _for_coordinator
@@ -107,19 +98,7 @@ def prepare(
     config, chosen = with_schedule(config, chosen, overlay)
     pair = model_of(config)
     shards = [training for training, _ in images.sites.values()]
-    check_settings(config, chosen, pair, overlay, shards)
-    resolved = msgspec.structs.replace(
-        config,
-        nodes=len(overlay.nodes),
-        exchange_every=_exchange_every(config, batch_size, shards),
-        exchange_epochs=None,
-        device=device_of(config),
-        train=_resolved_training(config, chosen, pair),
-    )
-    compatibility.check(resolved, clock, chosen)
-    check_buffer(resolved, chosen)
-    if pair.kind.slots and not chosen.is_pooled:
-        _check_room(pair, len(overlay.nodes), chosen)
+    resolved = _on_overlay(config, chosen, overlay, shards, clock)
     if config.privacy.is_on:
         resolved = _with_privacy(resolved, pair, images.dataset, shards)
     if has_secrets(config) and config.uses_labels and not _with_classes(asked).classes:
@@ -149,6 +128,57 @@ def prepare(
         check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
     return experiment
+
+
+def _before_reading(config: RunConfig, clock: Clock | None) -> RunConfig:
+    """Returns `config` with its model and batch, after the checks that need nothing else."""
+    loss(config.train.loss)
+    config = with_model(config)
+    check_masks(config)
+    pair = model(config.model or "")
+    side = pair.image_shape[-1]
+    check(config.size in (None, side), "size", f"{side}, the image size of the model", config.size)
+    aspect, expected = config.site.aspect, "`1:1`, unless a built-in generator learns your images"
+    check(ratio_of(aspect) == 1 or can_stretch(config), "site.aspect", expected, aspect)
+    compatibility.check(config, clock)
+    return msgspec.structs.replace(config, batch_size=config.batch_size or pair.batch_size)
+
+
+def _on_overlay(
+    config: RunConfig,
+    chosen: Algorithm,
+    overlay: Overlay,
+    shards: list[Indices],
+    clock: Clock | None,
+) -> RunConfig:
+    """Checks the settings against the overlay and the shards, and fills in the open ones."""
+    pair, batch_size = model_of(config), config.batch_size or 1
+    check_settings(config, chosen, pair, overlay, shards)
+    resolved = msgspec.structs.replace(
+        config,
+        nodes=len(overlay.nodes),
+        exchange_every=_exchange_every(config, batch_size, shards),
+        exchange_epochs=None,
+        device=device_of(config),
+        train=_resolved_training(config, chosen, pair),
+    )
+    compatibility.check(resolved, clock, chosen)
+    check_buffer(resolved, chosen)
+    if pair.kind.slots and not chosen.is_pooled:
+        _check_room(pair, len(overlay.nodes), chosen)
+    return resolved
+
+
+def check_without_images(config: RunConfig, shards: list[Indices]) -> None:
+    """Raises what `prepare` would for the settings of daemons with such shards of any images."""
+    config, chosen = _before_reading(config, "daemons"), algorithm(config.algorithm)
+    if has_own(config):
+        check_apart(config)
+    overlay = overlay_of(config, chosen)
+    config, chosen = with_schedule(config, chosen, overlay)
+    config = _on_overlay(config, chosen, overlay, shards, "daemons")
+    if config.privacy.is_on:
+        check_privacy(config, model_of(config))
 
 
 def check_images(config: RunConfig, data_dir: Path) -> None:

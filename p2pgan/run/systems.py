@@ -13,6 +13,7 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
 from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
+from p2pgan.overlay._editions import with_terms_of
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.record.schema import Tally
@@ -200,7 +201,8 @@ class Star(System):
         if COORDINATOR not in listed.nodes:
             return overlay.with_hub(COORDINATOR)
         graph = listed.graph
-        return overlay.with_hub(COORDINATOR, graph.nodes[COORDINATOR], graph.adj[COORDINATOR])
+        star = overlay.with_hub(COORDINATOR, graph.nodes[COORDINATOR], graph.adj[COORDINATOR])
+        return with_terms_of(star, listed) if self.config.edition else star
 
     def without_hubs(self, overlay: Overlay) -> Overlay:
         workers = overlay.without(COORDINATOR)

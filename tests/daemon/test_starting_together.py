@@ -1,5 +1,7 @@
 """Real daemons of a group file wait for each other, and for no longer than they must."""
 
+import re
+import shutil
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -57,11 +59,13 @@ def test_a_node_waits_for_a_late_one_that_is_not_its_neighbor(group, names, opti
     assert "iteration 200/200" in nodes[1].output
 
 
-def test_a_site_with_an_old_copy_of_the_file_is_named_while_all_still_wait(group):
+def test_a_site_with_an_old_copy_of_the_file_stops_and_is_named_by_those_who_wait(group):
     start = group(["a", "b"], "-i 20")
     done("overlay new group.json -i 40 --out next.json")
     nodes = start("a"), start("b", "--overlay", "next.json")
-    wait_until(lambda: "all need the same file" in nodes[0].output, *nodes)
+    assert nodes[0].wait() == 1
+    assert "`b` has edition 2" in nodes[0].output
+    wait_until(lambda: "`a` has edition 1; all need the same file" in nodes[1].output, nodes[1])
     assert not list(Path().glob("run-*/*"))
 
 
@@ -76,3 +80,60 @@ def test_the_wait_ends_and_a_site_that_comes_afterwards_does_not_wait_for_a_thir
     assert second.wait() == 0, second.output
     again = start("b", "--resume")
     wait_until(lambda: "node a joined" in again.output, first, again)
+
+
+def finish(*nodes):
+    """Returns the one fingerprint that these nodes end with."""
+    assert not any(node.wait() for node in nodes), [node.output for node in nodes]
+    (fingerprint,) = {re.search(r"fingerprint: (\w+)", node.output)[1] for node in nodes}
+    return fingerprint
+
+
+def test_further_training_waits_for_all_and_its_failure_leaves_the_result(group):
+    start = group(["a", "b"], "-i 20")
+    first = finish(start("a"), start("b"))
+    alone = start("a", "--resume", "-i", "40", "--set", "daemon.start_wait_s=0.1")
+    assert alone.wait() == 1
+    assert "no other site has come" in alone.output
+    assert first in done("logs summary run-a")
+    early = start("a", "--resume", "-i", "40")
+    wait_until(lambda: "waiting for `b` to start" in early.output, early)
+    assert finish(early, start("b", "--resume", "-i", "40")) != first
+    done("sample run-a --out before.npy")
+    hasty = "--set", "daemon.wait_s=0", "--set", "daemon.final_wait_s=0"
+    failing = start("a", "--resume", "-i", "60", *hasty)
+    assert failing.wait() != 0
+    assert "takes the last finished result, run-a/earlier/edition-1-until-40" in failing.output
+    done("sample run-a --out after.npy")
+    assert Path("after.npy").read_bytes() == Path("before.npy").read_bytes()
+
+
+def test_a_late_site_without_its_disk_gets_the_start_from_a_running_one(group):
+    start = group(["a", "b"], "-i 20")
+    first = finish(start("a"), start("b"))
+    done("overlay new group.json -i 100000000 --out group.json")
+    shutil.rmtree("run-b")
+    alone = start("b", "--set", "daemon.wait_s=0")
+    assert alone.wait() == 1
+    assert "no site that has come has the group's generator" in alone.output
+    running = start("a", "--resume", "--set", "daemon.wait_s=0")  # as a service starts it
+    wait_until(lambda: "listens at" in running.output, running)
+    late = start("b")
+    wait_until(lambda: "node a joined" in late.output, running, late)
+    assert f"start: the generator {first}, from a neighbor" in late.output
+
+
+@pytest.mark.parametrize(
+    ("names", "options"),
+    [(["a", "b"], ""), (["a", "b", "coordinator"], "--set algorithm=fl-gan")],
+)
+def test_nodes_that_share_a_folder_go_on_together(group, names, options):
+    start = group(names, f"{options} -i 20")
+    nodes = [start(name, "--out", "shared") for name in names]
+    first = finish(nodes[-1])
+    assert not any(node.wait() for node in nodes)
+    done("overlay new group.json --out group.json")
+    for node in [start(name, "--out", "shared") for name in names]:
+        assert node.wait() == 0, node.output
+        assert f"start: the generator {first}" in node.output
+    assert first in done("logs summary shared/earlier/edition-1")

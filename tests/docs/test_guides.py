@@ -78,10 +78,12 @@ CHECKS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("guide", [name for name in GUIDES if not name.startswith("three-")])
+@pytest.mark.parametrize(
+    "guide", [name for name in GUIDES if not name.startswith(("three-", "group-"))]
+)
 @pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_site_models")
 def test_a_guide_works_as_written(guide, monkeypatch):
-    """The guides for three hospitals and three servers need several folders, and have own tests."""
+    """The guides for studies and groups need several folders, and have own tests."""
     if guide == "README":
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)

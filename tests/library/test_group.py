@@ -13,6 +13,7 @@ from p2pgan.cli.doctor import _place
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network._site_lines import read_sites, site_line
 from p2pgan.daemon.network.keys import Keyring, create, own_pair
+from p2pgan.daemon.startup import keyring_of
 from p2pgan.errors import OverlayError, P2PGanError
 from p2pgan.library._group import terms_of
 from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
@@ -135,6 +136,15 @@ def test_a_wrong_line_is_named_and_no_secret_is_repeated(lines, line, told):
         ("--set daemon.http=80", "each site chooses"),
         ("--set daemon.readers=*", "each site chooses"),
         ("--set dataset=folder:scans", "each site chooses"),
+        ("--set attack.kind=noise", "attack their group"),
+        ("--set virtual.train=none", "only a simulation"),
+        ("--set site.share_classes=true", "each site chooses"),
+        ("--set edition=2", "each node sets it"),
+        ("--minutes 3 --set privacy.epsilon=3", "no time limit"),
+        ("--set masks=true --set privacy.epsilon=3", "cannot generate masks"),
+        ("--set model=joint-32 --set size=64", "the image size of the model"),
+        ("--set partition=by-class", "partition"),
+        ("--remove east", "changes a group file"),
         ("--set nodes=2", "itself is the overlay"),
         ("--set model=nope", "nope"),
         ("--set algorithm=gossip-feedback", "gossip-feedback"),
@@ -240,18 +250,19 @@ def test_a_group_file_in_place_of_a_toml_file_is_recognized():
         plan_node(Sources({}, Path("group.json")), OPTIONS, None, print)
 
 
-def test_an_old_key_file_that_hides_the_groups_key_is_named():
+def test_an_old_key_file_is_named_and_does_not_hide_the_groups_key():
     done(f"{NEW} {DIGITS}")
     create(Path("old"), "south")
     Path("old/authorized_keys/south.key").rename("keys/authorized_keys/south.key")
-    planned(said=(said := []))
-    assert "replace the group's keys of `south`" in said[1]
+    plan, group = planned(said=(said := [])), files.read("group.json")
+    assert "key files of `south` are from before this run" in said[2]
+    assert keyring_of(plan, group, print).key_of("south") == group.public_keys["south"]
 
 
 def test_a_file_that_is_made_from_another_keeps_its_settings_and_has_other_terms():
-    done(f"{NEW} --minutes 3 --set privacy.epsilon=3")
+    done(f"{NEW} --minutes 3 --set size=32")
     done("overlay new group.json -i 40 --out next.json")
-    assert "dataset=own, privacy.epsilon=3, iterations=40\n" in done("overlay show next.json")
+    assert "dataset=own, size=32, iterations=40\n" in done("overlay show next.json")
     Path("copy.json").write_text(
         json.dumps(json.loads(Path("next.json").read_text()), sort_keys=True)
     )

@@ -1,13 +1,23 @@
 """Tells from its key pair which node of an overlay a machine is."""
 
-from collections.abc import Mapping
+import tempfile
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
-from p2pgan.daemon.network.keys import SECRET, KeyPair, Keyring, only_owner, own_pair
+from p2pgan.daemon.network.keys import (
+    AUTHORIZED,
+    PUBLIC,
+    SECRET,
+    KeyPair,
+    Keyring,
+    only_owner,
+    own_pair,
+)
 from p2pgan.errors import ConfigError
 from p2pgan.overlay._group import is_group
-from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.addresses import KEY_CHARS
+from p2pgan.overlay.graph import Overlay, is_id
 from p2pgan.text.escaping import shell_word
 from p2pgan.text.wording import names_text
 
@@ -67,6 +77,46 @@ def overridden(keys: Keyring, overlay: Overlay) -> list[str]:
     """Returns the nodes for which a key file has another key than the overlay."""
     listed = overlay.public_keys.items()
     return [node for node, key in listed if keys.key_of(node) not in (None, key)]
+
+
+def earlier_key_files(
+    folder: Path, group: Overlay, node: str, readers: Collection[str]
+) -> dict[str, int]:
+    """Returns when each key file was written that would admit a key which the group file lacks.
+
+    The file of a named reader of the log still counts, as does that of a member without a listed
+    key. So does an empty file, which shuts a member out.
+    """
+    keys, listed = Keyring(folder, node, group.public_keys), group.public_keys
+    needed = {node, *readers, *group.nodes} - (listed.keys() - {node})
+    found = {}
+    for path in keys.folder.glob(f"*{PUBLIC}"):
+        name, status = path.name.removesuffix(PUBLIC), path.stat() if path.exists() else None
+        is_as_listed = name in listed and keys.key_of(name) == listed[name]
+        is_own = (folder / f"{name}{SECRET}").exists() and keys.key_of(name) is None
+        if status and status.st_size > KEY_CHARS and not (name in needed or is_as_listed or is_own):
+            found[name] = status.st_mtime_ns
+    return found
+
+
+def retire(folder: Path, node: str) -> Path:
+    """Moves a node's key files into a new folder, where no node looks for them, and returns that.
+
+    Raises:
+        ConfigError: if it has no key pair, or the files cannot be moved.
+    """
+    secret = folder / f"{node}{SECRET}"
+    if not (is_id(node) and secret.is_file()):
+        message, hint = f"`{node}` has no key to replace", "name its folder with `--out`"
+        raise ConfigError(message=message, at=str(folder), hint=hint)
+    try:
+        kept = Path(tempfile.mkdtemp(dir=folder, prefix="replaced-"))
+        for path in filter(Path.exists, (folder / AUTHORIZED / f"{node}{PUBLIC}", secret)):
+            path.replace(kept / path.name)
+    except OSError as error:
+        message = f"cannot move the old key away: {error.strerror or error}"
+        raise ConfigError(message=message, at=str(secret)) from None
+    return kept
 
 
 def _pairs(folder: Path) -> dict[str, KeyPair]:

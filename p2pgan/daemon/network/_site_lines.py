@@ -1,6 +1,7 @@
 """The line with which a site asks to be in a group, and the list that an organizer makes of them.
 
     north 10.0.0.3:5550 public-…
+    west (dials-out) public-…
 
 A public and a secret key look alike in ZeroMQ's notation, whose signs also suffer in mail and chat.
 A line therefore has the key in letters and digits, with a label and a checksum. No error repeats a
@@ -15,8 +16,10 @@ from typing import Final
 
 from zmq.utils import z85
 
+from p2pgan.config._editions import DIALS_OUT
 from p2pgan.daemon.network.names import is_wildcard
 from p2pgan.errors import OverlayError
+from p2pgan.overlay._group import dials_out
 from p2pgan.overlay.addresses import address_at, is_public_key
 from p2pgan.overlay.graph import RawNode, composed
 from p2pgan.text.decoding import decode
@@ -24,10 +27,26 @@ from p2pgan.text.decoding import decode
 _LABEL: Final = "public-"
 _KEY_BYTES, _CHECK_BYTES = 32, 3
 
-_MARKUP: Final = re.compile(r"^([>*-]+\s|[\s`\u200b])+|[\s`.\u200b]{1,80}$")
-"""Matches what a mail or a chat puts around a line."""
+_DIALS_OUT: Final = "(dials-out)"
 
-_REMARKS: Final = ("#", "send this line to")
+_BEFORE: Final = re.compile(
+    r"""^(?:
+        \[[ xX]\] | \[[\d:.,/ APM-]{1,30}\]    # a checkbox, a number or a time in brackets
+      | (?:\d{1,3}(?:\.\d{1,3})*|[a-z]|[ivx]{2,4})(?:[.)]+\s|\))  # the number of a list item
+      | \d{1,3}(?:\.(?=[^\W\d])|\s[-–]\s)
+      | o\s(?=\S+\s\S+\s\S)                     # the bullet of a word processor
+      | &gt; | _ | [^\w\#]                     # any other bullet, quote mark or emphasis
+    )++""",
+    re.VERBOSE,
+)
+_AFTER: Final = re.compile(r"[\W_]{1,80}$")
+_CLOSING: Final = "`*_~:,;\"'“”‘’«» "
+_LINK: Final = re.compile(r"\[(?P<text>[^\[\] ]+)\]\(https?://[^ ()]+\)|<https?://[^ <>]+>")
+"""These match what a mail or a chat puts around a line, around a word, and beside an address."""
+
+_INVISIBLE: Final = dict.fromkeys(map(ord, "\u00ad\u200b\u200e\u200f\u2060\ufeff"))
+
+_REMARKS: Final = ("#", "send this line to", "the old key is now")
 
 _AGAIN: Final = "`p2pgan keys new NAME --host HOST` at that site prints its line again"
 _REPLACE: Final = "delete that key pair at its site and make a new one, since others have seen it"
@@ -49,13 +68,23 @@ def site_address(host: str, at: str) -> str:
     return address.lower() if address.startswith("tcp://") else address
 
 
+def caller_address(public_key: str) -> str:
+    """Returns the address that stands for a site which only dials out. Nobody can call it."""
+    return address_at(f"{hashlib.sha256(public_key.encode()).hexdigest()[:12]}{DIALS_OUT}", "")
+
+
+def place_text(address: str) -> str:
+    """Returns an address as a site's line has it."""
+    return _DIALS_OUT if dials_out(address) else address.removeprefix("tcp://")
+
+
 def check_site_name(node: str) -> None:
     """Raises `OverlayError` if a list of sites would skip or change a line with this name."""
-    if _MARKUP.match(f"{node} host") or node.startswith(_REMARKS):
+    if _name_in(_bare(f"{node} host").removesuffix(" host")) != node or node.startswith(_REMARKS):
         raise OverlayError(
-            message=f"a list of sites would take the start of `{node}` for a comment or for markup",
+            message=f"a list of sites would take a part of `{node}` for a comment or for markup",
             at="the site's name",
-            hint="begin it with a letter or a digit",
+            hint="begin it with a letter, and leave out colons and quotes",
         )
 
 
@@ -63,7 +92,7 @@ def site_line(node: str, address: str, public_key: str) -> str:
     """Returns the line that a site sends to the organizer of its group."""
     key = bytes(z85.decode(public_key))
     word = base64.b32encode(key + _checksum(key)).decode().lower()
-    return f"{node} {address.removeprefix('tcp://')} {_LABEL}{word}"
+    return f"{node} {place_text(address)} {_LABEL}{word}"
 
 
 def read_sites(path: Path) -> list[RawNode]:
@@ -77,13 +106,32 @@ def read_sites(path: Path) -> list[RawNode]:
     except OSError as error:
         message = f"cannot read the list of sites: {error.strerror or error}"
         raise OverlayError(message=message, at=str(path)) from None
-    lines = {
-        f"{path}: line {n}": _MARKUP.sub("", line) for n, line in enumerate(text.splitlines(), 1)
-    }
+    lines = {f"{path}: line {n}": line for n, line in _unwrapped(text).items()}
     for at, line in lines.items():
         if re.search(r"secret-key\s*=", line):
             raise OverlayError(message="this is a secret key", at=at, hint=_REPLACE)
-    return [_site(line, at) for at, line in lines.items() if line and not line.startswith(_REMARKS)]
+    bare = {at: _bare(line) for at, line in lines.items()}
+    return [_site(lines[at], at) for at in lines if bare[at] and not bare[at].startswith(_REMARKS)]
+
+
+def _unwrapped(text: str) -> dict[int, str]:
+    """Returns the lines by number. A key that a mail has moved to the next line is put back."""
+    lines = dict(enumerate(text.translate(_INVISIBLE).splitlines(), 1))
+    for number, line in [*lines.items()]:
+        is_lone_key = re.fullmatch(rf"{_LABEL}\w+", _bare(line)) is not None
+        if is_lone_key and _LABEL not in lines.get(number - 1, _LABEL):
+            lines[number - 1] += f" {_bare(lines.pop(number))}"
+    return lines
+
+
+def _bare(line: str) -> str:
+    """Returns a line without what a mail or a chat has put around it. A comment stays one."""
+    return _AFTER.sub("", _BEFORE.sub("", " ".join(line.replace("|", " ").split())))
+
+
+def _name_in(words: str) -> str:
+    """Returns the name in the words before an address, which may begin with a chat's sender."""
+    return _BEFORE.sub("", words.rpartition(": ")[2]).rstrip(_CLOSING)
 
 
 def _site(line: str, at: str) -> RawNode:
@@ -93,13 +141,15 @@ def _site(line: str, at: str) -> RawNode:
             at=at,
             hint=f"{_AGAIN}; if the key came from a `.key_secret` file, {_REPLACE}",
         )
-    words = line.rsplit(maxsplit=2)
+    words = _bare(_LINK.sub(lambda link: link["text"] or "", line)).rsplit(maxsplit=2)
+    words[1:] = [word.strip(_CLOSING) for word in words[1:]]
     if len(words) < 3 or not words[2].startswith(_LABEL) or f" {_LABEL}" in words[0]:
         message = f"the line does not have the form `NAME HOST:PORT {_LABEL}KEY`"
         raise OverlayError(message=message, at=at, hint=_AGAIN)
     node, host, word = words
-    attributes = {"address": site_address(host, at), "public_key": _key_in(word, at)}
-    return RawNode(composed(node), attributes, at)
+    key = _key_in(word, at)
+    address = caller_address(key) if host == _DIALS_OUT else site_address(host, at)
+    return RawNode(composed(_name_in(node)), {"address": address, "public_key": key}, at)
 
 
 def _is_host(word: str) -> bool:

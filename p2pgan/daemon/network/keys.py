@@ -63,8 +63,8 @@ def check_new(folder: Path, node: str) -> None:
             raise ConfigError(
                 message=f"node `{node}` already has a key",
                 at=str(path),
-                hint="choose another folder with `--out`; to replace the key, delete both of its "
-                "files first, then give the new public key to the other nodes",
+                hint="choose another folder with `--out`, or add `--replace` and give the new "
+                "public key to the other nodes",
             )
 
 
@@ -181,6 +181,7 @@ class Keyring:
         folder: holds the node's key pair and the `authorized_keys` folder.
         listed: the public keys listed in the overlay file, by node id.
         say: receives warnings about key files.
+        _old: the modification times of key files that do not count until they are written again.
     """
 
     def __init__(
@@ -189,7 +190,10 @@ class Keyring:
         node: str,
         listed: Mapping[str, str] | None = None,
         say: Callable[[str], None] = lambda line: None,
+        *,
+        _old: Mapping[str, int] | None = None,
     ) -> None:
+        self._old = {(f"{node}{PUBLIC}", written) for node, written in (_old or {}).items()}
         self._own_name = _name_of_pair(folder, node, (listed or {}).get(node))
         self.own = own_pair(folder, self._own_name)
         self.folder = folder / AUTHORIZED
@@ -233,6 +237,7 @@ class Keyring:
             stamps = _stamps(self.folder)
         except OSError:
             return ()
+        stamps = {name: one for name, one in stamps.items() if (name, one[0]) not in self._old}
         if stamps == self._stamps:
             return ()
         for name in self._stamps.keys() - stamps.keys():

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from p2pgan.config._editions import DIALS_OUT
 from p2pgan.errors import TransportError
 from p2pgan.overlay.addresses import host_of, with_host
 
@@ -44,6 +45,9 @@ class Lookup(threading.Thread):
         self.start()
 
     def run(self) -> None:
+        if self.host.endswith(DIALS_OUT):
+            self.problem = "this site only dials out"
+            return
         try:
             infos = socket.getaddrinfo(self.host, None)
         except (OSError, UnicodeError) as error:

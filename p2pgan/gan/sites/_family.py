@@ -144,9 +144,16 @@ class Family:
 
     # Starting from a checkpoint
 
-    def forget_sites(self, generator_V: Tensor) -> None:
-        """Removes the sites of an earlier run from the table, in place."""
+    def carried_over(
+        self, generator_V: Tensor, wanted: Model, staying: Collection[int], former: Collection[int]
+    ) -> Tensor:
+        """Returns the generator of an earlier run for a new one, whose model is the `wanted` one.
+
+        Its table has lost the earlier sites. A family may keep those in the slots `staying`, which
+        train again, and those in the slots `former`, which do not.
+        """
         self.sizes(generator_V).zero_()
+        return generator_V
 
     def start_from(
         self, given: Mapping[Net, Tensor], new: Mapping[Net, Tensor]

@@ -7,6 +7,10 @@ findings as final. Others adopt final findings as they are, since that node's ch
 The findings ride on `Inquire`. A node that already runs answers that with its charter, which tells
 a late node what has been chosen.
 
+The findings also have the best generator that any node could start from, so a node that has heard
+of every site knows the one that all take. Nodes of another edition have no part in any of this,
+whether they are waiting or running.
+
 Nodes that start together then wait until all are ready to train. Each has a counter, which is odd
 while it is ready, and of which the highest value wins. A node that loses a ready neighbor raises
 that neighbor's counter, and a node that hears a wrong one of its own raises it again.
@@ -15,24 +19,28 @@ that neighbor's counter, and a node that hears a wrong one of its own raises it 
 import hashlib
 from collections.abc import Collection, Iterable
 from itertools import zip_longest
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
+from p2pgan.config._editions import edition_number
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Reply, Send
+from p2pgan.protocol.links._handover import Connection, is_from_member
 from p2pgan.protocol.messages import (
     MAX_LISTED,
     MAX_MASK_MARKS,
     MAX_NAME_CHARS,
     PROTOCOL_VERSION,
+    Begun,
     Findings,
     Hello,
     Inquire,
     Invitation,
     Refuse,
     SiteImages,
+    Start,
 )
 
 _CLASSES_BYTES: Final = 3_000
@@ -48,6 +56,14 @@ READING: Final = SiteImages(0, 0, has_color=False, has_classes=False, is_reading
 """What a node says until it knows its images."""
 
 
+class Proposal(NamedTuple):
+    """What a node says of itself from its first word on. `Findings` documents the fields."""
+
+    edition: str | UnsetType = UNSET
+    start: Start | UnsetType = UNSET
+    is_resumed: bool | UnsetType = UNSET
+
+
 class Meeting:
     """Collects what the nodes of an overlay say about their images. It does no I/O."""
 
@@ -58,6 +74,7 @@ class Meeting:
         images: SiteImages,
         classes: Iterable[str],
         terms: str = "",
+        proposal: Proposal | None = None,
     ) -> None:
         """Only nodes with the same `nodes` and the same `terms` take part in one meeting."""
         self._node, self._nodes = node, sorted(nodes)
@@ -65,16 +82,44 @@ class Meeting:
             overlay=hashlib.blake2b(f"{self._nodes!r}{terms}".encode(), digest_size=8).hexdigest(),
             sites=tuple(images if one == node else None for one in self._nodes),
             classes=_listed(classes),
+            **(proposal or Proposal())._asdict(),
         )
         self.running: list[str] = []
         """The neighbors that have begun already, and will tell the run's settings."""
         self.has_begun = False
         """Whether any neighbor is past the meeting, even one that tells no settings."""
-        self.strangers: set[str] = set()
-        """The neighbors whose overlay has other nodes or terms."""
+        self.strangers: dict[str, int] = {}
+        """The neighbors whose overlay has other nodes or terms, with their editions, or with 0."""
+        self._begun: dict[str, str] = {}
+        """The running neighbors of this edition, with the fingerprint of their start."""
+        self._starting: set[str] = set()
+        """The nodes that begin anew while this one resumes. They follow once it runs."""
         self._is_ready = self._were_all_ready = False
         self._peers: dict[str, None] = {}
         self._routes: dict[bytes, None] = {}
+        self._callers: dict[str, bytes] = {}
+        """The connections that running neighbors have opened."""
+
+    @property
+    def connections(self) -> list[Connection]:
+        return [*self._peers, *self._routes, *self._callers.values()]
+
+    @property
+    def start(self) -> str:
+        """The fingerprint of the generator that the run starts from; empty for new networks."""
+        proposed = self.findings.start.fingerprint if self.findings.start else ""
+        return max(self._begun.values(), default=proposed)
+
+    @property
+    def later(self) -> dict[str, int]:
+        """The neighbors that have a later edition than this node, with its number."""
+        own = edition_number(self.findings.edition or "")
+        return {node: number for node, number in self.strangers.items() if number > own > 0}
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether no other node of the run has been heard of."""
+        return not (self.has_begun or self._starting) and len(self.absent) == len(self._nodes) - 1
 
     @property
     def unheard(self) -> list[str]:
@@ -101,7 +146,7 @@ class Meeting:
             return []
         given_up = self.unheard if self.findings.is_final else ()
         counts = zip(self._nodes, self.findings.readiness, strict=False)
-        ready = {node for node, count in counts if count % 2}
+        ready = {node for node, count in counts if count % 2} | self._starting
         return [node for node in self._nodes if node not in ready and node not in given_up]
 
     @property
@@ -141,16 +186,19 @@ class Meeting:
             case ev.LinkDown(peer=peer) if peer in self._peers:
                 del self._peers[peer]
                 return self._changed(self._marked(self.findings, peer, is_ready=False))
-            case ev.Answered(message=Invitation()) if event.peer not in self.running:
-                self.running.append(event.peer)
-                self.has_begun = True
-            case ev.Answered(message=Refuse()) | ev.Received(message=Hello()):
-                self.has_begun = True
+            case ev.Answered(message=Begun() as begun):
+                self._meet_running(event.peer, begun.edition, begun.fingerprint)
+            case ev.Answered(message=Invitation() | Refuse()):
+                self._hear_running(event.peer, tells_settings=type(event.message) is Invitation)
+            case ev.Received(message=Hello() as hello):
+                self._hear_hello(event, hello)
             case ev.Answered(message=Inquire(findings=Findings() as heard)):
-                is_same = heard.overlay == self.findings.overlay
-                (self.strangers.discard if is_same else self.strangers.add)(event.peer)
+                self._compare(event.peer, heard)
                 return self._changed(self._merged(heard))
             case ev.Received(message=Inquire(findings=Findings() as heard)):
+                if not is_from_member(event, self._nodes):
+                    return []
+                self._compare(event.caller, heard)
                 # A caller that this node cannot call back hears the news on its own connection.
                 is_known = event.route in self._routes
                 self._routes = dict.fromkeys([*self._routes, event.route][-MAX_LISTED:])
@@ -163,9 +211,46 @@ class Meeting:
                 return [Reply(route=event.route, message=refusal)]
         return []
 
+    def _compare(self, peer: str | None, heard: Findings) -> None:
+        if peer is not None:
+            self.strangers.pop(peer, None)
+            if heard.overlay != self.findings.overlay:
+                self.strangers[peer] = edition_number(heard.edition or "")
+
+    def _meet_running(self, peer: str, edition: str, start: str) -> None:
+        if self.findings.edition and edition != self.findings.edition:
+            self._begun.pop(peer, None)
+            self.strangers[peer] = edition_number(edition)
+        else:
+            self._begun[peer], self.has_begun = start, True
+
+    def _hear_running(self, peer: str, *, tells_settings: bool) -> None:
+        """Takes a running node's answer. One of this edition has sent `Begun` before it."""
+        if self.findings.edition and peer not in self._begun:
+            self.strangers.setdefault(peer, 0)
+            return
+        self.has_begun = True
+        if tells_settings and peer not in self.running:
+            self.running.append(peer)
+
+    def _hear_hello(self, event: ev.Received, hello: Hello) -> None:
+        if hello.node not in self._nodes or event.caller not in (None, hello.node):
+            self.has_begun = self.has_begun or not self.findings.edition
+            return
+        told = dict(hello.settings or ())
+        self._meet_running(hello.node, told.get("edition", ""), told.get("start_fingerprint", ""))
+        if hello.node in self._begun:
+            self._callers[hello.node] = event.route
+
     def _merged(self, heard: Findings) -> Findings:
         own = self.findings
         if (heard.overlay, len(heard.sites)) != (own.overlay, len(own.sites)):
+            return own
+        if heard.is_resumed != own.is_resumed:
+            if own.is_resumed:
+                self._starting |= {
+                    n for n, site in zip(self._nodes, heard.sites, strict=True) if site
+                }
             return own
         counts = zip_longest(own.readiness, heard.readiness[: len(own.sites)], fillvalue=0)
         return replace(self._with_images(heard), readiness=bytes(map(max, counts)))
@@ -175,7 +260,10 @@ class Meeting:
         if own.is_final:
             return own
         if heard.is_final:
-            return replace(heard, classes=heard.classes and _listed(heard.classes))
+            classes = heard.classes and _listed(heard.classes)
+            return replace(heard, classes=classes, edition=own.edition)
+        if heard.start and not (own.start and own.start > heard.start):
+            own = replace(own, start=heard.start)
         sites = tuple(
             ours if ours and not ours.is_reading else theirs or ours
             for ours, theirs in zip(own.sites, heard.sites, strict=True)

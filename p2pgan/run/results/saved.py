@@ -144,6 +144,8 @@ class Run:
         config = config_from(tables, at=str(directory.run_toml))
         if config.device.startswith("cuda"):
             config = msgspec.structs.replace(config, device="auto")
+        if config.start_fingerprint and directory.start.is_file():  # the run may have moved
+            config = msgspec.structs.replace(config, start_from=str(directory.start))
         if model is None:
             return cls(directory, config)
         model = as_stored(model, config.model)

@@ -3,7 +3,7 @@
 Shape letters: V values of the generator, K classes, S slots.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Final, cast
@@ -12,6 +12,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.config._editions import edition_number
 from p2pgan.config._model_kind import ModelKind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.cohort import Cohort, adam_of
@@ -79,6 +80,7 @@ class JointFamily(NamedFamily):
         config = setup.config
         assert config.batch_size is not None
         assert config.exchange_every is not None
+        given = setup.given if config._has.inherited_settings else None
         return JointTask(
             nodes=[*setup.data.shards],
             examples=self.examples(config, setup.data, setup.device),
@@ -93,6 +95,7 @@ class JointFamily(NamedFamily):
             adapts=config._has.fitted_step,
             avoids_mirroring=config._has.careful_warp,
             has_pairs=config.exchange.draw == "pairs",
+            inherited=given and self.site_table(given[0]),
         )
 
     def describer(self, config: RunConfig, device: torch.device) -> tuple[Describer, Stages]:
@@ -146,15 +149,20 @@ class JointFamily(NamedFamily):
         return generator.decode(dict(generator.weights), noise, asked, labels).flatten()
 
     def notes(self, config: RunConfig, *, swaps: bool) -> Iterator[str]:
-        if config.start_from:
+        if config.start_from and edition_number(config.edition) < 2:
             yield (
                 "start: the generator goes on without a new warm-up, and learns to make only the "
                 "images of this run's sites; its first samples may still resemble those of earlier "
                 "sites, and what it has learned from them stays in its weights"
             )
 
-    def forget_sites(self, generator_V: Tensor) -> None:
-        self.site_table(generator_V).clear_rows()
+    def carried_over(
+        self, generator_V: Tensor, wanted: Model, staying: Collection[int], former: Collection[int]
+    ) -> Tensor:
+        self.site_table(generator_V).carry_over(staying, former)
+        # The counts end the vector, class by class, and nothing else depends on the classes.
+        added = generator_V.new_zeros(wanted.generator.size - len(generator_V))
+        return torch.cat([generator_V, added])
 
     def keeping_rows(
         self, generators: Sequence[Tensor], others: Iterable[Tensor], merger: Merger

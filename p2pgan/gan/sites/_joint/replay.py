@@ -18,6 +18,7 @@ from torch import Tensor
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Clusters, Flow, are_sound, normal, times_of
+from p2pgan.gan.sites._joint.site_table import FORMER_CLOCK
 
 PLANNED: Final = 8
 """The iterations whose replay batches are prepared at once."""
@@ -79,7 +80,8 @@ class Attendance:
         self.silent = [
             slot
             for slot in clocks
-            if now - self._moved_at[slot] >= max(self.patience, 2 * self._pauses[slot])
+            if clocks[slot] > FORMER_CLOCK / 2
+            or now - self._moved_at[slot] >= max(self.patience, 2 * self._pauses[slot])
         ]
         return not before.issuperset(self.silent)
 

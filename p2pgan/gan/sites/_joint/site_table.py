@@ -13,7 +13,7 @@ Shape letters: V values of the generator, K classes, S slots, D description, L m
 """
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
@@ -37,6 +37,9 @@ _EDITIONS_AHEAD: Final = 64
 
 _CLOCK_MIN, _CLOCK_AMPLE = 150, 2000
 """The iterations that a site needs at least until its images are made, and those that always do."""
+
+FORMER_CLOCK: Final = 2**25
+"""The clock of a site that has left its group, and whose images are still to be made."""
 
 _SHARE_MIN, _SHARE_RENEWED = 1 / 6, 1 / 3
 """The share of the longest clock that a site needs, because the published weights are a running
@@ -142,7 +145,7 @@ class SiteTable(NamedTuple):
 
         In a generator that `is_young` as a whole, they are only those far behind the others.
         """
-        clocks = self.clocks()
+        clocks = {slot: clock for slot, clock in self.clocks().items() if clock < FORMER_CLOCK / 2}
         longest, least = max(clocks.values(), default=0), 0 if is_young else _CLOCK_MIN
 
         def needed(slot: int) -> float:
@@ -176,6 +179,20 @@ class SiteTable(NamedTuple):
         """Removes all sites. The age stays."""
         for tensor in self[1:]:
             tensor.zero_()
+
+    def carry_over(self, staying: Collection[int], former: Collection[int]) -> None:
+        """Removes all sites but these, for a new run. The age stays.
+
+        Those that stay keep no more of their clocks than a site needs at least, so that a newcomer
+        does not count as lagging behind them for long.
+        """
+        earlier, is_kept_S = self.restored(), torch.zeros_like(self.presence_S, dtype=torch.bool)
+        earlier.editions_S.zero_()
+        earlier.clocks_S.clamp_(max=_CLOCK_MIN / AGE_UNIT)
+        earlier.clocks_S[[*former]] = FORMER_CLOCK / AGE_UNIT
+        is_kept_S[[*staying, *former]] = True
+        self.clear_rows()
+        copy_slots(self.by_slot(), earlier.by_slot(), is_kept_S & (earlier.presence_S > 0))
 
     def renew(self, slot: int) -> None:
         """Begins a new edition of a site's row, whose clock starts at 0."""
@@ -228,7 +245,8 @@ class Tenure:
 
     def __init__(self) -> None:
         self.began = 0
-        """The site's iterations before it got its present images."""
+        """The site's iterations before it got its present images; negative if its row has a clock
+        from an earlier run."""
         self._sketches: ClassMeans = {}
         """The class means of the images that it had then. Stored states have this name."""
 
@@ -240,7 +258,7 @@ class Tenure:
         """
         clock = round(table.restored().clocks().get(slot, 0))
         if not are_alike(class_means, self._sketches):
-            if self._sketches or clock:
+            if self._sketches or clock > max(0, -self.began):
                 self.began = now
                 table.renew(slot)
             self._sketches = class_means

@@ -129,6 +129,8 @@ class JointTask:
     """Whether the sites merge fresh networks in pairs."""
     avoids_mirroring: bool = False
     """Whether the loss `mirroring` applies, as it does from revision 8."""
+    inherited: SiteTable | None = None
+    """The site table that the run has begun with, if it continues an earlier generator."""
 
     def __post_init__(self) -> None:
         self._heads: Bound | None = None
@@ -136,6 +138,10 @@ class JointTask:
             _Learner(own, self.table.slot(node), Descent(self.entries, own.device), self.period)
             for node, own in zip(self.nodes, self.examples, strict=True)
         ]
+        self._earlier_steps = self.inherited.iterations() if self.inherited else 0
+        clocks = self.inherited.clocks() if self.inherited else {}
+        for learner in self._learners:
+            learner.tenure.began = -round(clocks.get(learner.slot, 0))
 
     def remember(self, node: int) -> bytes:
         """Returns the state of a node's optimizers and of its replay."""
@@ -342,7 +348,7 @@ class JointTask:
         if not is_warming_up:
             assert examples.scales  # computed here, before the lanes need them
         flow = Flow(points, times, codes, velocities)
-        paired = _paired(self.batch, learner.descent.steps)
+        paired = _paired(self.batch, self._earlier_steps + learner.descent.steps)
         asked_BD, shown_BD = examples.varied(rng, real, paired)
         view = uniforms, int(rng.choice(ORIENTATIONS))
         inputs = paired, asked_BD, shown_BD, noise_BZ

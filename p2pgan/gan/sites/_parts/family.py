@@ -97,15 +97,18 @@ class PartsFamily(NamedFamily):
                 "run rotates the same sites in the same order"
             )
 
-    def forget_sites(self, generator_V: Tensor) -> None:
-        """Keeps them, since each site seeks its part by their groups when it begins to train."""
+    def carried_over(
+        self, generator_V: Tensor, wanted: Model, staying: Collection[int], former: Collection[int]
+    ) -> Tensor:
+        """Keeps all sites, since each seeks its part by their groups when it begins to train."""
+        return generator_V
 
     def start_from(
         self, given: Mapping[Net, Tensor], new: Mapping[Net, Tensor]
     ) -> dict[Net, Tensor]:
         # The discriminator's buffers describe the sites of the earlier run.
         judge_D, trained = new["D"].clone(), self.model.discriminator.parameters
-        judge_D[:trained] = given["D"][:trained]
+        judge_D[:trained] = given.get("D", judge_D)[:trained]
         return {**new, "D": judge_D}
 
     def tune(self, cohort: Cohort, iterations: int) -> None:

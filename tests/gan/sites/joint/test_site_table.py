@@ -396,7 +396,7 @@ def test_an_erased_site_leaves_nothing_in_the_table_and_the_others_stay():
 
 def test_a_run_that_starts_from_a_generator_keeps_its_age_and_none_of_its_sites():
     vector, _ = generator_with([50, 70], [1, 2])
-    MODEL.family.forget_sites(vector)
+    vector = MODEL.family.carried_over(vector, MODEL, (), ())
     assert vector.count_nonzero() == 1
     assert MODEL.family.youngest(vector) == ("the generator", 70)
 

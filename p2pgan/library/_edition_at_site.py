@@ -1,0 +1,165 @@
+"""One edition of a group at one site: the runs that came before it, and what holds on from them."""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from p2pgan.config._editions import edition_number
+from p2pgan.config._inherited import OF_PATIENTS
+from p2pgan.config._model_kind import model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import config_from, value_of
+from p2pgan.daemon._earlier import check_stopped, set_aside
+from p2pgan.daemon._local import node_settings
+from p2pgan.data.images.cache import remembered
+from p2pgan.errors import ConfigError, P2PGanError, RecordError
+from p2pgan.library._protection import weakenings
+from p2pgan.overlay import files
+from p2pgan.overlay._editions import changes, code_of, edition_text, have_same_members, history_of
+from p2pgan.overlay._group import is_group, listed_in
+from p2pgan.overlay.graph import Overlay
+from p2pgan.record._earlier import earlier_name, earlier_runs
+from p2pgan.record.parts import is_there
+from p2pgan.record.rundir import RunDirectory
+
+
+class PastRun(NamedTuple):
+    """A run of an earlier edition in which this site has taken part."""
+
+    directory: RunDirectory
+    number: int
+    config: RunConfig
+
+
+class EditionAtSite:
+    """Finds a node's earlier runs in its `--out`, beside that folder, and under `runs`."""
+
+    def __init__(self, group: Overlay, node: str, out: Path | None) -> None:
+        self.group, self.node = group, node
+        self.code, self.history = code_of(group), history_of(group)
+        self._home = None if out is None else RunDirectory(out)
+        self.past = sorted(self._past_runs(), key=lambda one: -one.number)
+        """The latest edition comes first, and of one edition the run in `--out`."""
+
+    @classmethod
+    def of(cls, config: RunConfig, node: str, out: Path | None) -> "EditionAtSite | None":
+        """Returns the edition of a node's group file, or `None` if the run has none.
+
+        Raises:
+            ConfigError: if the file is a later edition, which the run's revision cannot have.
+        """
+        group = listed_in(config.overlay)
+        if group is None or not is_group(group) or node not in group.nodes:
+            return None
+        check_revision(config, group)
+        return cls(group, node, out) if config._has.agreed_start else None
+
+    def _past_runs(self) -> Iterator[PastRun]:
+        if not self.history.editions:
+            return
+        own = [] if self._home is None else [self._home]
+        folders = [Path("runs"), *(one.path.parent for one in own)]
+        beside = sorted({path for one in folders for path in one.glob("*")}, reverse=True)
+        seen = set()
+        for top in (*own, *map(RunDirectory, beside)):
+            with suppress(OSError):  # it may be another user's
+                for run in (top, *earlier_runs(top)):
+                    is_ours = run.run_toml.is_file() and is_there(run.node_events(self.node))
+                    is_new = is_ours and run.path.resolve() not in seen
+                    if is_new and (number := self._number_of(run, is_own=top in own)):
+                        seen.add(run.path.resolve())
+                        settings = node_settings(run, self.node)
+                        yield PastRun(run, number, config_from(settings, at=str(run.run_toml)))
+
+    def _number_of(self, run: RunDirectory, *, is_own: bool = True) -> int:
+        """Returns which earlier edition a directory holds, or 0 for none.
+
+        A run of version 0.6.0 may have been resumed with a changed file, of which it has no copy.
+        In the node's own folder, it is therefore known by its members.
+        """
+        code, editions = _code_in(run), self.history.editions
+        if code in editions:
+            return edition_number(code)
+        if not (is_own and code and editions and have_same_members(code, editions[0])):
+            return 0
+        return int(not (run.run_toml.is_file() and run.read_run_toml().get("edition")))
+
+    def follows(self, run: RunDirectory | None) -> bool:
+        """Returns whether a directory holds an earlier edition of this group."""
+        return run is not None and self._number_of(run) > 0
+
+    @property
+    def replaces_run(self) -> bool:
+        """Whether `--out` holds an earlier edition, which this one takes the place of."""
+        return self.follows(self._home)
+
+    def check_folder(self, run: RunDirectory | None, *, resumes: bool) -> None:
+        """Raises `RecordError` if this edition can neither begin nor resume in a directory."""
+        if run is None or not (code := _code_in(run)):
+            return
+        if self.follows(run):
+            check_stopped(run)
+            return
+        ours, theirs = self.history.number, edition_number(code)
+        if code == self.code and not resumes and is_there(run.node_events(self.node)):
+            message = f"the directory already holds a log of node `{self.node}` in edition {ours}"
+            hint = "continue that run with `--resume`, or get the next edition from the organizer"
+        elif self.code in history_of(files.read(run.overlay_json)).editions:
+            message = f"the group file is edition {ours}, but this site has begun edition {theirs}"
+            hint = "start the node with the latest file"
+        elif code != self.code and max(ours, theirs) > 1:
+            message = "the directory holds a run from whose group file this one was not made"
+            hint = (
+                f"to keep its training, let the organizer make the next edition from "
+                f"{run.overlay_json}; otherwise choose another directory with `--out`"
+            )
+        else:
+            return
+        raise RecordError(message=message, at=str(run), hint=hint)
+
+    def make_room(self) -> None:
+        """Moves an earlier edition's run in `--out` into its folder `earlier`."""
+        if self._home is not None and (number := self._number_of(self._home)):
+            set_aside(self._home, earlier_name(number), lambda: self.replaces_run)
+
+    def held_settings(self, given: Collection[str]) -> dict[str, Any]:
+        """Returns the settings of the site's last run that hold on, since they are not `given`."""
+        if not self.past:
+            return {}
+        last, keys = self.past[0].config, [*OF_PATIENTS]
+        if model_kind(last.model).traits.is_private:  # its statistics are sent again as they are
+            keys.append("classes")
+        values = {key: value_of(last, key) for key in keys if key not in given}
+        return {key: value for key, value in values.items() if value != value_of(RunConfig(), key)}
+
+    def news(self, config: RunConfig) -> Iterator[str]:
+        """Yields lines on this edition, and on all that differs from the site's last run."""
+        if self.history.editions:
+            yield edition_text(self.group)
+        if not self.past:
+            return
+        last = self.past[0]
+        lines = [*changes(files.read(last.directory.overlay_json), self.group)]
+        before = remembered(last.directory.path, self.node)
+        if before and config.data and Path(before) != Path(config.data).expanduser().absolute():
+            lines.append(f"this site's images are in {config.data}, and were in {before}")
+        yield from (f"since edition {last.number}: {line}" for line in lines)
+        for text in weakenings(last.config, config).values():
+            yield f"warning: this site is less protected than in edition {last.number}: {text}"
+
+
+def check_revision(config: RunConfig, group: Overlay) -> None:
+    """Raises `ConfigError` if a later edition is to be run by a revision that knows none."""
+    if history_of(group).editions and not config._has.agreed_start:
+        raise ConfigError(
+            message=f"`revision={config.revision}` has no later editions of a group file",
+            at="revision",
+            hint="leave it out; in a group file, do so with `--unset revision`",
+        )
+
+
+def _code_in(run: RunDirectory) -> str:
+    with suppress(P2PGanError):
+        return code_of(files.read(run.overlay_json)) if run.overlay_json.is_file() else ""
+    return ""

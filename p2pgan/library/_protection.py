@@ -1,0 +1,114 @@
+"""Notices that a site's protection gets weaker, and carries its privacy account along."""
+
+import math
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+from p2pgan.config._model_kind import model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import config_from, flat, value_of
+from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.files import write_atomic
+from p2pgan.node.saving import Ledger
+from p2pgan.overlay._group import value_text
+from p2pgan.run import _guarantee
+from p2pgan.run.experiment import Experiment
+
+_IS_WEAKER: Final[dict[str, Callable[[Any, Any], bool]]] = {
+    "site.min_patients": lambda was, now: now < was,
+    "site.small_groups": lambda was, now: now == "pool",
+    "site.together": lambda was, now: was != "none" and now in ("auto", "none", "file"),
+    "site.share_classes": lambda was, now: now,
+    "score.shared": lambda was, now: now,
+    "robust.guard": lambda was, now: was,
+    "fl.secure": lambda was, now: was,
+    "privacy.epsilon": lambda was, now: (now or math.inf) > (was or math.inf),
+    "privacy.budget": lambda was, now: (now or math.inf) > (was or math.inf),
+    "privacy.noise": lambda was, now: 0 < now < was,
+    "privacy.delta": lambda was, now: now > was,
+    "daemon.readers": lambda was, now: not {*now} <= {*was},
+}
+"""For each setting that protects a site, whether a change from one value to another weakens it."""
+
+_ACCOUNT: Final = ("released.bin", _guarantee.NAME, _guarantee.LEDGER)
+"""The files in a node's folder that record what it has spent."""
+
+Account = Mapping[str, bytes]
+"""Their contents by name."""
+
+
+def weakenings(before: RunConfig, now: RunConfig) -> dict[str, str]:
+    """Returns a sentence for each setting by which `now` protects a site less, by its key."""
+    found = {}
+    for key, is_weaker in _IS_WEAKER.items():
+        was, value = value_of(before, key), value_of(now, key)
+        if key == "privacy.budget":  # a run stores its target ε as its budget
+            value = value or now.privacy.epsilon
+        is_switched_off = key == "privacy.noise" and not now.privacy.is_on
+        if was != value and (is_weaker(was, value) or is_switched_off):
+            found[key] = f"`{key}` is {value_text(value)} instead of {value_text(was)}"
+    return found
+
+
+def check_not_weaker(config: RunConfig, terms: Mapping[str, Any]) -> None:
+    """Raises `ConfigError` if a site's own settings undo a protection in its group's `terms`."""
+    for key, text in weakenings(config_from(terms, at=config.overlay), config).items():
+        if key in flat(terms):
+            raise ConfigError(
+                message=f"a site may be stricter than its group file, but not weaker: {text}",
+                at=key,
+                hint="leave your own value out, or ask the organizer for a next edition",
+            )
+
+
+def carried_account(
+    experiment: Experiment, node: str, past: Iterable[tuple[Path, RunConfig]]
+) -> Account:
+    """Returns the privacy account that a node takes along into a new edition; empty for none.
+
+    Args:
+        past: the node's folder and its settings in each earlier run, the latest first.
+    Raises:
+        ConfigError: if what is left of the budget does not cover the new run.
+    """
+    for folder, config in past:
+        if _guarantee.read_ledger(folder / _guarantee.LEDGER):
+            paths = filter(Path.is_file, (folder / name for name in _ACCOUNT))
+            account = {path.name: path.read_bytes() for path in paths}
+            _check_account(experiment, node, account, config)
+            return account
+    return {}
+
+
+def write_account(account: Account, folder: Path) -> None:
+    for name, content in account.items():
+        write_atomic(folder / name, content, CheckpointError)
+
+
+def _check_account(experiment: Experiment, node: str, account: Account, before: RunConfig) -> None:
+    config, anew = experiment.config, "a new group file begins a new account, whose ε adds to this"
+    if not config.privacy.is_on:
+        message = "this site has trained with differential privacy, and this edition has none"
+        raise ConfigError(message=message, at="privacy", hint=f"set `privacy` as before; {anew}")
+    was, now = ((model_kind(one.model).with_slots(0), one.classes) for one in (before, config))
+    if (was[0].traits.is_private or experiment.price.is_once) and was != now:
+        raise ConfigError(
+            message="this site has spent its privacy budget on another model or other classes",
+            at="privacy",
+            hint=f"keep the model `{before.model}` and its classes; {anew}",
+        )
+    with TemporaryDirectory() as trial:
+        write_account(account, Path(trial))
+        try:
+            ledger = Ledger(experiment, node, Path(trial, _guarantee.LEDGER))
+        except ConfigError as error:
+            raise error.changed(at="privacy", hint=f"set `privacy` as before; {anew}") from None
+    if not ledger.is_once and ledger.left < config.iterations:
+        raise ConfigError(
+            message=f"earlier editions have spent ε = {ledger.epsilon:.3g} at this site, and the "
+            f"rest of its budget covers only {ledger.left:,} of {config.iterations:,} iterations",
+            at="privacy.budget",
+            hint="raise `privacy.budget`, which is the ε of all editions together",
+        )

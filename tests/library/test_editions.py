@@ -1,0 +1,208 @@
+"""The next edition of a group file: what the organizer gets, and what holds on at a site."""
+
+import os
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from p2pgan.config.run import RunConfig
+from p2pgan.daemon._local import keep_local
+from p2pgan.daemon.network._site_lines import read_sites
+from p2pgan.daemon.startup import keyring_of
+from p2pgan.errors import P2PGanError
+from p2pgan.gan.models import model
+from p2pgan.library.node_options import NodeOptions, Role
+from p2pgan.library.node_plan import plan_node
+from p2pgan.library.sources import Sources
+from p2pgan.node.saving import ledger_of
+from p2pgan.overlay import files
+from p2pgan.overlay._editions import code_of, history_of
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._slots import size_table_of
+from tests.docs.terminal import done, p2pgan
+from tools.reliability.group_lives import live
+
+FIRST = "overlay new --sites sites.txt --out group.json"
+NEXT = "overlay new group.json --out group.json"
+DIGITS = "--set dataset=digits --set daemon.wait_s=1"
+"""With `daemon.wait_s`, a node that begins a new generator opens no socket while it plans."""
+
+RUN = RunDirectory(Path("run"))
+
+
+def line_of(name, port=9):
+    return done(f"keys new '{name}' --host 127.0.0.1:{port} --out '{name}'")
+
+
+@pytest.fixture(autouse=True)
+def _sites(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("sites.txt").write_text("".join(line_of(name, n) for n, name in enumerate("abcd", 1)))
+    Path("e.txt").write_text(line_of("e"))
+
+
+def begun(*settings, said=None, file="group.json", resume=False):
+    """Plans the node `a`, and leaves what its start would."""
+    sources = Sources({"overlay": file, "keys": "a"}, None, settings)
+    options = NodeOptions(None, Role.auto, None, None, None, RUN.path, resume, None, False)
+    plan, experiment = plan_node(sources, options, None, ([] if said is None else said).append)
+    keep_local(RUN, "a", plan.local, print)
+    RUN.node_events("a").touch()
+    return plan, experiment
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_groups_life_keeps_its_rules(seed):
+    assert live(seed)
+
+
+def test_a_chain_keeps_its_edges_and_stays_connected():
+    done(f"{FIRST} path {DIGITS}")
+    printed = done(f"{NEXT} --add e.txt --remove b")
+    group = files.read("group.json")
+    assert (group.components(), len(group.neighbors("e")) > 1) == ([(*"acde",)], True)
+    assert group.graph.has_edge("c", "d")
+    assert "  `e` joins\n  `b` leaves, and its images are no longer generated\n" in printed
+    done(f"{NEXT} --graph complete --unset daemon.wait_s")
+    assert files.read("group.json").graph.number_of_edges() == 6
+    assert "settings: dataset=digits\nedition 3 continues" in done("overlay show group.json")
+
+
+def test_a_new_address_alone_is_no_new_edition():
+    done(f"{FIRST} {DIGITS}")
+    before = code_of(files.read("group.json"))
+    Path("b.txt").write_text(line_of("b", 77))
+    assert "still edition 1\n  `b` moves to tcp://127.0.0.1:77" in done(f"{NEXT} --add b.txt")
+    assert code_of(files.read("group.json")) == before
+
+
+def test_a_former_sites_images_are_kept_until_it_is_removed_again():
+    done(FIRST)
+    assert "its images are still generated" in done(f"{NEXT} --remove d --keep-images d")
+    assert "still makes the images of `d`" in done(NEXT)
+    assert "the images of `d` are no longer generated" in done(f"{NEXT} --remove d")
+    assert not history_of(files.read("group.json")).kept
+
+
+def test_no_newcomer_takes_the_slot_of_an_earlier_site():
+    def table():
+        return size_table_of(RunConfig(), model("joint-8"), files.read("group.json"))
+
+    done(f"{FIRST} {DIGITS}")
+    before, empty = table(), type(table()).of((1, 256), [], is_trusting=True)
+    rival = next(f"A{n}" for n in range(9999) if empty.slot(f"A{n}") == before.slot("d"))
+    Path("e.txt").write_text(line_of(rival))
+    done(f"{NEXT} --add e.txt --remove d")
+    assert table().slot(rival) not in before.slots.values()
+    assert table().slots.items() >= before.slots.items()
+
+
+@pytest.mark.parametrize(
+    ("change", "told"),
+    [
+        ("--set size=64", "cannot change its size: `size` was 32, and is now 64"),
+        ("--set masks=true", "cannot change whether it makes masks"),
+        ("--set privacy.epsilon=3", "cannot change whether it has differential privacy"),
+        ("--set revision=8", "has no later editions"),
+        ("--remove z", "a site of the group"),
+        ("--remove a --remove b --remove c", "at least two sites"),
+        ("--keep-images a", "with `--remove` too"),
+        ("--remove a --keep-images a --set model=pixel-32", "takes a `joint-` model"),
+        ("--unset seed", "a setting of the group"),
+        ("--sites e.txt", "`--add` takes only"),
+    ],
+)
+def test_a_wrong_change_leaves_the_last_edition(change, told):
+    done(f"{FIRST} --set size=32")
+    before = Path("group.json").read_bytes()
+    assert told in str(p2pgan(f"{NEXT} {change}").exception)
+    assert Path("group.json").read_bytes() == before
+    if told.startswith("cannot change"):
+        assert "begins a new generator" in done(f"{NEXT} {change} --fresh")
+
+
+def test_sites_that_only_dial_out_need_one_that_listens():
+    callers = [done(f"keys new {name} --dials-out --out {name}") for name in "ab"]
+    Path("sites.txt").write_text("".join([*callers, line_of("c")]))
+    assert "cannot all meet" in str(p2pgan(f"{FIRST} path").exception)
+    assert "site `a`: (dials-out)" in done(f"{FIRST} {DIGITS}")
+    assert begun()[0].address == "tcp://127.0.0.1:*"
+
+
+BEFORE = (
+    *("• ", "◦\t", "o\t", "– ", "+ ", "* ", "-", ">", ">>", "> > ", "&gt; ", "| ", "- [x] ", "👉 "),
+    *("1. ", "12) ", "(3) ", "[4] ", "b) ", "iv. ", "2.1. ", "[10:32] Ann Lee: ", "Our line: "),
+)
+AROUND = ("{}", '"{}"', "“{}”", "„{}“", "«{}»", "'{}',", "`{}`.", "**{}**", "_{}_", "<{}>", "{} |")
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_a_line_survives_mail_and_chat(seed):
+    rng, path = np.random.default_rng(seed), Path("pasted.txt")
+    for name in ("north", "St. Mary", "3", "3rd-floor", "o", "Zürich (old)", "東京"):
+        path.write_text(line := line_of(name).strip(), "utf-8")
+        (wanted,) = read_sites(path)
+        assert wanted.id == name
+        for _ in range(40):
+            text = line.replace(" public", rng.choice([" ", "\u00a0\u200b", "\n> "]) + "public")
+            path.write_text(
+                rng.choice(["", "> "]) + rng.choice(BEFORE) + rng.choice(AROUND).format(text),
+                "utf-8",
+            )
+            assert read_sites(path) == [wanted], path.read_text("utf-8")
+
+
+def test_a_key_file_admits_its_owner_only_if_it_is_written_during_the_run():
+    done(f"{FIRST} {DIGITS}")
+    file = shutil.copy("e/authorized_keys/e.key", "a/authorized_keys")
+    for resume in (False, True):
+        plan, _ = begun(resume=resume, said=(said := []))
+        keys = keyring_of(plan, files.read("group.json"), print)
+        assert (sorted(keys.nodes()), said[1]) == ([*"abcd"], "may connect: `b`, `c` and `d`")
+    os.utime(file, (1, 1))
+    assert {*keys.look()} == {"e"}
+    begun(resume=True, said=(said := []))
+    assert said[1].endswith("by their key files also `e`")
+
+
+def test_a_sites_limit_on_patients_holds_and_a_weaker_one_is_told():
+    done(f"{FIRST} {DIGITS}")
+    begun("site.min_patients=20")
+    done(f"{NEXT} --fresh")
+    assert begun()[0].config.site.min_patients == 20
+    done(f"{NEXT} --fresh --set site.min_patients=18")
+    with pytest.raises(P2PGanError, match="stricter than its group file, but not weaker"):
+        begun("site.min_patients=17")
+    begun(said=(said := []))
+    assert "less protected than in edition 2: `site.min_patients` is 18 instead of 20" in str(said)
+
+
+def test_a_folder_takes_only_a_file_that_was_made_from_its_own():
+    done(f"{FIRST} {DIGITS}")
+    shutil.copy("group.json", "old.json")
+    done("overlay new group.json --fresh -i 7 --out fork.json")
+    done(f"{NEXT} --fresh")
+    begun()
+    refusals = {"old": "has begun edition 2", "fork": "was not made", "group": "with `--resume`"}
+    for name, told in refusals.items():
+        with pytest.raises(P2PGanError, match=told):
+            begun(file=f"{name}.json")
+
+
+@pytest.mark.slow
+def test_one_privacy_budget_covers_all_editions():
+    def ledger():
+        return ledger_of(begun()[1], "a", RUN.checkpoint("a"))
+
+    done(f"{FIRST} {DIGITS} -i 20 --set model=mlp-digits --set privacy.epsilon=3")
+    ledger().spend(20)
+    done(f"{NEXT} --fresh")
+    with pytest.raises(P2PGanError, match="earlier editions have spent"):
+        begun()
+    done(f"{NEXT} --fresh --set privacy.budget=6")
+    assert ledger().epsilon == pytest.approx(3, abs=0.05)
+    done(f"{NEXT} --fresh --unset privacy.budget --unset privacy.epsilon")
+    with pytest.raises(P2PGanError, match="this edition has none"):
+        begun()
