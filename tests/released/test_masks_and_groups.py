@@ -5,11 +5,14 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from p2pgan.daemon.up.supervisor import reserve_ports
+from p2pgan.gan.checkpoint import about_of
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.run.results.saved import Run
+from tests.daemon.forked import node_start
 from tests.docs.terminal import done
 from tests.released.archives import unpack
 
@@ -46,3 +49,30 @@ def test_a_node_finds_its_id_and_its_settings_in_the_group_file():
 def test_the_sites_lines_give_the_same_keys():
     done("overlay new --sites group/sites.txt --out now.json")
     assert files.read("now.json").public_keys == files.read("group/group.json").public_keys
+
+
+@pytest.mark.slow
+def test_a_trained_group_goes_on_with_a_next_edition(tmp_path, monkeypatch):
+    """The archive has both sites' keys, but only the run of `a`."""
+    unpack("0.6.0-group", tmp_path)
+    monkeypatch.chdir("trained")
+    held, ports = reserve_ports(2)
+    sites = zip("ab", ports, strict=True)
+    lines = (done(f"keys new {site} --host 127.0.0.1:{port} --out {site}") for site, port in sites)
+    Path("moved.txt").write_text("".join(lines))
+    done("overlay new group.json --add moved.txt -i 20 --out group.json")
+    for reserved in held:
+        reserved.close()
+    a, b = (node_start("--overlay", "group.json", "--keys", n, "--out", f"run-{n}") for n in "ab")
+    with a, b:
+        for node in (a, b):
+            assert node.wait() == 0, node.output
+            assert "start: the generator ff3d78c6dadce2be" in node.output
+    assert "ff3d78c6dadce2be" in done("logs summary run-a/earlier/edition-1")
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("pretrained")
+def test_a_new_run_takes_the_mask_labels_from_the_stored_folder():
+    done("train masks/a.npz masks/b.npz --from masks/run -i 4 --set score.scorer=random --out next")
+    assert about_of(Path("next/nodes/0/checkpoint.safetensors")).settings["mask_labels"] == ["3"]
