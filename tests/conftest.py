@@ -3,25 +3,22 @@
 import gc
 import os
 import signal
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime, timedelta
-from functools import cache
 from pathlib import Path
 
 import pytest
-import typer
 from hypothesis import settings
 
 from p2pgan.daemon.up import forks
 from p2pgan.record.schema import Body
 from p2pgan.record.writer import RecordWriter
 
-pytest_plugins = ["tests.durations", "tests.isolation", "tests.selection", "tests.shortcuts"]
+pytest_plugins = ["tests.isolation", "tests.selection", "tests.shortcuts"]
 
 os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # before torch is loaded; see p2pgan.cli.app
 
-# The tests fork whole commands, which would otherwise import these modules every time.
-forks.PRELOADED += ["p2pgan.cli.app", "p2pgan.cli.show", "p2pgan.library.study", "torch._dynamo"]
+forks.PRELOADED += ["tests.preloaded"]
 
 # A slow machine is no failure, and the same examples everywhere make a failure reproducible.
 settings.register_profile("p2pgan", deadline=None, derandomize=True)
@@ -48,14 +45,6 @@ def pytest_collection():
         gc.freeze()
         gc.set_threshold(20_000)
         gc.enable()
-
-
-@pytest.fixture(autouse=True, scope="session")
-def commands_built_once() -> Iterator[None]:
-    """`CliRunner` builds all commands for every call, which takes longer than most of them run."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("typer.testing._get_command", cache(typer.main.get_command))
-        yield
 
 
 @pytest.fixture(scope="session")

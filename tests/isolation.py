@@ -9,7 +9,6 @@ import random
 import signal
 import sys
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
 from types import SimpleNamespace
 
 import numpy as np
@@ -127,7 +126,8 @@ def imports_undone(folders):
     path, known = list(sys.path), set(sys.modules)
     yield
     sys.path[:] = path
+    prefixes = tuple(f"{folder}{os.sep}" for folder in folders)
     for name in set(sys.modules) - known:
         file = getattr(sys.modules[name], "__dict__", {}).get("__file__") or ""
-        if name.startswith("_p2pgan_user_") or any(map(Path(file).is_relative_to, folders)):
+        if name.startswith("_p2pgan_user_") or file.startswith(prefixes):
             del sys.modules[name]

@@ -1,13 +1,13 @@
-"""A pytest plugin that chooses the cases of `--quick` and `--thin-after`.
+"""A pytest plugin that chooses the cases of `--quick` and `--sample`, and orders the files.
 
 CONTRIBUTING.md explains the rules. The marker that is nearest to a test decides, so a function
 overrules its file.
 """
 
+import math
 import random
 import re
-import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 
 import pytest
 from hypothesis import settings
@@ -20,23 +20,41 @@ SAMPLE = 2
 EXAMPLES = 25
 """The examples that Hypothesis tries in a quick run, instead of 100."""
 
-NEVER_THINNED = "tests/released/"
-"""Each case in this folder guards a different promise, so `--thin-after` skips none."""
+SHARE = 0.25
+"""The share of a `thinned` test's cases that `--sample` keeps."""
+
+NEVER_THINNED = (
+    "tests/protocol/",
+    "tests/record/test_outcome.py",
+    "tests/released/",
+    "tests/sim/lockstep/test_endings.py",
+    "tests/sim/virtual/test_endings.py",
+    "tests/test_outcomes.py",
+)
+"""Each case of these tests guards a different promise, so `--sample` keeps all."""
 
 
 def pytest_addoption(parser):
     parser.addoption("--quick", action="store_true", help="leave out slow tests and thin out grids")
     parser.addoption(
-        "--thin-after",
-        type=float,
-        metavar="MINUTES",
-        help="from then on, run only a sample of each test's cases, and skip the others",
+        "--sample", metavar="SEED", help="run only a random sample of each `thinned` test's cases"
     )
 
 
 def pytest_configure(config):
-    if config.option.thin_after is not None:
-        config.pluginmanager.register(LateThinning(config.option.thin_after))
+    if config.option.quick and config.option.sample is not None:
+        raise pytest.UsageError("the quick tests have a fixed sample, so `--sample` needs `--all`")
+
+
+def pytest_report_header(config):
+    if (seed := config.option.sample) is not None:
+        return f"Large grids are sampled. To run the same cases again, pass `--sample {seed}`."
+    return None
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    if line := pytest_report_header(config):
+        terminalreporter.write_line(line)
 
 
 def pytest_collection(session):
@@ -50,7 +68,7 @@ def pytest_ignore_collect(collection_path, config):
     if not config.option.quick or not collection_path.match("test_*.py"):
         return None
     text = collection_path.read_text("utf-8")
-    is_slow = re.search(r"^pytestmark = .*mark\.slow", text, re.MULTILINE)
+    is_slow = re.search(r"^pytestmark = (\[\n)?.*mark\.slow", text, re.MULTILINE)
     return True if is_slow and not re.search(r"mark\.(always|sampled)", text) else None
 
 
@@ -59,32 +77,23 @@ def examples(count):
     return max(1, count * settings().max_examples // 100)
 
 
+@pytest.hookimpl(tryfirst=True)  # before `-k`, which must not change the sample
 def pytest_collection_modifyitems(config, items):
     kept = set()
     for name, cases in by_function(items).items():
-        is_thinned = config.option.quick or cases[0].get_closest_marker("thinned")
-        kept.update(quick_cases(name, cases) if is_thinned else cases)
+        if config.option.quick:
+            cases = quick_cases(name, cases)
+        elif config.option.sample is not None:
+            cases = drawn_cases(name, cases, config.option.sample)
+        kept.update(cases)
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])
-    items[:] = [item for item in items if item in kept]
+    items[:] = long_files_first([item for item in items if item in kept])
 
 
-class LateThinning:
-    """Shortens a run that takes too long, while every test function still runs."""
-
-    def __init__(self, minutes):
-        self._reason = f"only a sample of the cases runs after {minutes:g} minutes (`--thin-after`)"
-        self._deadline = time.monotonic() + 60 * minutes
-        self._optional = set()
-
-    def pytest_collection_finish(self, session):
-        for name, cases in by_function(session.items).items():
-            if not name.startswith(NEVER_THINNED):
-                self._optional |= {*cases} - {*sample_of(name, cases)}
-
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_setup(self, item):
-        if item in self._optional and time.monotonic() >= self._deadline:
-            pytest.skip(self._reason)
+def long_files_first(items):
+    """Orders the files by their slow cases, so that the workers end together, on short files."""
+    slow = Counter(item.path for item in items if marker_of(item) == "slow")
+    return sorted(items, key=lambda item: -slow[item.path])
 
 
 def by_function(items):
@@ -99,19 +108,23 @@ def marker_of(case):
     return next((mark.name for mark in case.iter_markers() if mark.name in MARKERS), None)
 
 
+def drawn_cases(name, cases, seed):
+    """Returns the cases of a test function that `--sample` keeps. All have the same chance."""
+    if name.startswith(NEVER_THINNED) or not cases[0].get_closest_marker("thinned"):
+        return cases
+    return random.Random(f"{seed} {name}").sample(cases, math.ceil(SHARE * len(cases)))
+
+
 def quick_cases(name, cases):
-    """Returns the quick ones among the cases of a test function."""
-    return [] if marker_of(cases[0]) == "slow" else sample_of(name, cases)
-
-
-def sample_of(name, cases):
-    """Returns at least one case of a test function. Its `name` seeds the choice."""
+    """Returns the quick ones among the cases of a test function. Its `name` seeds the choice."""
+    if marker_of(cases[0]) == "slow":
+        return []
     if len(cases) == 1:
         return cases
     rows = {case: rows_of(case) for case in with_first_seeds(cases)}
     left = random.Random(name).sample([*rows], len(rows))
     chosen, seen = [], set()
-    most = SAMPLE if marker_of(cases[0]) in ("slow", "sampled") else len(cases)
+    most = SAMPLE if marker_of(cases[0]) == "sampled" else len(cases)
     while left and len(chosen) < most:
         best = max(left, key=lambda case: len(rows[case] - seen))
         chosen.append(best)

@@ -1,41 +1,13 @@
 """A pytest plugin with fixtures that skip costly work which is not a test's subject.
 
-They change only this process. A test that compares it with another process must do without those
-that change results.
+Only `tiny_site_models` reaches a `Forked` process too. A test that compares this process with
+another must do without the other fixtures that change results.
 """
-
-from functools import cache
 
 import pytest
 
-from p2pgan.gan.scoring import dino, resnet
-
-
-@pytest.fixture(autouse=True, scope="session")
-def weights_checked_once():
-    """The pretrained weights have 135 MB, and are hashed again only if their file has changed."""
-    check, pinned = resnet._check, {resnet.WEIGHTS.sha256, dino.WEIGHTS.sha256}
-
-    @cache
-    def remembered(path, sha256, changed_at):
-        check(path, sha256)
-
-    def once(path, sha256):
-        if sha256 in pinned and path.is_file():
-            return remembered(path, sha256, path.stat().st_ctime_ns)
-        return check(path, sha256)
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(resnet, "_check", once)
-        yield
-
-
-@pytest.fixture(autouse=True, scope="session")
-def short_forecasts():
-    """A command times its training for a moment only."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("p2pgan.library.briefing._TRIAL_S", 0.02)
-        yield
+from tests.savings import quick_digest
+from tests.tiny import ROUGH, TINY, patched
 
 
 @pytest.fixture
@@ -48,9 +20,25 @@ def no_forecasts(monkeypatch):
 @pytest.fixture(scope="module")
 def rough_site_models():
     """Site models whiten their features with few images, and a prior's flow takes one step."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("p2pgan.gan.sites._shared.features._WHITENING_BATCHES", 1)
-        patch.setattr("p2pgan.gan.sites._joint.networks.JointGenerator.PRIOR_STEPS", 1)
+    with patched(ROUGH):
+        yield
+
+
+@pytest.fixture
+def tiny_site_models(request, monkeypatch):
+    """Site models are rough, with tiny frozen networks and a cheap optimizer.
+
+    In a file that uses this, the marker `full_size` exempts a test.
+    """
+    if not request.node.get_closest_marker("full_size"):
+        for name, value in TINY.items():
+            monkeypatch.setattr(name, value)
+
+
+@pytest.fixture(scope="module")
+def quick_checksums():
+    """Checkpoints have a quicker checksum than SHA-256, which no other process accepts."""
+    with patched({"p2pgan.gan.checkpoint._digest": quick_digest}):
         yield
 
 

@@ -1,14 +1,11 @@
-"""The suite's own plugins: what one test file leaves to the next, and which worker runs it."""
+"""What one test file leaves to the next."""
 
-import random
-from collections import Counter
 from importlib import import_module
-from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
-from tests import durations, isolation
+from tests import isolation
 from tests.daemon.forked import Forked
 
 FIRST = """
@@ -56,20 +53,3 @@ def test_a_file_finds_nothing_of_the_file_before(tmp_path):
 def test_the_listed_caches_exist():
     for module, function in isolation.CACHES.items():
         assert callable(getattr(import_module(module), function).cache_clear)
-
-
-@pytest.mark.parametrize("workers", [1, 2, 3, 8])
-def test_workers_get_consecutive_files_of_about_equal_length(workers):
-    draw = random.Random(workers)
-    listed = {f"{number}.py": draw.uniform(1, 20) for number in range(100)}
-    names = "test_slow[0]", "test_slow[1]", "test_quick"
-    shares = durations.shares_of(
-        [f"{f}::{name}" for f in listed for name in names], listed, workers
-    )
-    assert list(shares) == list(listed)
-    assert all(one <= other for one, other in pairwise(shares.values()))
-    seconds = Counter()
-    for file, worker in shares.items():
-        seconds[worker] += listed[file]
-    assert list(seconds) == list(range(workers))
-    assert all(abs(own_s - seconds.total() / workers) < 21 for own_s in seconds.values())

@@ -1,11 +1,13 @@
-"""Which tests and cases `--quick` and `--thin-after` run."""
+"""Which tests and cases `--quick` and `--sample` run."""
 
 import re
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from tests.daemon.forked import Forked
+from tests.selection import NEVER_THINNED
 
 PLAIN = """
 import pytest
@@ -51,13 +53,14 @@ def test_always(a, seed): ...
 LONG = """
 from pytest import mark
 
-@mark.slow
+@mark.thinned
 def test_single(): ...
 
 @mark.slow
 @mark.parametrize("a", "abcde")
 def test_slow(a): ...
 
+@mark.thinned
 @mark.parametrize("a", "abc")
 @mark.parametrize("seed", range(4))
 def test_grid(a, seed): ...
@@ -88,13 +91,20 @@ def test_the_quick_run_follows_the_markers_and_covers_every_value_of_a_grid(tmp_
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("minutes", "slow", "grid"), [(0, 2, 3), (1000, 5, 12)])
-def test_a_late_run_keeps_every_function_and_every_promise(tmp_path, minutes, slow, grid):
+def test_a_sample_follows_its_seed_and_keeps_every_function_and_every_promise(tmp_path):
     released = tmp_path / "tests" / "released"
     released.mkdir(parents=True)
     (tmp_path / "test_1.py").write_text(LONG)
     (released / "test_2.py").write_text(LONG.replace("test_", "test_released_"))
-    cases = passed(tmp_path, f"--thin-after={minutes}", f"--rootdir={tmp_path}")
+    run = partial(passed, tmp_path, f"--rootdir={tmp_path}")
+    cases = run("--sample=one")
     counts = {name: len(found) for name, found in cases.items()}
     whole = {"released_single": 1, "released_slow": 5, "released_grid": 12}
-    assert counts == {"single": 1, "slow": slow, "grid": grid, **whole}
+    assert counts == {"single": 1, "slow": 5, "grid": 3, **whole}
+    assert run("--sample=one", "-k", "grid")["grid"] == cases["grid"]
+    assert run("--sample=other")["grid"] != cases["grid"]
+    assert len(run()["grid"]) == 12
+
+
+def test_the_tests_that_always_run_whole_exist(pytestconfig):
+    assert all((pytestconfig.rootpath / path).exists() for path in NEVER_THINNED)

@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 from p2pgan.daemon.up.forks import listen, warm_up
+from tests.tiny import TINY, are_models_tiny, patched
 
 DEADLINE_S = 240
 
@@ -24,7 +25,7 @@ class Forked:
         os.close(descriptor)
         self._path, self._output = Path(path), None
         arguments = [*map(str, words)], os.path.abspath(cwd), dict(os.environ), path
-        self._process = warm_up().Process(target=_run, args=arguments)
+        self._process = warm_up().Process(target=_run, args=(*arguments, are_models_tiny()))
         self._process.start()
         self.pid = self._process.pid
         self.terminate, self.kill = self._process.terminate, self._process.kill
@@ -56,7 +57,7 @@ def node_start(*words, cwd="."):
     return Forked("-m", "p2pgan", "node", "start", *words, cwd=cwd)
 
 
-def _run(words, cwd, environment, output):
+def _run(words, cwd, environment, output, is_tiny):
     gc.freeze()
     os.setsid()
     os.chdir(cwd)
@@ -69,7 +70,8 @@ def _run(words, cwd, environment, output):
     signal.signal(signal.SIGINT, signal.default_int_handler)
     option, program, *arguments = words
     sys.argv = [option, *arguments]
-    if option == "-m":
-        runpy.run_module(program, run_name="__main__")
-    else:
-        exec(program, {"__name__": "__main__"})
+    with patched(TINY if is_tiny else {}):
+        if option == "-m":
+            runpy.run_module(program, run_name="__main__")
+        else:
+            exec(program, {"__name__": "__main__"})

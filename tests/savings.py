@@ -1,0 +1,65 @@
+"""Spares pytest's processes and their forks work that no test's result depends on.
+
+Importing this module changes the process for good. Tests that start a new interpreter run the
+product without these savings.
+"""
+
+import os
+from functools import cache
+
+import typer.main
+import typer.testing
+import xxhash
+
+from p2pgan.gan import checkpoint
+from p2pgan.gan.scoring import dino, resnet
+from p2pgan.inspect.report import page
+from p2pgan.library import briefing
+
+_check_weights, _checkpoint_digest = resnet._check, checkpoint._digest
+_PINNED = {resnet.WEIGHTS.sha256, dino.WEIGHTS.sha256}
+_digests = {}
+
+
+@cache
+def _check_version(path, sha256, changed_at):
+    _check_weights(path, sha256)
+
+
+def check_weights_once(path, sha256):
+    """The pretrained weights have 135 MB, and are hashed again only if their file has changed."""
+    if sha256 in _PINNED and path.is_file():
+        return _check_version(path, sha256, path.stat().st_ctime_ns)
+    return _check_weights(path, sha256)
+
+
+def quick_digest(tensors, state):
+    """Tells contents apart as a checkpoint's SHA-256 does, in a small part of its time."""
+    digest = xxhash.xxh3_128()
+    for tensor in tensors.values():
+        digest.update(tensor.numpy().data)
+    digest.update(state)
+    return digest.hexdigest()
+
+
+def digest_once(tensors, state):
+    """Returns a checkpoint's SHA-256, which is computed only for content that is new."""
+    key = quick_digest(tensors, state)
+    if key not in _digests:
+        _digests[key] = _checkpoint_digest(tensors, state)
+    return _digests[key]
+
+
+def skip_sync(descriptor):
+    """No test cuts the power, so none waits for the disk. A closed file is still an error."""
+    os.fstat(descriptor)
+
+
+resnet._check = check_weights_once
+checkpoint._digest = digest_once
+os.fsync = skip_sync
+page._template = cache(page._template)
+briefing._TRIAL_S = 0.02  # a command times its training for a moment only
+
+# `CliRunner` builds all commands for every call, which takes longer than most of them run.
+typer.testing._get_command = cache(typer.main.get_command)

@@ -1,0 +1,51 @@
+"""Makes site models cheap, for tests of everything but what they learn.
+
+The generator and the discriminator keep their sizes, so messages and stored networks do too.
+"""
+
+from contextlib import contextmanager
+from functools import cache
+
+import pytest
+
+from p2pgan.gan.scoring import resnet
+
+_WIDTH = 4
+_read_weights = resnet.read_weights
+
+
+@cache
+def narrow_weights(path):
+    """Returns the pretrained ResNet with only a few maps between each block's two convolutions."""
+
+    def narrowed(name, tensor):
+        if tensor.dim() and (".conv1." in name or ".bn1." in name):
+            return tensor[:_WIDTH]
+        return tensor[:, :_WIDTH] if ".conv2." in name else tensor
+
+    return {name: narrowed(name, one).clone() for name, one in _read_weights(path).items()}
+
+
+ROUGH = {
+    "p2pgan.gan.sites._shared.features._WHITENING_BATCHES": 1,
+    "p2pgan.gan.sites._joint.networks.JointGenerator.PRIOR_STEPS": 1,
+}
+
+TINY = ROUGH | {
+    "p2pgan.gan.scoring.resnet.read_weights": narrow_weights,
+    "p2pgan.gan.scoring.dino._BLOCKS": 0,
+    "p2pgan.gan.sites._shared.features.SIDE_MAX": 0,  # Winograd's form pays only for wide layers
+    "p2pgan.gan.sites._shared.shampoo._SIDE_MAX": 16,
+}
+
+
+@contextmanager
+def patched(values):
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in values.items():
+            patch.setattr(name, value)
+        yield
+
+
+def are_models_tiny():
+    return resnet.read_weights is narrow_weights
