@@ -13,10 +13,12 @@ Shape letter: P trained values of a network.
 """
 
 import math
-from collections.abc import Mapping
-from statistics import median_high
+from collections.abc import Iterable, Mapping
+from itertools import islice
+from statistics import median_low
 from typing import Final, NamedTuple
 
+import msgspec
 import torch
 from torch import Tensor
 
@@ -39,7 +41,8 @@ _GROWTH: Final = 0.75
 _FADING: Final = 0.85
 """What is left after a merge of the allowance for a long step, or for a partner's absence."""
 
-_PARTNERS_KEPT: Final = 32
+_COMPARED_MAX: Final = 32
+"""The latest partners whose distances make the median, so that a verdict takes constant time."""
 
 Networks = Mapping[Net, Tensor]
 """The trained values of the networks that travel together."""
@@ -78,6 +81,8 @@ class Guard:
         self._step = 0.0
         self._partners: dict[str, list[float]] = {}
         """Each partner's latest distance and round, and the turns that it has lately missed."""
+        self.since = 0
+        """The round at which its records begin. No partner counts as absent before that."""
 
     def trained(self, shortfall: float = 1.0) -> None:
         """Measures the node's own step. A usual round is `shortfall` times as long as its last."""
@@ -108,14 +113,14 @@ class Guard:
             apart: the rounds of training by which one of the two is ahead. `None` is for a partner
                 that is left out, which neither a lag nor an absence excuses.
         """
-        _, met, missed = self._partners.pop(peer, (0.0, 0, 0.0))
+        _, met, missed = self._partners.pop(peer, (0.0, self.since, 0.0))
         missed = max(_FADING * missed, (round - met) / max(1, turn))
         if apart is None:
             apart = missed = 0.0
         verdict, distance = self._verdict(theirs, ours, apart, missed)
-        self._partners[peer] = [distance, round, missed]
-        if len(self._partners) > _PARTNERS_KEPT:
-            del self._partners[next(iter(self._partners))]
+        # A first partner is the whole median, so one that is out of line must not set it.
+        is_telling = verdict.factor or self._partners
+        self._partners[peer] = [distance if is_telling else 0.0, round, missed]
         return verdict
 
     def admit(self, peer: str, theirs: Networks, apart: float) -> Verdict:
@@ -131,8 +136,9 @@ class Guard:
     ) -> tuple[Verdict, float]:
         """Returns the verdict, and the distance as far as it tells of other partners."""
         distance, norm, are_unrelated = _compared(theirs, ours)
-        others = [partner[0] for partner in self._partners.values()]
-        usual = max(2 * self._step, median_high(others or [0.0]))
+        latest = islice(reversed(self._partners.values()), _COMPARED_MAX)
+        others = [partner[0] for partner in latest]
+        usual = max(2 * self._step, median_low(others or [0.0]))
         if not (usual > 0 and norm < math.inf):  # it has never trained, or has diverged
             return Verdict(), distance if distance < math.inf else 0.0
         excess = distance / max(usual, _ROUNDING * norm)
@@ -144,11 +150,19 @@ class Guard:
         return Verdict(factor, excess), distance / allowance(1 + apart)
 
     def memory(self) -> Tensor:
-        """Returns what a daemon needs after a restart, when it may have no more training to do."""
-        return torch.tensor([self._step])
+        """Returns what a daemon needs after a restart: its step, then the bytes of its records."""
+        return torch.tensor([self._step, *msgspec.msgpack.encode((self.since, self._partners))])
 
-    def recall(self, memory: Tensor) -> None:
-        self._step = float(memory[0])
+    def recall(self, memory: Tensor, round: int = 0) -> None:
+        """Restores a `memory`. If that holds only the step, the records begin at `round`."""
+        self._step, self.since = float(memory[0]), round
+        if records := bytes(memory[1:].byte().tolist()):
+            self.since, self._partners = msgspec.msgpack.decode(records)
+
+
+def admitted(guards: Iterable[Guard], peer: str, theirs: Networks, apart: float) -> Verdict:
+    """Judges networks of the last mean, in which the groups of all `guards` travel together."""
+    return min(guard.admit(peer, theirs, apart) for guard in guards)
 
 
 def step_between(before_P: Tensor, after_P: Tensor) -> float:

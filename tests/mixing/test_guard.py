@@ -30,6 +30,10 @@ class Site:
     def at(self, distance):
         return self.own + distance * direction(self.rng)
 
+    def restart(self):
+        memory, self.guard = self.guard.memory(), Guard({"G": self.own})
+        self.guard.recall(memory, self.round)
+
     def meet(self, peer, theirs, *, apart=0.0, after=1, turn=100):
         self.round += after
         ours = {"G": self.own}
@@ -86,6 +90,40 @@ def test_a_minority_does_not_widen_the_bound():
     for peer in "BCD":
         site.meet(peer, site.at(2))
     assert {site.meet(peer, site.at(50)).factor for peer in "EFEFEF"} == {0}
+
+
+@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("nodes", [3, 4, 5, 40])
+def test_a_broken_minority_is_always_dropped_and_restarts_change_no_verdict(nodes, seed):
+    rng = np.random.default_rng([nodes, seed])
+    steady, restarted = Site(seed), Site(seed)
+    partners = [f"sité {number}" for number in range(1, nodes)]
+    broken = {*rng.permutation(partners)[: min(nodes // 2, 15)]}
+    for turn in range(24):
+        for peer in rng.permutation(partners).tolist():
+            if rng.random() < 0.1:
+                restarted.restart()
+            is_far = peer in broken and turn >= 20
+            theirs = steady.at(60 if is_far else rng.uniform(1, 3))
+            verdicts = [site.meet(peer, theirs, turn=nodes - 1) for site in (steady, restarted)]
+            assert verdicts[0].factor == (0 if is_far else 1)
+            assert verdicts[1] == pytest.approx(verdicts[0], rel=1e-5)
+    restarted.restart()
+    for peer in broken:
+        assert not restarted.guard.admit(peer, {"G": steady.at(60)}, apart=0.0).factor
+
+
+def test_a_broken_first_partner_does_not_let_a_second_one_in():
+    site = Site()
+    assert [site.meet(peer, site.at(60)).factor for peer in "BC"] == [0, 0]
+
+
+def test_a_checkpoint_without_records_makes_no_partner_absent_since_the_start():
+    site = Site()
+    site.round = 1000
+    site.guard.recall(torch.tensor([1.0]), site.round)
+    site.restart()
+    assert site.meet("B", site.at(60), turn=2).factor == 0
 
 
 @pytest.mark.parametrize("step", [0.0, math.nan])
@@ -148,9 +186,9 @@ def test_sixteen_missed_turns_allow_eight_times_the_distance_and_then_less(dista
     assert bool(site.meet("B", site.at(distance - 7), turn=turn).factor) == passes
 
 
-def test_only_the_latest_partners_are_remembered():
+def test_only_the_latest_partners_make_the_median():
     site = Site()
-    for peer in range(40 + 16):
+    for peer in range(40 + 17):
         assert usual_distance(site) == pytest.approx(2, rel=1e-3)
         site.meet(str(peer), site.at(1 if peer < 40 else 3))
     assert usual_distance(site) == pytest.approx(3, rel=1e-3)

@@ -21,7 +21,7 @@ from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Losses, Trainees
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sites._shared.merging import counts_guarded
-from p2pgan.mixing._guard import Networks, Verdict
+from p2pgan.mixing._guard import Networks, admitted
 from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import Incoming, merge, shares
 from p2pgan.mixing.drift import movement
@@ -355,7 +355,7 @@ class CohortWork(ScoredWork):
                     apart=apart if weight else None,
                 )
             else:
-                verdict = self._admit(arrival.peer, theirs, apart)
+                verdict = admitted(self._guards.values(), arrival.peer, theirs, apart)
             notes.judged(arrival.exchange, verdict)
             if not verdict.factor:
                 self._out_of_line.append(arrival.exchange)
@@ -368,17 +368,13 @@ class CohortWork(ScoredWork):
     def _trained(self, vectors: Mapping[Net, Tensor]) -> Networks:
         return trained_values(self._experiment, vectors, vectors)
 
-    def _admit(self, peer: str, theirs: Networks, apart: float) -> Verdict:
-        """Judges networks of the last mean, in which all groups travel together."""
-        return min(guard.admit(peer, theirs, apart) for guard in self._guards.values())
-
     def out_of_line(self) -> tuple[str, ...]:
         return tuple(self._out_of_line)
 
     def check(self, order: do.GuardedJudge) -> bool:
         mean = order.arrival
         theirs = self._trained({net: self._like_own(mean, net) for net in mean.nets})
-        return self._admit(mean.peer, theirs, order.apart).factor > 0
+        return admitted(self._guards.values(), mean.peer, theirs, order.apart).factor > 0
 
     def _base(self, sent: Arrival, net: Net) -> Tensor:
         """Returns the network from which the difference of a partner's network is taken."""
@@ -421,6 +417,8 @@ class CohortWork(ScoredWork):
         if arrival.purpose == "gift":
             for tracking in self._round.tracked.values():
                 tracking.begin()
+            for guard in self._guards.values():
+                guard.since = arrival.round
             self._iterations = 0 if self._experiment.config.minutes else arrival.number
             self._cohort.align(self._index, self._played)
             # Restart the moving average from the received generator.
@@ -577,8 +575,8 @@ class CohortWork(ScoredWork):
             self._own_mixer.recall(net, saved.kept, self._own(net).device)
         for nets, guard in self._guards.items():
             guard.merged()
-            if (step := saved.kept.get(f"{nets[0]}.guard")) is not None:
-                guard.recall(step)
+            if (known := saved.kept.get(f"{nets[0]}.guard")) is not None:
+                guard.recall(known, saved.iterations // self._every)
         for net, tracking in self._round.tracked.items():
             if f"{net}.tracked" in saved.kept:
                 tracking.recall(saved.kept[f"{net}.tracked"][None])
