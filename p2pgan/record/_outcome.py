@@ -20,9 +20,10 @@ from p2pgan.record._problems import (
     status_of,
     worded,
 )
+from p2pgan.record._result import decide, is_majority
 from p2pgan.record.absences import Absences
 from p2pgan.record.history import figure_in
-from p2pgan.record.schema import OutcomeState, Problem, Record, RunOutcome
+from p2pgan.record.schema import MissingReason, OutcomeState, Problem, Record, RunOutcome
 from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR
 
@@ -362,7 +363,7 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
         yield from [Problem(code="absent", nodes=[node])] * facts.is_alone
     else:
         yield from _problems_with_neighbors(node, facts, run)
-    if facts.confirmed and 2 * facts.confirmed.holders <= facts.confirmed.members:
+    if (vote := facts.confirmed) and not decide(votes=vote.holders, members=vote.members).is_result:
         yield Problem(code="apart", nodes=[node])
 
 
@@ -389,10 +390,11 @@ def _problems_of_shares(node: str, facts: NodeFacts, run: Facts) -> Iterator[Pro
     if shares and not accused <= small:
         accused = (accused | {node}) & small
     if shares:
-        accused |= {*facts.left_out} - shares.keys()
+        reports: dict[str, MissingReason] = dict.fromkeys(facts.left_out, "left_out")
+        accused.update(decide(reports=reports, in_mean=shares).missing)
     if facts.confirmed and node in (facts.confirmed.missing or ()):  # its view is not the group's
         accused &= {node}
     yield from (Problem(code="left_out", nodes=[one]) for one in sorted(accused))
     yield from (Problem(code="out_of_line", nodes=[one]) for one in sorted(facts.merged_anyway))
-    if 2 * len(shares) > len(members):
+    if is_majority(len(shares), len(members)):
         yield from (Problem(code="small_share", nodes=[one]) for one in sorted(small))

@@ -33,6 +33,7 @@ from p2pgan.protocol.messages import MAX_SECONDS, Confirm, Member, Missing
 from p2pgan.protocol.settings import LastStepSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel
 from p2pgan.record import schema
+from p2pgan.record._result import decide, is_majority
 
 _ASK_S: Final = 2.0
 """The interval at which a node asks its neighbors for their state. They answer at once."""
@@ -107,7 +108,7 @@ class Confirmation:
         """Notes the end of a last step that so many nodes have taken."""
         self._missing.in_mean = in_mean
         self._update_members()
-        is_valid = 2 * participants > len(self._members)
+        is_valid = is_majority(participants, len(self._members))
         self._is_ready = is_valid and self._follows_one_node
         self.has_vote = is_valid and not self._is_ready
 
@@ -117,7 +118,7 @@ class Confirmation:
 
     @property
     def _are_most(self) -> bool:
-        return 2 * self._holders.bit_count() > len(self._members)
+        return decide(votes=self._holders.bit_count(), members=len(self._members)).is_result
 
     @property
     def is_sure(self) -> bool:

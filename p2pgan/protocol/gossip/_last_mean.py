@@ -31,6 +31,7 @@ from p2pgan.protocol.messages import MAX_COUNT, Branch, Shares
 from p2pgan.protocol.settings import LastStepSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 from p2pgan.record import schema
+from p2pgan.record._result import is_majority
 from p2pgan.text.wording import names_text
 from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 
@@ -91,7 +92,7 @@ class LastMean:
         """The rounds of the step that are over. The log counts all of it as one."""
         self.is_over = False
         self._record: _shares.Record | None = None
-        """The node's work, unless all networks count by their progress, as before revision 8."""
+        """The node's work, unless all networks count by their progress."""
         self._is_weighed = False
         self._composition: _shares.Composition = {core.us.node: 1.0}
         """Whose networks those of the node are the mean of."""
@@ -234,7 +235,7 @@ class LastMean:
         still make the mean of a majority.
         """
         nodes, root = _mean_of(branch)
-        return bool(nodes) and root != self._own.root and 2 * nodes <= len(self._members)
+        return bool(nodes) and root != self._own.root and not is_majority(nodes, len(self._members))
 
     def _present(self) -> list[str]:
         """Returns the connected neighbors that answer, and with which networks are exchanged."""
@@ -459,7 +460,7 @@ class LastMean:
             for peer in self._heard_s
             if not (peer in known and known[peer].left) and not self._confirms(peer)
         ]
-        if apart and len(apart) >= self._own.nodes:  # the node is not among a majority
+        if apart and not is_majority(self._own.nodes, self._own.nodes + len(apart)):
             return f"the last step has failed: the mean lacks {names_text(apart)}"
         return ""
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 import numpy as np
 from torch import Tensor
 
-from p2pgan.mixing._guard import Verdict, step_of
+from p2pgan.mixing._guard import Verdict, admitted, step_of
 from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.protocol._suspicions import Steps, Suspicions
@@ -25,15 +25,15 @@ Received = Mapping[Net, Sequence[Tensor]]
 class Guards:
     """Judges every node's partner. Each rank measures for its own nodes, and knows all verdicts."""
 
-    STATE = ("_guards", "_suspicions", "_met")
+    STATE = ("_guards", "_suspicions")
 
     def __init__(self, plan: RunPlan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
         self._plan, self._rank, self._exchanged = plan, rank, exchanged
         self._guards = [[*guards_of(plan, self._own(one)).values()] for one in range(len(rank.own))]
         self._turns = [*map(len, plan.overlay.neighbor_indices())]
         self._suspicions = [Suspicions(leaves_out=True) for _ in plan.nodes]
-        self._met = np.zeros(len(plan.nodes), dtype=np.int64)
-        """How often each node has been judged."""
+        self._refused: list[set[str]] = [set() for _ in plan.nodes]
+        """The neighbors whose networks each node has found out of line in the last mean."""
         self._news: list[tuple[str, PeerOutOfLine]] = []
         self.details: dict[Sequence[Net], dict[tuple[str, str], Details]] = {}
         """The log fields of the last limited messages, by group, sender and receiver."""
@@ -58,7 +58,6 @@ class Guards:
             for partner in sources:
                 suspicions, peer = self._suspicions[node], ids[partner]
                 factors_N[node] = 0 if peer in suspicions.named else verdict.factor
-                self._met[partner] += 1
                 if verdict.factor < 1:
                     self.details[nets][peer, ids[node]] = {"excess": verdict.excess}
                 if news := suspicions.note(peer, round_, None if verdict.factor else "distance"):
@@ -90,14 +89,35 @@ class Guards:
         news, self._news = self._news, []
         yield from news
 
-    def left_out(self) -> set[int]:
-        """Returns the nodes that most of the neighbors which have met them keep out of the mean."""
-        suspects = [peer for suspicions in self._suspicions for peer in suspicions.suspects]
-        return {
-            node
-            for node, name in enumerate(self._plan.nodes)
-            if 2 * suspects.count(name) > min(self._met[node], self._turns[node])
-        }
+    def end_training(self) -> None:
+        """Measures the steps of the nodes that have sat out the last rounds."""
+        for guards in self._guards:
+            for guard in guards:
+                guard.trained()
+
+    def check_last(self, brought: Mapping[Net, Tensor]) -> None:
+        """Has its neighbors judge what a suspect or an attacker brings to the last mean.
+
+        Daemons judge every branch. That would take a pass over all edges here, and the networks of
+        the other nodes are those that their partners have just let pass.
+        """
+        plan, rank, neighbors = self._plan, self._rank, self._plan.overlay.neighbor_indices()
+        doubted = plan.attackers.union(*self.kept_out)
+        for sender in (index for index, name in enumerate(plan.nodes) if name in doubted):
+            sent = {net: rank.rows([sender], matrix_OE)[0] for net, matrix_OE in brought.items()}
+            peer, theirs = plan.nodes[sender], trained_values(plan, sent, sent)
+            own = [
+                [sender in neighbors[node] and not admitted(guards, peer, theirs, 0.0).factor]
+                for node, guards in zip(rank.own, self._guards, strict=True)
+            ]
+            for node in np.flatnonzero(rank.gather(np.array(own, dtype=np.float64))):
+                self._refused[node].add(peer)
+
+    @property
+    def kept_out(self) -> list[set[str]]:
+        """The neighbors that each node keeps out of the last mean."""
+        pairs = zip(self._suspicions, self._refused, strict=True)
+        return [suspicions.suspects | refused for suspicions, refused in pairs]
 
 
 class WorkerWatch:

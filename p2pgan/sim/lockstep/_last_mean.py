@@ -6,6 +6,8 @@ import numpy as np
 
 from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.peer_selection import Arrivals, Neighbors
+from p2pgan.overlay.graph import Overlay
+from p2pgan.record._result import Decision, decide, is_majority
 
 _Weights = Mapping[int, int]
 """How much each node's networks count in a mean."""
@@ -63,3 +65,30 @@ class MeanTree:
         shape = len(means), len(self._nodes)
         matrix = sparse_matrix((shares, columns, np.cumsum([0, *lengths])), shape)
         return Rows(matrix, np.arange(len(means)))
+
+
+def decided_trees(
+    overlay: Overlay, kept_out: Sequence[Collection[str]], diverged: Collection[int]
+) -> tuple[MeanTree, dict[int, Decision]]:
+    """Returns the trees that daemons would grow, and what their vote would find, by root.
+
+    `kept_out` has the neighbors that each node takes neither as its parent nor as its child. All
+    reports reach a majority with the votes, whereas a minority knows only its own.
+    """
+    ids, neighbors = overlay.nodes, overlay.neighbor_indices()
+    trusted = [
+        [peer for peer in peers if not (ids[peer] in kept_out[node] or ids[node] in kept_out[peer])]
+        for node, peers in enumerate(neighbors)
+    ]
+    tree, decisions = MeanTree(trusted, diverged), {}
+    for voters in MeanTree(neighbors, ()).members.values():
+        for root in filter(tree.members.__contains__, voters):
+            members = tree.members[root]
+            heard = voters if is_majority(len(members), len(voters)) else members
+            decisions[root] = decide(
+                votes=len(members),
+                members=len(voters),
+                reports={peer: "left_out" for node in heard for peer in kept_out[node]},
+                in_mean={ids[node] for node in members},
+            )
+    return tree, decisions

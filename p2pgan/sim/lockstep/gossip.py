@@ -48,7 +48,7 @@ from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep._guards import Guards, WorkerWatch
-from p2pgan.sim.lockstep._last_mean import MeanTree
+from p2pgan.sim.lockstep._last_mean import decided_trees
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -187,8 +187,13 @@ class Lockstep(Simulation):
     @property
     def _sound(self) -> list[int]:
         """The nodes that have not diverged, and that the guards do not leave out."""
-        left_out = self._diverged | (self._guards.left_out() if self._guards is not None else set())
-        return [index for index in range(self.rank.nodes) if index not in left_out]
+        plan, left_out = self.experiment, set[str]()
+        if self._guards is not None and any(kept_out := self._guards.kept_out):
+            decisions = decided_trees(plan.overlay, kept_out, self._diverged)[1].values()
+            for decision in [one for one in decisions if one.is_result] or decisions:
+                left_out.update(decision.missing)
+        kept = (index for index, node in enumerate(plan.nodes) if node not in left_out)
+        return [index for index in kept if index not in self._diverged]
 
     def _find_diverged(self) -> frozenset[int]:
         """Returns the nodes of a site model whose networks are not finite, unless all are so."""
@@ -330,10 +335,10 @@ class Lockstep(Simulation):
                 agreed, origin = self._agree()
             else:
                 self.scored_round = None  # averaging outdates the scores
-                with self._rows_kept(self.cohort.vectors["G"]):
-                    if self.experiment.is_paired:
-                        self._take_mean()
-                    else:
+                if self.experiment.is_paired:
+                    self._take_mean()
+                else:
+                    with self._rows_kept(self.cohort.vectors["G"]):
                         self._average()
                 self.cohort.scored.copy_(self.cohort.vectors["G"])
             self.score()
@@ -356,8 +361,9 @@ class Lockstep(Simulation):
 
     def _publish(self) -> None:
         """Replaces each generator by its moving average (EMA), since training is over."""
-        vectors = self.cohort.vectors
-        vectors["G"].copy_(self.cohort.scored)
+        if self._guards is not None:
+            self._guards.end_training()
+        self.cohort.vectors["G"].copy_(self.cohort.scored)
         self.distances = self._distances()
 
     def _distances(self) -> dict[Net, np.ndarray]:
@@ -420,30 +426,43 @@ class Lockstep(Simulation):
             if self._have_the_same_parts():
                 break
 
+    def _brought(self, net: Net) -> Tensor:
+        """Returns what the nodes send for the last mean, and leaves their own networks alone."""
+        sent_OE = self.cohort.exchanged[net]
+        if self._attackers:
+            self._attackers.poison(net, sent_OE := sent_OE.clone())
+        return sent_OE
+
     def _take_mean(self) -> None:
         """Gives all nodes the exact mean of their networks along a tree, as paired daemons do."""
         plan, nets = self.experiment, self.experiment.algorithm.shared
-        left_out = self._guards.left_out() if self._guards is not None else set()
-        tree = MeanTree(plan.overlay.neighbor_indices(), self._diverged | left_out)
+        brought = {net: self._brought(net) for net in nets}
+        if self._guards is not None:
+            self._guards.check_last(brought)
+        kept_out = self._guards.kept_out if self._guards else [set()] * len(plan.nodes)
+        tree, decisions = decided_trees(plan.overlay, kept_out, self._diverged)
         for arrivals, rows in tree.steps():
             self.last_rounds += 1
             log = self._exchange_log(nets)
             self._end_last_round([(log, log.between_nodes(arrivals, rows))])
-        with self._timed("exchange_s"):
+        with self._timed("exchange_s"), self._rows_kept(self.cohort.vectors["G"]):
             for net in nets:
-                self._attackers.poison(net, self.cohort.exchanged[net])
+                self.cohort.exchanged[net].copy_(brought[net])
                 self.rank.mix(tree.mean(), self.cohort.exchanged[net])
-        names = sorted(plan.nodes[index] for index in left_out)
+        left_out = {node for one in decisions.values() if one.is_result for node in one.missing}
         for root, members in tree.members.items():
             shares = {plan.nodes[index]: 1 / len(members) for index in sorted(members)}
             body = schema.Averaged(
                 origin=plan.nodes[root],
                 nodes=len(members),
                 shares=shares if plan.config._has.shared_work and is_listable(plan.nodes) else None,
-                left_out=names or None,
+                left_out=sorted(decisions[root].missing) or None,
             )
-            for index in members:
-                self._record(body, plan.nodes[index])
+            holders = [plan.nodes[index] for index in members if plan.nodes[index] not in left_out]
+            for node in holders:
+                self._record(body, node)
+            if plan.config._has.confirmation and not decisions[root].is_result:
+                self._apart += tuple(node for node in holders if node not in plan.attackers)
 
     def _have_the_same_parts(self) -> bool:
         """Whether the generator has a part for each site, and all nodes have the newest of each."""

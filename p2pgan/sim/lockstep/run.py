@@ -272,7 +272,10 @@ class _Run:
             costs=simulation.costs,
             epsilon=simulation.epsilon,
             kinds=simulation.kinds,
-            problems=[Problem(code="ended_early", text=text) for text in _early_ends(simulation)],
+            problems=[
+                *(Problem(code="ended_early", text=text) for text in _early_ends(simulation)),
+                *(Problem(code="apart", nodes=[node]) for node in simulation._apart),
+            ],
         )
 
         def write() -> str:

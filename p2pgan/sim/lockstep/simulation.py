@@ -63,6 +63,8 @@ class Simulation(ABC):
     """Rounds of the last step. The log continues their numbers from `round`."""
     last_step: LastStep | None = None
     """The result of the last step, once it is over."""
+    _apart: tuple[str, ...] = ()
+    """The honest nodes that the last step has left without a majority."""
     iterations: int = 0
     """Iterations of each node so far."""
     messages: int = 0

@@ -21,6 +21,7 @@ from p2pgan.run.plan import model_of
 from p2pgan.run.resume import stored_config
 from p2pgan.sim.virtual.faults import Outage
 from tests.sites import write_shaded
+from tools.reliability import clocks
 from tools.reliability.agreement import PERIOD, ROUND_S, play
 
 ROUNDS, LIAR, HUGE = 40, "0", 10**8
@@ -179,6 +180,21 @@ def test_the_guard_changes_nothing_among_honest_nodes_without_a_class_in_common(
         for guard in (True, False)
     ]
     assert torch.equal(*(run.sample(4, seed=1) for run in runs))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_both_clocks_give_the_same_status_and_leave_out_the_same_nodes(seed):
+    assert clocks.check(seed)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("clock", ["virtual", "lockstep"])
+@pytest.mark.parametrize(("nodes", "iterations", "status"), [(2, 6, 1), (5, 1, 0)])
+def test_only_a_majority_succeeds_without_a_broken_node(clock, nodes, iterations, status):
+    attack = {"kind": "sign-flip", "members": ["1"]}
+    settings = {"nodes": nodes, "iterations": iterations, "attack": attack}
+    assert clocks.ending(clock, settings) == (status, ["1"])
 
 
 @pytest.mark.slow
