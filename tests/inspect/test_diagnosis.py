@@ -497,3 +497,54 @@ def test_more_training_is_not_advised_while_training_is_lost(
     words = dict.fromkeys(("what", "cost", "remedy"), "")
     finding = Finding(kind="slow_node", severity=severity, costs_only_time=costs_only_time, **words)
     assert (Diagnosis(findings=[finding]).advice(remedy) == remedy) == is_kept
+
+
+def stretch(from_s, wait_s, done, comes_at) -> list[Row]:
+    """Returns 40 rounds of a second, in which each node trains from the round that it comes at."""
+    rows, zero_s = [], from_s + wait_s
+    starts_s = {node: zero_s + first if first else from_s for node, first in comes_at.items()}
+    for node, first in comes_at.items():
+        peers, start = sorted(comes_at.keys() - {node}), {"time_s": starts_s[node]}
+        own = [start | {"kind": "checkpoint_restored", "path": "", "iterations": done}] * bool(done)
+        own.append(start | {"kind": "node_started"})
+        for peer in peers:
+            met_s = max(starts_s[node], starts_s[peer])
+            own.append({"kind": "peer_joined", "peer": peer, "time_s": met_s})
+        for number in range(first + 1, 41):
+            at = {"time_s": zero_s + number, "round": done + number}
+            for peer in (peer for peer in peers if comes_at[peer] < number):
+                vector = at | {"peer": peer, "nets": ["G"], "bytes": 9}
+                for kind, way in (("vector_sent", node + peer), ("vector_received", peer + node)):
+                    own.append(vector | {"kind": kind, "exchange": f"{way}{done + number}"})
+            made = {"iterations": done + number - first, "train_s": 1}
+            own.append(at | {"kind": "round_finished"} | made)
+        end = {"reason": "finished", "iterations": done + 40, "rounds": done + 40}
+        own.append(end | {"kind": "node_stopped", "time_s": zero_s + 45})
+        rows += [row | {"node": node} for row in own]
+    return rows
+
+
+@pytest.mark.always
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("logged", ["abc", "a"])
+@pytest.mark.parametrize(
+    ("third", "how", "away_s"),
+    [({"c": 0}, "", None), ({"c": 20}, "came late", 20), ({}, "did not come back", 40)],
+)
+def test_a_resume_blames_no_link_and_names_who_missed_it(
+    tmp_path, seed, logged, third, how, away_s
+):
+    rng = np.random.default_rng(seed)
+    rows = stretch(0, 1, 0, dict.fromkeys("abc", 0))
+    rows += stretch(rng.uniform(60, 1e5), rng.uniform(20, 300), 40, {"a": 0, "b": 0} | third)
+    config = {"algorithm": "gossip", "iterations": 40, "exchange": {"draw": "pairs"}}
+    start = {"kind": "run_started", "config": config, "versions": {}, "time_s": 0}
+    rows.sort(key=lambda row: row["time_s"])
+    run = as_daemons([start, *rows], tmp_path, {node: rng.uniform(0, 500) for node in logged})
+    graph = nx.node_link_data(nx.complete_graph("abc"), edges="edges")
+    run.overlay_json.write_text(json.dumps(graph))
+    diagnosis = summarise(run).diagnosis
+    named = [(one.kind, one.nodes, how in one.what) for one in diagnosis.findings]
+    assert named == [("absent_node", ["c"], True)] * bool(how)
+    absences = {site.node: site.absent_s for site in diagnosis.sites if site.absent_s}
+    assert absences == pytest.approx({"c": away_s} if how else {}, abs=0.01)

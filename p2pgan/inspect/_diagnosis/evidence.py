@@ -156,8 +156,20 @@ class Evidence:
         return united(
             span
             for name, node in self.nodes.items()
-            for span in self.aligned(name, common(node.lives, [node.training]))
+            for span in without(
+                self.aligned(name, common(node.lives, [node.training])), self._pauses(name)
+            )
         )
+
+    def _pauses(self, name: str) -> list[Span]:
+        """A site of a study has none, as it also takes the others' changes between its rounds."""
+        return [] if self.is_study else self.aligned(name, self.nodes[name].pauses)
+
+    @cached_property
+    def extensions_s(self) -> list[float]:
+        """When any node that had finished began to train again."""
+        nodes = () if self.is_study else self.nodes.items()
+        return [at_s - self.ahead_s[name] for name, node in nodes for at_s in node.extended_s]
 
     @cached_property
     def duration_s(self) -> float:
@@ -174,8 +186,10 @@ class Evidence:
         is_known = contact.joins or (contact.heard_s is None and self._has_handshakes(node))
         before = [(-math.inf, contact.joined_s)] if is_due and is_known else []
         ends_together = self.is_paired or self.has_coordinator
-        after = [(contact.left_s, math.inf)] if ends_together and peer not in self.nodes else []
-        return self.aligned(node, [*before, *contact.lost, *after])
+        again = contact.awaited if pair_of(node, peer) in self.planned else []
+        left = [*contact.departures, (contact.left_s, math.inf)]
+        after = left if ends_together and peer not in self.nodes else []
+        return self.aligned(node, [*before, *contact.lost, *again, *after])
 
     def _has_handshakes(self, node: str) -> bool:
         return node in self.history.ends and self.is_study == self.tally.is_study
@@ -199,9 +213,8 @@ class Evidence:
         node, end = self.nodes[name], self.history.ends.get(name)
         if end is None:  # its log does not reach back to its start
             return []
-        is_done = end == "finished" or (
-            0 < figure_in(self.history.settings, "iterations") <= node.iterations
-        )
+        due = figure_in(self.history.settings, "iterations")
+        is_done = 0 < due <= node.iterations and not self.extensions_s
         after = self.aligned(name, [(node.seen_s, math.inf)])
         # A node that has not ended may be in a long round or a scoring.
         patience_s = max(
@@ -209,6 +222,10 @@ class Evidence:
         )
         is_over = end or name in self.gone or length_s(common(after, self.training)) > patience_s
         there = self.aligned(name, node.lives) + ([] if is_over and not is_done else after)
+        for from_s in (at_s - self.ahead_s[name] for at_s in node.finished_s):
+            # A node that has finished is due again once another one goes on with a longer run.
+            later_s = (at_s for at_s in self.extensions_s if at_s > from_s)
+            there.append((from_s, min(later_s, default=math.inf)))
         return without(self.training, there)
 
     @cached_property
@@ -253,4 +270,5 @@ class Evidence:
         for name in pair:
             if (node := self.nodes.get(name)) and node.round:
                 spans = common(spans, self.aligned(name, [(-math.inf, node.last_s)]))
+                spans = without(spans, self._pauses(name))
         return spans

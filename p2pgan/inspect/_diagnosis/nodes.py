@@ -213,6 +213,12 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
     is_late, is_gone = spans[0][0] <= run.training[0][0], spans[-1][1] >= run.training[-1][1]
     if any(run.contact(peer, name).is_refused for peer in run.neighbors[name]):
         return "was refused", MEND_REFUSAL
+    # An absence that began before the resume has another cause.
+    first_s = next((from_s for from_s, to_s in spans if to_s - from_s > run.round_s), spans[0][0])
+    if any(abs(first_s - at_s) <= run.round_s for at_s in run.extensions_s):
+        is_back = length_s(without(run.training, [(-math.inf, first_s), *spans])) > 0
+        how = "came late" if is_back else "did not come back"
+        return f"{how} after a resume", "resume all nodes together, or raise `daemon.wait_s`"
     if name not in run.nodes:
         how = "never came" if length_s(spans) >= run.duration_s else "was out of reach"
         return how, "check that it runs, and that its address can be reached"

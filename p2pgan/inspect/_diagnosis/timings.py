@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from p2pgan.inspect._diagnosis.spans import Span
+from p2pgan.inspect._diagnosis.spans import Span, length_s, without
 from p2pgan.record import schema
 from p2pgan.record.history import figure_in
 from p2pgan.record.schema import Record
@@ -33,6 +33,8 @@ class Contact:
     """The time of the first handshake."""
     lost: list[Span] = field(default_factory=list)
     """When the peer was out of reach. The last span is endless if it still is."""
+    awaited: list[Span] = field(default_factory=list)
+    """From each restart of the node until the next handshake."""
     route: schema.LinkChanged | None = None
     is_refused: bool = False
     sends: int = 0
@@ -43,7 +45,8 @@ class Contact:
     rounds: tuple[int, int] = (0, 0)
     """The peer's round and the node's own at that time."""
     silence: Span = (0.0, 0.0)
-    """The longest time between two of its vectors."""
+    silence_s: float = 0.0
+    """The longest time between two of its vectors, and its length without the node's pauses."""
     waited_s: float = 0.0
     """The time between the end of the node's training and its sending to the peer."""
     weight: float = 0.0
@@ -57,6 +60,8 @@ class Contact:
     """In a study, the round in which the peer's changes first came, and when they last did."""
     left_s: float = math.inf
     """When the peer took its leave, unless it has come back."""
+    departures: list[Span] = field(default_factory=list)
+    """From each earlier leave of the peer until the node's restart."""
     stride: int = 1
     """One in so many vectors for the peer is timed."""
     transits: list[tuple[float, int]] = field(default_factory=list)
@@ -68,7 +73,7 @@ class Contact:
 
     @property
     def is_lost(self) -> bool:
-        return bool(self.lost) and self.lost[-1][1] == math.inf
+        return _is_open(self.lost)
 
 
 @dataclass(slots=True)
@@ -77,6 +82,11 @@ class NodeTimes:
 
     contacts: defaultdict[str, Contact] = field(default_factory=lambda: defaultdict(Contact))
     earlier_lives: list[Span] = field(default_factory=list)
+    pauses: list[Span] = field(default_factory=list)
+    """From its last round before each restart to its next round, which may never come."""
+    finished_s: list[float] = field(default_factory=list)
+    extended_s: list[float] = field(default_factory=list)
+    """When it has finished, and when it has begun to train again after that."""
     started_s: float = 0.0
     seen_s: float = 0.0
     """The time of its latest sign of life."""
@@ -146,7 +156,8 @@ class Timings:
             "round_finished": self._round_finished,
             "checkpoint_restored": self._restored,
             **dict.fromkeys(("scores", "evaluated", "quality"), self._scored),
-            **dict.fromkeys(("checkpoint_saved", "agreed", "node_stopped"), self._mark),
+            **dict.fromkeys(("checkpoint_saved", "agreed"), self._mark),
+            "node_stopped": self._stopped,
             "averaged": self._averaged,
             **dict.fromkeys(("peer_joined", "peer_recovered", "peer_lost"), self._met),
             **dict.fromkeys(("link_changed", "peer_refused"), self._met),
@@ -178,6 +189,7 @@ class Timings:
             node = self.nodes[record.node] = NodeTimes()
         else:
             node.earlier_lives = node.lives
+            _await_again(node, now_s)
         node.started_s = node.seen_s = node.marked_s = now_s
         node.zero_s = now_s - record.time_s
         if not self.is_lockstep:
@@ -185,6 +197,11 @@ class Timings:
             node.iterations, node.restored = node.restored, 0
         node.merges.clear()
         return node
+
+    def _stopped(self, name: str, node: NodeTimes, body: schema.NodeStopped, now_s: float) -> None:
+        if body.reason == "finished":
+            node.finished_s.append(now_s)
+        self._mark(name, node, body, now_s)
 
     def _averaged(self, name: str, node: NodeTimes, body: schema.Averaged, now_s: float) -> None:
         node.last_shares = body.shares or {}
@@ -213,6 +230,9 @@ class Timings:
         if is_first:
             node.last_s = now_s - train_s - wait_s
             node.first_s = min(node.first_s, node.last_s)
+            _close(node.pauses, node.last_s)
+            if node.finished_s[-1:] > node.extended_s[-1:]:
+                node.extended_s.append(node.last_s)
         if made > 0:
             node.trained += made
             if self.is_virtual or not (is_first or self.is_lockstep):
@@ -230,8 +250,9 @@ class Timings:
 
     def _met(self, _: str, node: NodeTimes, body: Any, now_s: float) -> None:
         contact, node.seen_s = node.contacts[body.peer], now_s
-        if contact.is_lost and isinstance(body, schema.PeerJoined | schema.PeerRecovered):
-            contact.lost[-1] = contact.lost[-1][0], now_s
+        if isinstance(body, schema.PeerJoined | schema.PeerRecovered):
+            _close(contact.lost, now_s)
+            _close(contact.awaited, now_s)
         match body:
             case schema.PeerJoined():
                 if contact.left_s < now_s:
@@ -263,9 +284,10 @@ class Timings:
 
     def _received(self, _: str, node: NodeTimes, body: Any, now_s: float) -> None:
         contact = node.contacts[body.peer]
-        heard_s, (from_s, to_s) = contact.heard_s, contact.silence
-        if heard_s is not None and now_s - heard_s > to_s - from_s:
-            contact.silence = heard_s, now_s
+        if (heard_s := contact.heard_s) is not None and now_s - heard_s > contact.silence_s:
+            silence_s = length_s(without([(heard_s, now_s)], node.pauses))
+            if silence_s > contact.silence_s:
+                contact.silence, contact.silence_s = (heard_s, now_s), silence_s
         contact.heard_s, contact.rounds = now_s, (body.round, node.round)
         if body.round == contact.sent_round and not contact.sends % contact.stride:
             contact.replies.append((now_s - contact.sent_s, body.bytes))
@@ -291,6 +313,27 @@ class Timings:
             contact.contributed_s = node.seen_s = node.marked_s = now_s
         if name == COORDINATOR:  # in lockstep, it logs no rounds
             _count_merges(node)
+
+
+def _is_open(spans: list[Span]) -> bool:
+    return bool(spans) and spans[-1][1] == math.inf
+
+
+def _close(spans: list[Span], now_s: float) -> None:
+    if _is_open(spans):
+        spans[-1] = spans[-1][0], now_s
+
+
+def _await_again(node: NodeTimes, now_s: float) -> None:
+    """Notes a restart, after which the node has no connection and does not train yet."""
+    if node.round and not _is_open(node.pauses):
+        node.pauses.append((node.last_s, math.inf))
+    for contact in node.contacts.values():
+        if contact.joins and not _is_open(contact.awaited):
+            contact.awaited.append((now_s, math.inf))
+        if contact.left_s < now_s and node.finished_s:
+            contact.departures.append((contact.left_s, now_s))
+            contact.left_s = math.inf
 
 
 def _count_merges(node: NodeTimes) -> None:
