@@ -57,6 +57,8 @@ _EXPLAINED_BY: Final = {
 MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
 """Records that prove contact with a neighbor."""
 
+_OF_PRESENCE: Final = (schema.NodeStarted, schema.PeerJoined, schema.PeerLost, schema.PeerRecovered)
+
 
 class NodeFacts:
     """What a node's records say about its part in a run, over all its starts."""
@@ -82,6 +84,8 @@ class NodeFacts:
         self.iterations, self.used_s = 0, 0.0
         self.earlier: list[Problem] = []
         """What it reported when it finished, unless it has trained since."""
+        self.is_extended = False
+        """Whether it has trained again after it had finished."""
         self._late: list[object] | None = None
         """Its meetings since it finished. They count only if it trains again."""
 
@@ -104,7 +108,9 @@ class NodeFacts:
             case schema.RoundFinished():
                 for meeting in self._late or ():
                     self._note(meeting)
+                self.is_extended |= self.has_ended_before
                 self.earlier, self._late, self.confirmed = [], None, None
+                self.shares, self.left_out = {}, ()
                 self.iterations, self.used_s = body.iterations, body.used_s or 0.0
             case schema.VectorReceived():
                 self.heard.add(body.peer)
@@ -123,7 +129,7 @@ class NodeFacts:
             self.earlier = [one for one in self.earlier if one.code != "apart"]
         if self._late is None:
             self._note(body)
-        elif isinstance(body, schema.PeerJoined | schema.PeerLost | schema.PeerRecovered):
+        elif isinstance(body, _OF_PRESENCE):
             self._late.append(body)
 
     def _note(self, body: object) -> None:
@@ -213,7 +219,15 @@ class Facts:
 
     @property
     def finished(self) -> list[str]:
-        return self.ended("finished", *["stopped"] * self.is_cut)
+        """The nodes that have finished the run, and not just a shorter one before a resume."""
+        lengths = {node: _length(one.stored) for node, one in self.nodes.items() if one.stored}
+        due = max((lengths[node] for node in lengths if self.nodes[node].is_extended), default=0)
+        ended = self.ended("finished", *["stopped"] * self.is_cut)
+        return [node for node in ended if lengths.get(node, due) >= due]
+
+
+def _length(outcome: RunOutcome) -> float:
+    return outcome.asked_s or outcome.iterations_asked or 0
 
 
 def assess(facts: Facts) -> RunOutcome:
@@ -287,6 +301,9 @@ def _problems(
         )
         found = one.stored.problems if one.stored else own
         if node in finished or not has_result:
+            # Its neighbors may have finished while it was down.
+            ahead = finished & one.absences.unreturned
+            found = [p for p in found if p.code != "left_early" or not ahead >= {*p.nodes}]
             # Another node may seem dead only because its link has failed.
             reported += (p for p in found if p.code != "died" or not finished >= {*p.nodes})
             reported += () if one.stop else [Problem(code="died", nodes=[node])]
@@ -316,6 +333,8 @@ def _told_by_others(
     told = {case for vote in votes if vote and vote.missing for case in vote.missing.items()}
     # The logs at hand may show that only a link has failed.
     told -= {(node, "died") for node in finished}
+    unreturned = {peer for one in nodes.values() for peer in one.absences.unreturned}
+    told -= {(node, "left_early") for node in finished & unreturned}
     told -= {(peer, "absent") for one in nodes.values() for peer in one.heard}
     return [Problem(code=code, nodes=[node]) for node, code in sorted(told) if node not in named]
 

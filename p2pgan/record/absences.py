@@ -40,12 +40,22 @@ class Absences:
         """The neighbors that have stopped without a word, and have not come back."""
         self._finished: set[str] = set()
         """The nodes that have confirmed the result, of which only a farewell can still get lost."""
+        self._detached: set[str] = set()
+        """The nodes that the overlay no longer links to this one."""
+        self._iterations, self._has_ended = 0, False
+        self._awaited: dict[str, int] = {}
+        """The neighbors that it has not met since a restart, each with its iterations then."""
 
     def add(self, body: object) -> None:
         """Updates the counts with the next log record."""
         match body:
+            case schema.NodeStopped(reason="finished"):
+                self._has_ended = True
+            case schema.NodeStarted():  # those that have finished are due only in a longer run
+                excused = self._unmet if self._has_ended else self._absent
+                self.resume(self._neighbors - excused - self._detached, self._iterations)
             case schema.RoundFinished():
-                self._round = body.round
+                self._round, self._iterations, self._has_ended = body.round, body.iterations, False
                 self._trained += 1
                 self._finished.clear()
                 self._missed.update(self._absent)
@@ -57,7 +67,9 @@ class Absences:
             case schema.VectorReceived():
                 self._unmet.discard(body.peer)
                 self._heard[body.peer] = body.round
-            case schema.PeerLost() if body.reason != "detached" and body.peer not in self._finished:
+            case schema.PeerLost(reason="detached"):
+                self._detached.add(body.peer)
+            case schema.PeerLost() if body.peer not in self._finished:
                 self._absent.add(body.peer)
                 if body.reason != "left":
                     self._failed.add(body.peer)
@@ -66,6 +78,21 @@ class Absences:
         self._unmet -= peers
         self._absent -= peers
         self._failed -= peers
+        self._detached -= peers
+        for peer in peers:
+            self._awaited.pop(peer, None)
+
+    def resume(self, met: Iterable[str], iterations: int) -> None:
+        """Awaits the neighbors that the node has `met` before its restart at these `iterations`."""
+        for peer in self._neighbors.intersection(met):
+            self._unmet.discard(peer)
+            self._absent.add(peer)
+            self._awaited.setdefault(peer, iterations)
+
+    @property
+    def unreturned(self) -> set[str]:
+        """The neighbors that have missed all of the node's training since a restart."""
+        return {peer for peer, since in self._awaited.items() if since < self._iterations}
 
     @property
     def _unheard(self) -> set[str]:
@@ -96,8 +123,12 @@ class Absences:
         short, left = (1 - _WRONG) * self._round, self._absent.intersection(self._gone(_WRONG))
         problems = [Problem(code="absent", nodes=[peer]) for peer in self._unheard]
         problems += [Problem(code="died", nodes=[peer]) for peer in self._failed - self._unheard]
+        unreturned = self.unreturned - self._unheard
+        problems += map(self._of_unreturned, sorted(unreturned))
         for peer in () if self._are_workers else self._gone(_WARNED):
             is_early = peer in left and self._heard.get(peer, 0) < short
+            if peer in unreturned and not is_early:
+                continue
             problems.append(
                 Problem(
                     code="left_early" if is_early else "counts_little",
@@ -108,6 +139,17 @@ class Absences:
                 )
             )
         return problems
+
+    def _of_unreturned(self, peer: str) -> Problem:
+        since, total = self._awaited[peer], self._iterations
+        is_early = since < (1 - _WRONG) * total and not self._are_workers
+        return Problem(
+            code="left_early" if is_early else "died",
+            nodes=[peer],
+            text=f"`{peer}` did not come back after a resume, and missed the last "
+            f"{total - since:,} of {total:,} iterations",
+            remedy="resume all sites together, with a longer training",
+        )
 
     def warnings(self) -> list[str]:
         """Returns warnings about neighbors that never connected or missed many rounds."""

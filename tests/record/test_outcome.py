@@ -422,3 +422,36 @@ def test_a_study_has_own_images_and_misses_no_neighbor():
     assert (assess(facts).status, named_in(assess(facts))) == (0, {"lacks_site": "b"})
     facts.problems.append(Problem(code="collapsed"))
     assert assess(facts).status == 1
+
+
+@pytest.mark.parametrize("end", [[confirmed(*"abc"), stop()], [stop()], [stop("terminated")], []])
+@pytest.mark.parametrize(
+    ("back_at", "last", "named", "status"),
+    [
+        (30, 90, {}, 0),
+        (60, 90, {"counts_little": "c"}, 0),
+        (None, 90, {"left_early": "c"}, 3),
+        (None, 32, {"died": "c"}, 0),
+    ],
+)
+def test_a_resumed_node_awaits_its_neighbors_anew(end, back_at, last, named, status):
+    story = [*WHOLE, *end, START, PeerJoined(peer="b"), *rounds(31, back_at or last, "b")]
+    if back_at:
+        story += [PeerJoined(peer="c"), *rounds(back_at + 1, last, "b", "c")]
+    outcome = outcome_of([*story, stop(iterations=3 * last)], "own")
+    assert (named_in(outcome), outcome.status) == (named, status)
+    assert outcome.sites == [*("abc" if back_at else "ab")]
+
+
+def test_a_node_that_has_finished_only_the_shorter_run_is_missing():
+    short = outcome_of([*WHOLE, stop()])
+    first = [START, *rounds(1, 30), short, stop()]
+    second = [START, *rounds(31, 40), replace(short, iterations_asked=120), stop(iterations=120)]
+    outcome = assess(facts_of({"a": first + second, "b": first + second, "c": first}))
+    assert (outcome.sites, outcome.missing) == (["a", "b"], ["c"])
+
+
+def test_neighbors_that_have_finished_while_a_node_was_down_are_not_missing():
+    late = [*MET, *rounds(1, 5, "b", "c"), START, *rounds(6, 30), stop()]
+    whole = [START, *rounds(1, 30), stop()]
+    assert not assess(facts_of({"a": late, "b": whole, "c": whole}, {"a": "bc"})).missing

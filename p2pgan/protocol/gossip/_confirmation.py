@@ -86,6 +86,10 @@ class Confirmation:
 
     # -- the missing nodes -------------------------------------------------------------------------
 
+    def resume(self, iterations: int) -> None:
+        """Awaits the neighbors that the node has met before its checkpoint."""
+        self._missing.absences.resume(self._exchanges.met, iterations)
+
     def report_missing(self, left_out: Iterable[str] = ()) -> None:
         """Tells the neighbors whom this node misses, and whom it keeps out of the last mean."""
         if self._missing.look(self._exchanges.met, left_out):

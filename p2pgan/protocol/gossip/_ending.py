@@ -115,6 +115,8 @@ class Ending:
         if self._vote and state.vote and state.vote.length == self._length:
             self._vote.recall(state.vote)
             self.skips_training = True
+        elif self._vote:
+            self._vote.resume(state.iterations)
 
     # -- from the last step to the vote ------------------------------------------------------------
 
