@@ -411,8 +411,10 @@ def _problems_of_shares(node: str, facts: NodeFacts, run: Facts) -> Iterator[Pro
     if shares:
         reports: dict[str, MissingReason] = dict.fromkeys(facts.left_out, "left_out")
         accused.update(decide(reports=reports, in_mean=shares).missing)
-    if facts.confirmed and node in (facts.confirmed.missing or ()):  # its view is not the group's
+    if (vote := facts.confirmed) and node in (vote.missing or ()):  # its view is not the group's
         accused &= {node}
+    elif vote and vote.is_fetched and (accused & {*facts.left_out}) - {*(vote.missing or ())}:
+        accused = {node}  # it has kept away from the very nodes whose mean it has then fetched
     yield from (Problem(code="left_out", nodes=[one]) for one in sorted(accused))
     yield from (Problem(code="out_of_line", nodes=[one]) for one in sorted(facts.merged_anyway))
     if is_majority(len(shares), len(members)):

@@ -47,7 +47,8 @@ def ending(clock: str, settings: dict[str, Any]) -> tuple[int, list[str]]:
     """Returns the status of a run, and the nodes that it has left out."""
     tiny = {"exchange_every": 1, "batch_size": 4, "score": {"times": 1, "samples": 8}}
     tiny |= {"exchange": {"draw": "pairs"}, "final": "average"}
-    tiny |= {"virtual": {"score_every_s": 0.0, "check": False}} if clock == "virtual" else {}
+    if clock == "virtual":  # lockstep has no check of norms
+        tiny |= {"virtual": {"score_every_s": 0.0, "check": False}, "gate": {"norm": 0.0}}
     with tempfile.TemporaryDirectory() as folder, warnings.catch_warnings(action="ignore"):
         out = Path(folder, "run")
         outcome = p2pgan.simulate(clock=clock, out=out, progress=False, **tiny | settings).outcome

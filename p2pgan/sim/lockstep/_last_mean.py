@@ -92,3 +92,18 @@ def decided_trees(
                 in_mean={ids[node] for node in members},
             )
     return tree, decisions
+
+
+def sources_of(
+    neighbors: Neighbors, holders: Mapping[int, int], unfit: Collection[int]
+) -> dict[int, int]:
+    """Returns the root whose result each node holds or can fetch, given those of the `holders`.
+
+    The nodes that are `unfit` pass on no true copy.
+    """
+    roots, reached = {**holders}, [*holders]
+    for node in (one for one in reached if one not in unfit):
+        new = [peer for peer in neighbors[node] if peer not in roots]
+        roots |= dict.fromkeys(new, roots[node])
+        reached += new
+    return roots

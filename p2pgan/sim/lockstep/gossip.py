@@ -40,6 +40,7 @@ from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.protocol.gossip._shares import is_listable
 from p2pgan.record import schema
+from p2pgan.record._result import Decision
 from p2pgan.record.traffic import count_sent, count_vector
 from p2pgan.run._merging import has_clocks, versions_of
 from p2pgan.run._reading import has_secrets
@@ -48,7 +49,7 @@ from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep._guards import Guards, WorkerWatch
-from p2pgan.sim.lockstep._last_mean import decided_trees
+from p2pgan.sim.lockstep._last_mean import MeanTree, decided_trees, sources_of
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -441,6 +442,7 @@ class Lockstep(Simulation):
             self._guards.check_last(brought)
         kept_out = self._guards.kept_out if self._guards else [set()] * len(plan.nodes)
         tree, decisions = decided_trees(plan.overlay, kept_out, self._diverged)
+        is_forged = "G" in brought and not torch.equal(brought["G"], self.cohort.exchanged["G"])
         for arrivals, rows in tree.steps():
             self.last_rounds += 1
             log = self._exchange_log(nets)
@@ -449,20 +451,34 @@ class Lockstep(Simulation):
             for net in nets:
                 self.cohort.exchanged[net].copy_(brought[net])
                 self.rank.mix(tree.mean(), self.cohort.exchanged[net])
-        left_out = {node for one in decisions.values() if one.is_result for node in one.missing}
-        for root, members in tree.members.items():
-            shares = {plan.nodes[index]: 1 / len(members) for index in sorted(members)}
+        self._hand_out(tree, decisions, plan.attackers if is_forged else ())
+
+    def _hand_out(
+        self, tree: MeanTree, decisions: Mapping[int, Decision], forgers: Iterable[str]
+    ) -> None:
+        """Lets honest nodes fetch a majority's generator, and logs the mean that each holds."""
+        plan, ids = self.experiment, self.experiment.nodes
+        roots = {node: root for root, members in tree.members.items() for node in members}
+        holders = {node: root for node, root in roots.items() if decisions[root].is_result}
+        honest = [node for node in roots if ids[node] not in plan.attackers]
+        if plan.config._has.confirmation and not holders.keys() >= {*honest}:
+            unfit = {self._index[node] for node in forgers}
+            sources = sources_of(plan.overlay.neighbor_indices(), holders, unfit)
+            fetched = {node: sources[node] for node in {*honest} & sources.keys() - holders.keys()}
+            origins = [fetched.get(node, node) for node in range(len(ids))]
+            self.rank.mix(copying_rows(origins), self.cohort.vectors["G"])
+            self._apart = tuple(ids[node] for node in honest if node not in sources)
+            roots |= fetched
+        has_shares = plan.config._has.shared_work and is_listable(ids)
+        for node, root in roots.items():
+            members = tree.members[root]
+            shares = {ids[one]: 1 / len(members) for one in sorted(members)} if has_shares else None
+            left_out = sorted(decisions[root].missing) or None
             body = schema.Averaged(
-                origin=plan.nodes[root],
-                nodes=len(members),
-                shares=shares if plan.config._has.shared_work and is_listable(plan.nodes) else None,
-                left_out=sorted(decisions[root].missing) or None,
+                origin=ids[root], nodes=len(members), shares=shares, left_out=left_out
             )
-            holders = [plan.nodes[index] for index in members if plan.nodes[index] not in left_out]
-            for node in holders:
-                self._record(body, node)
-            if plan.config._has.confirmation and not decisions[root].is_result:
-                self._apart += tuple(node for node in holders if node not in plan.attackers)
+            if node in holders or ids[node] not in plan.attackers:
+                self._record(body, ids[node])
 
     def _have_the_same_parts(self) -> bool:
         """Whether the generator has a part for each site, and all nodes have the newest of each."""
