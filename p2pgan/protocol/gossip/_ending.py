@@ -7,7 +7,7 @@ last step: the exact mean along a tree (`LastMean`), or rounds of an election or
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, Final, Literal, NamedTuple
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -79,7 +79,7 @@ class Ending:
         return self._step.round if self._step else 0
 
     @property
-    def step_taken(self) -> str | None:
+    def step_taken(self) -> Literal["agree", "average"] | None:
         """The name of the last step, once that is over."""
         return self._step.settings.name if self._step and self._step.is_over else None
 
