@@ -57,7 +57,7 @@ PARTS: Final = {
         ),
     ),
     "outcome": (
-        "record/_outcome.py record/_problems.py record/_closing.py",
+        "record/_outcome.py record/_problems.py record/_closing.py record/_result.py",
         "record/test_outcome.py record/test_closing.py sim/virtual/test_endings.py",
     ),
     "handshake": (

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from p2pgan.protocol.gossip._missing import MissingNodes
-from p2pgan.record.schema import PeerJoined
+from p2pgan.record.schema import PeerJoined, RoundFinished
 
 REPORTS = [("a", "absent"), ("a", "died"), ("b", "left_early"), ("c", "left_out"), ("d", "absent")]
 
@@ -31,6 +31,17 @@ def test_a_restarted_node_calls_no_neighbor_absent_that_it_has_met_before():
     missing.absences.add(PeerJoined(peer="a"))
     assert missing.look(met={"b"}, left_out=())
     assert missing.listed() == (("c", "absent"),)
+
+
+@pytest.mark.parametrize(("iterations", "reason"), [(50, "died"), (160, "left_early")])
+def test_a_neighbor_that_misses_the_training_after_a_resume_is_reported(iterations, reason):
+    missing = MissingNodes("ab")
+    missing.absences.resume("ab", iterations=40)
+    missing.absences.add(PeerJoined(peer="a"))
+    assert not missing.look(met={*"ab"}, left_out=())
+    missing.absences.add(RoundFinished(round=5, iterations=iterations))
+    assert missing.look(met={*"ab"}, left_out=())
+    assert missing.listed() == (("b", reason),)
 
 
 def test_a_long_list_keeps_the_gravest_cases():
