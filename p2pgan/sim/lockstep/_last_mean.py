@@ -1,13 +1,15 @@
 """The last mean of paired nodes in lockstep, with the transfers that daemons need for it."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
 
 import numpy as np
 
 from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.peer_selection import Arrivals, Neighbors
 from p2pgan.overlay.graph import Overlay
-from p2pgan.record._result import Decision, decide, is_majority
+from p2pgan.record._result import Decision, decide
+from p2pgan.record.schema import MissingReason
 
 _Weights = Mapping[int, int]
 """How much each node's networks count in a mean."""
@@ -67,43 +69,44 @@ class MeanTree:
         return Rows(matrix, np.arange(len(means)))
 
 
-def decided_trees(
-    overlay: Overlay, kept_out: Sequence[Collection[str]], diverged: Collection[int]
-) -> tuple[MeanTree, dict[int, Decision]]:
-    """Returns the trees that daemons would grow, and what their vote would find, by root.
+class Conclusion:
+    """The trees that daemons would grow, and what their vote would then find.
 
-    `kept_out` has the neighbors that each node takes neither as its parent nor as its child. All
-    reports reach a majority with the votes, whereas a minority knows only its own.
+    `kept_out` has the neighbors that each node takes neither as its parent nor as its child.
     """
-    ids, neighbors = overlay.nodes, overlay.neighbor_indices()
-    trusted = [
-        [peer for peer in peers if not (ids[peer] in kept_out[node] or ids[node] in kept_out[peer])]
-        for node, peers in enumerate(neighbors)
-    ]
-    tree, decisions = MeanTree(trusted, diverged), {}
-    for voters in MeanTree(neighbors, ()).members.values():
-        for root in filter(tree.members.__contains__, voters):
-            members = tree.members[root]
-            heard = voters if is_majority(len(members), len(voters)) else members
-            decisions[root] = decide(
-                votes=len(members),
-                members=len(voters),
-                reports={peer: "left_out" for node in heard for peer in kept_out[node]},
-                in_mean={ids[node] for node in members},
-            )
-    return tree, decisions
 
+    def __init__(
+        self, overlay: Overlay, kept_out: Sequence[Collection[str]], diverged: Collection[int]
+    ) -> None:
+        self._ids, self._kept_out, neighbors = overlay.nodes, kept_out, overlay.neighbor_indices()
+        trusted = [
+            [peer for peer in peers if self._accepts(node, peer) and self._accepts(peer, node)]
+            for node, peers in enumerate(neighbors)
+        ]
+        self.tree = MeanTree(trusted, diverged)
+        self.roots = {node: root for root, nodes in self.tree.members.items() for node in nodes}
+        """The root of each node's tree."""
+        self.decisions: dict[int, Decision] = {}
+        """What each node knows of the generator that it ends with."""
+        self.fetched: dict[int, int] = {}
+        """The root of a majority, for each node outside its tree that can fetch its result."""
+        for voters in MeanTree(neighbors, ()).members.values():
+            self._vote([node for node in voters if node in self.roots], len(voters))
 
-def sources_of(
-    neighbors: Neighbors, holders: Mapping[int, int], unfit: Collection[int]
-) -> dict[int, int]:
-    """Returns the root whose result each node holds or can fetch, given those of the `holders`.
+    def _accepts(self, node: int, peer: int) -> bool:
+        return self._ids[peer] not in self._kept_out[node]
 
-    The nodes that are `unfit` pass on no true copy.
-    """
-    roots, reached = {**holders}, [*holders]
-    for node in (one for one in reached if one not in unfit):
-        new = [peer for peer in neighbors[node] if peer not in roots]
-        roots |= dict.fromkeys(new, roots[node])
-        reached += new
-    return roots
+    def _vote(self, nodes: Sequence[int], members: int) -> None:
+        """All reports travel with a majority's votes. Without one, a node knows only its own."""
+        for root in filter(self.tree.members.__contains__, nodes):
+            tree = self.tree.members[root]
+            in_mean = {self._ids[node] for node in tree}
+            decided = partial(decide, votes=len(tree), members=members, in_mean=in_mean)
+            if decided().is_result:
+                self.decisions |= dict.fromkeys(nodes, decided(reports=self._reports(nodes)))
+                self.fetched |= dict.fromkeys({*nodes} - {*tree}, root)
+                return
+            self.decisions |= {node: decided(reports=self._reports([node])) for node in tree}
+
+    def _reports(self, nodes: Sequence[int]) -> dict[str, MissingReason]:
+        return {peer: "left_out" for node in nodes for peer in self._kept_out[node]}

@@ -40,7 +40,6 @@ from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.protocol.gossip._shares import is_listable
 from p2pgan.record import schema
-from p2pgan.record._result import Decision
 from p2pgan.record.traffic import count_sent, count_vector
 from p2pgan.run._merging import has_clocks, versions_of
 from p2pgan.run._reading import has_secrets
@@ -49,7 +48,7 @@ from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep._guards import Guards, WorkerWatch
-from p2pgan.sim.lockstep._last_mean import MeanTree, decided_trees, sources_of
+from p2pgan.sim.lockstep._last_mean import Conclusion
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -190,8 +189,7 @@ class Lockstep(Simulation):
         """The nodes that have not diverged, and that the guards do not leave out."""
         plan, left_out = self.experiment, set[str]()
         if self._guards is not None and any(kept_out := self._guards.kept_out):
-            decisions = decided_trees(plan.overlay, kept_out, self._diverged)[1].values()
-            for decision in [one for one in decisions if one.is_result] or decisions:
+            for decision in Conclusion(plan.overlay, kept_out, self._diverged).decisions.values():
                 left_out.update(decision.missing)
         kept = (index for index, node in enumerate(plan.nodes) if node not in left_out)
         return [index for index in kept if index not in self._diverged]
@@ -441,43 +439,36 @@ class Lockstep(Simulation):
         if self._guards is not None:
             self._guards.check_last(brought)
         kept_out = self._guards.kept_out if self._guards else [set()] * len(plan.nodes)
-        tree, decisions = decided_trees(plan.overlay, kept_out, self._diverged)
-        is_forged = "G" in brought and not torch.equal(brought["G"], self.cohort.exchanged["G"])
-        for arrivals, rows in tree.steps():
+        end = Conclusion(plan.overlay, kept_out, self._diverged)
+        for arrivals, rows in end.tree.steps():
             self.last_rounds += 1
             log = self._exchange_log(nets)
             self._end_last_round([(log, log.between_nodes(arrivals, rows))])
         with self._timed("exchange_s"), self._rows_kept(self.cohort.vectors["G"]):
             for net in nets:
                 self.cohort.exchanged[net].copy_(brought[net])
-                self.rank.mix(tree.mean(), self.cohort.exchanged[net])
-        self._hand_out(tree, decisions, plan.attackers if is_forged else ())
+                self.rank.mix(end.tree.mean(), self.cohort.exchanged[net])
+        self._hand_out(end)
 
-    def _hand_out(
-        self, tree: MeanTree, decisions: Mapping[int, Decision], forgers: Iterable[str]
-    ) -> None:
+    def _hand_out(self, end: Conclusion) -> None:
         """Lets honest nodes fetch a majority's generator, and logs the mean that each holds."""
         plan, ids = self.experiment, self.experiment.nodes
-        roots = {node: root for root, members in tree.members.items() for node in members}
-        holders = {node: root for node, root in roots.items() if decisions[root].is_result}
-        honest = [node for node in roots if ids[node] not in plan.attackers]
-        if plan.config._has.confirmation and not holders.keys() >= {*honest}:
-            unfit = {self._index[node] for node in forgers}
-            sources = sources_of(plan.overlay.neighbor_indices(), holders, unfit)
-            fetched = {node: sources[node] for node in {*honest} & sources.keys() - holders.keys()}
+        honest, fetched = {node for node in end.roots if ids[node] not in plan.attackers}, {}
+        if plan.config._has.confirmation:
+            fetched = {node: end.fetched[node] for node in honest & end.fetched.keys()}
+            self._apart = tuple(ids[node] for node in honest if not end.decisions[node].is_result)
+        if fetched:
             origins = [fetched.get(node, node) for node in range(len(ids))]
             self.rank.mix(copying_rows(origins), self.cohort.vectors["G"])
-            self._apart = tuple(ids[node] for node in honest if node not in sources)
-            roots |= fetched
         has_shares = plan.config._has.shared_work and is_listable(ids)
-        for node, root in roots.items():
-            members = tree.members[root]
+        for node, root in (end.roots | fetched).items():
+            members = end.tree.members[root]
             shares = {ids[one]: 1 / len(members) for one in sorted(members)} if has_shares else None
-            left_out = sorted(decisions[root].missing) or None
+            left_out = sorted(end.decisions[node].missing) or None
             body = schema.Averaged(
                 origin=ids[root], nodes=len(members), shares=shares, left_out=left_out
             )
-            if node in holders or ids[node] not in plan.attackers:
+            if node in honest or node not in end.fetched:
                 self._record(body, ids[node])
 
     def _have_the_same_parts(self) -> bool:
