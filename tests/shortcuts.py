@@ -7,7 +7,10 @@ another must do without the other fixtures that change results.
 import pytest
 
 from tests.savings import quick_digest
-from tests.tiny import ROUGH, TINY, patched
+from tests.tiny import FULL_SIZE, ROUGH, TINY, patched
+
+FULL_SIZE_FOLDERS = ("tests/gan/scoring/", "tests/gan/sites/", "tests/golden/", "tests/released/")
+"""These tests are about what the real networks compute or learn."""
 
 
 @pytest.fixture
@@ -24,15 +27,20 @@ def rough_site_models():
         yield
 
 
-@pytest.fixture
-def tiny_site_models(request, monkeypatch):
-    """Site models are rough, with tiny frozen networks and a cheap optimizer.
+@pytest.fixture(autouse=True, scope="module")
+def tiny_site_models(request):
+    """Site models are rough, with tiny frozen networks, unless the file is marked `full_size`."""
+    is_marked = request.node.get_closest_marker("full_size")
+    with patched({} if is_marked or request.node.nodeid.startswith(FULL_SIZE_FOLDERS) else TINY):
+        yield
 
-    In a file that uses this, the marker `full_size` exempts a test.
-    """
-    if not request.node.get_closest_marker("full_size"):
-        for name, value in TINY.items():
-            monkeypatch.setattr(name, value)
+
+@pytest.fixture(autouse=True)
+def full_size_test(request, tiny_site_models):
+    """The marker `full_size` exempts a single test too, but not the fixtures of its module."""
+    is_marked = any(mark.name == "full_size" for mark in request.node.own_markers)
+    with patched(FULL_SIZE if is_marked else {}):
+        yield
 
 
 @pytest.fixture(scope="module")

@@ -155,7 +155,7 @@ def test_the_default_model_for_own_images_trains(gpu, monkeypatch, algorithm, cl
     assert run.sample(2, label=1).isfinite().all()
 
 
-@pytest.mark.usefixtures("pretrained", "rough_site_models")
+@pytest.mark.usefixtures("pretrained")
 def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monkeypatch):
     starts, waits, train = [], [], JointTask.train
 
@@ -184,7 +184,7 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
     assert SiteTable.of(saved.checkpoint("0").generator, saved.model.sites).iterations() == 16
 
 
-@pytest.mark.usefixtures("pretrained", "rough_site_models")
+@pytest.mark.usefixtures("pretrained")
 def test_a_daemon_waits_only_for_decisions_in_a_merge_of_the_default_model(gpu, monkeypatch):
     """It reads which row of the site table is newer, and the guard reads the node's own step and
     the partner's distance. Received networks go up without a wait."""

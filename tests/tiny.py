@@ -5,6 +5,7 @@ The generator and the discriminator keep their sizes, so messages and stored net
 
 from contextlib import contextmanager
 from functools import cache
+from pkgutil import resolve_name
 
 import pytest
 
@@ -37,6 +38,8 @@ TINY = ROUGH | {
     "p2pgan.gan.sites._shared.features.SIDE_MAX": 0,  # Winograd's form pays only for wide layers
     "p2pgan.gan.sites._shared.shampoo._SIDE_MAX": 16,
 }
+
+FULL_SIZE = {name: resolve_name(name) for name in TINY}
 
 
 @contextmanager

@@ -161,7 +161,7 @@ def inputs(tmp_path_factory):
 
 
 @pytest.fixture
-def run(inputs, tmp_path, monkeypatch, capsys, no_forecasts, rough_site_models):
+def run(inputs, tmp_path, monkeypatch, capsys, no_forecasts):
     """Runs a command line as the program does, and returns its status and all that it said."""
 
     def accepted(*arguments):

@@ -15,7 +15,7 @@ from p2pgan.run.defaults import _Row
 from tests.docs.terminal import done, p2pgan
 from tests.sites import write_shaded, write_sites
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("rough_site_models")]
+pytestmark = pytest.mark.slow
 
 DATA = "--data sites/a --data sites/b --data sites/c"
 QUICK = "--set score.times=1 --set score.samples=16 --set score.final_samples=16 --out c"

@@ -53,7 +53,7 @@ def test_commands_that_prepare_a_run(terminal):
     assert "torch" in terminal.run("p2pgan doctor").lower()
 
 
-@pytest.mark.usefixtures("rough_audits", "rough_site_models")
+@pytest.mark.usefixtures("rough_audits")
 def test_commands_that_train_and_use_a_generator(terminal):
     write_shaded(Path("north"), "dark", 110)
     write_shaded(Path("south"), "light", 110)

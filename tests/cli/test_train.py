@@ -19,8 +19,6 @@ from p2pgan.sim.lockstep import _time_limit
 from p2pgan.text.wording import bytes_text
 from tests.sites import write_shaded
 
-pytestmark = pytest.mark.usefixtures("rough_site_models")
-
 QUICK = ("--set", "batch_size=2", "--set", "score.samples=16", "--set", "exchange_every=2")
 
 

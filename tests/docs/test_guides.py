@@ -81,7 +81,7 @@ CHECKS = {
 @pytest.mark.parametrize(
     "guide", [name for name in GUIDES if not name.startswith(("three-", "group-"))]
 )
-@pytest.mark.usefixtures("no_forecasts", "rough_audits", "rough_site_models")
+@pytest.mark.usefixtures("no_forecasts", "rough_audits")
 def test_a_guide_works_as_written(guide, monkeypatch):
     """The guides for studies and groups need several folders, and have own tests."""
     if guide == "README":

@@ -26,7 +26,7 @@ BRIEF = " -i 8 --set exchange_every=2 --set batch_size=2 --set score.samples=8 -
 
 
 @pytest.mark.skipif(not can_have_machines(), reason="needs root and iproute2: network namespaces")
-@pytest.mark.usefixtures("no_forecasts", "rough_site_models")
+@pytest.mark.usefixtures("no_forecasts")
 def test_the_guide_works_as_written(tmp_path, monkeypatch):
     """The study is shortened, and `c` is behind a closed port."""
     images = write_sites(tmp_path, {"a": (0, 1), "b": (2, 3), "c": (4, 5)}, count=40)

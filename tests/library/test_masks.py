@@ -20,7 +20,7 @@ from tests.gan.sites.plans import SMALL
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.usefixtures("pretrained", "rough_site_models"),
+    pytest.mark.usefixtures("pretrained"),
     pytest.mark.filterwarnings("ignore::UserWarning"),
 ]
 

@@ -32,7 +32,7 @@ from tests.sites import write_shaded
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.usefixtures("pretrained", "no_forecasts", "rough_site_models"),
+    pytest.mark.usefixtures("pretrained", "no_forecasts"),
     pytest.mark.filterwarnings("ignore::UserWarning"),
 ]
 
