@@ -217,11 +217,21 @@ def remedy(
     if can_swap and settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
         return SWAP_HINT
     length = "--minutes" if settings.get("minutes") else "--iterations"
-    if tendency in ("learning", "unknown"):
+    if tendency == "unknown" or _has_lately_gained(fids):
         return f"train longer, with more `{length}`"
     if settings.get("defaults") == "plain":
         return "the default settings do better than `defaults=plain`"
-    return f"try more `{length}`, another `--model` or another `train.learning_rate`"
+    return (
+        "the last third of the training has gained nothing, so try more images, another `--model` "
+        "or another `train.learning_rate`"
+    )
+
+
+def _has_lately_gained(fids: Sequence[float]) -> bool:
+    """Returns whether a line through the last third of at least two FIDs falls beyond noise."""
+    latest = [fid for fid in fids if math.isfinite(fid)][-(1 + max(1, len(fids) // 3)) :]
+    change, start = np.polyfit(np.linspace(0, 1, len(latest)), latest, 1)
+    return bool(-change > start * NOISE / 2)
 
 
 def are_uneven(shards: Iterable[Shard]) -> bool:

@@ -2,6 +2,7 @@
 
 import math
 
+import numpy as np
 import pytest
 
 from p2pgan.record._young import too_short
@@ -71,6 +72,18 @@ def test_smoothing_averages_each_tenth_but_keeps_both_ends():
 )
 def test_the_advice_is_for_the_likeliest_cause(fids, settings, shards, has_attackers, said):
     assert said in remedy(fids, {"model": "mlp-digits"} | settings, shards, has_attackers)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_more_training_is_advised_only_if_the_latest_stretch_has_gained(seed):
+    rng = np.random.default_rng(seed)
+    count = int(rng.integers(3, 13))
+    falling = 900 * np.arange(1, count + 1) ** -rng.uniform(0.3, 1)
+    stalled = np.maximum(falling, falling[rng.integers(0, 2 * (count - 1) // 3)])
+    for fids, is_advised in ((falling, True), (stalled, False)):
+        noisy = (fids * rng.uniform(0.99, 1.01, count)).tolist()
+        advice = remedy(noisy, {"model": "mlp-digits"}, [], False)
+        assert ("`--iterations`" in advice) == is_advised
 
 
 @pytest.mark.parametrize(
