@@ -166,7 +166,7 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
         return losses
 
     monkeypatch.setattr(JointTask, "train", counted)
-    monkeypatch.setattr("p2pgan.gan.sites._shared.shampoo.Shampoo._refresh", lambda *_: None)
+    monkeypatch.setattr("p2pgan.gan.sites._shared.shampoo._refresh", lambda *_: None)
     # The second round has unpaired images, and images that are not described yet.
     for name, value in {
         "step.WARM_UP": 3,

@@ -14,7 +14,7 @@ from p2pgan.gan.modules.state import Entry
 from p2pgan.gan.sites._joint.networks import Weights
 from p2pgan.gan.sites._joint.prior import Regression
 from p2pgan.gan.sites._shared.lanes import Lanes
-from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo
+from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo, step_all
 
 _PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
 """The factor on the prior's learning rate at a site's start, and the steps within which it falls to
@@ -68,21 +68,25 @@ class Descent:
     ) -> None:
         """Moves the `tensors` against their gradients, each step times the `factor` of its name."""
 
-        @torch.inference_mode()
-        def of_lane(lane: int) -> None:
-            for place in range(lane, len(gradients), lanes.width):
-                name = self._names[place]
-                own = rate * haste if name.startswith("prior") else rate
-                gradient = _BLURRED_DECAY * tensors[place] if name == "sketch" else gradients[place]
-                self._changes[place].zero_()
-                self._optimizers[place].step(gradient, own, self.steps)
-                if factor is not None and (times := factor(name)) != 1:
-                    self._changes[place].mul_(times)
-                tensors[place].add_(self._changes[place])
-
         self.steps += 1
         haste = max(1.0, _PRIOR_HASTE * (1 - self.steps / _HASTY_STEPS))
-        lanes.run([partial(of_lane, lane) for lane in range(lanes.width)])
+        rates = [rate * haste if name.startswith("prior") else rate for name in self._names]
+
+        @torch.inference_mode()
+        def of_lane(own: slice) -> None:
+            names, changes = self._names[own], self._changes[own]
+            wanted = [
+                _BLURRED_DECAY * tensor if name == "sketch" else gradient
+                for name, tensor, gradient in zip(names, tensors[own], gradients[own], strict=True)
+            ]
+            torch._foreach_zero_(changes)
+            step_all(self._optimizers[own], wanted, rates[own], self.steps)
+            factors = [factor(name) if factor else 1 for name in names]
+            if scaled := [one for one, times in zip(changes, factors, strict=True) if times != 1]:
+                torch._foreach_mul_(scaled, [times for times in factors if times != 1])
+            torch._foreach_add_([*tensors[own]], changes)
+
+        lanes.run([partial(of_lane, slice(lane, None, lanes.width)) for lane in range(lanes.width)])
 
     @torch.no_grad()
     def add(self, tensors: Sequence[Tensor], change_P: Tensor) -> None:

@@ -10,7 +10,7 @@ Shape letters: M images, G clusters, B batch, D description.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Self
 
 import numpy as np
 import torch
@@ -20,6 +20,7 @@ from torch.nn import functional
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.rare_labels import RareLabels, image_shares
+from p2pgan.gan.sites._shared.shampoo import Optimizer
 
 _CLUSTER_MAX: Final = 35
 """A cluster with more descriptions is halved, if both halves have enough patients."""
@@ -59,7 +60,7 @@ def are_sound(values_BD: Tensor) -> Tensor:
     return values_BD.abs().amax(1) < _SOUND_MAX
 
 
-class Regression:
+class Regression(Optimizer):
     """Updates the prior's centers by plain gradient descent.
 
     Whitening would slow down just the direction in which a site's code differs from the others',
@@ -74,9 +75,12 @@ class Regression:
     def __init__(self, weight: Tensor) -> None:
         self._weight = weight
 
-    def step(self, gradient: Tensor, rate: float, number: int) -> None:
-        """Takes a step, whose length depends on neither the learning rate nor its number."""
-        self._weight.add_(gradient, alpha=-self._SHARE)
+    @classmethod
+    def step_together(
+        cls, group: list[Self], gradients: list[Tensor], rates: list[float], number: int
+    ) -> None:
+        """The length of a step depends on neither the learning rate nor its number."""
+        torch._foreach_add_([one._weight for one in group], gradients, alpha=-cls._SHARE)
 
 
 def normal(rng: np.random.Generator, *shape: int, like: Tensor) -> Tensor:

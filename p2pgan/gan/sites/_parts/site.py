@@ -21,7 +21,7 @@ from p2pgan.gan.sites._parts.sketches import backgrounds_of, codes_of, latent_ax
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
 from p2pgan.gan.sites._shared.clusters import AT_ONCE
 from p2pgan.gan.sites._shared.lanes import Lanes
-from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo
+from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo, step_all
 from p2pgan.gan.sites.groups import SIZE_UNIT, Groups
 from p2pgan.pixels import to_float
 from p2pgan.text.notes import note
@@ -281,8 +281,8 @@ class Site:
         @torch.no_grad()
         def step(some: slice) -> None:
             for number, of_step in enumerate(gradients, self.steps + 1):
-                for optimizer, gradient in zip(self.optimizers[some], of_step[some], strict=True):
-                    optimizer.step(gradient, rate, number)
+                optimizers = self.optimizers[some]
+                step_all(optimizers, of_step[some], [rate] * len(optimizers), number)
 
         # The dense layers have about half of the arithmetic.
         lanes.run([partial(step, slice(4)), partial(step, slice(4, None))])

@@ -1,15 +1,21 @@
-"""The optimizer of a site's part of the generator: Shampoo for weights, and RMSprop for biases.
+"""The optimizers of a site model's generator: Shampoo for weights, and RMSprop for biases.
 
 Shampoo (Gupta, Koren and Singer 2018) whitens a weight's gradient along each of its dimensions, so
 that rare directions are learned as fast as common ones. Here each dimension's covariance is
 estimated from the gradient whitened along the others, and every step has the same length.
+
+A GPU needs about as long to start an operation on one such tensor as to compute it, so all
+optimizers of a kind take their steps together.
 """
 
-from collections.abc import Mapping
-from typing import Final
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from typing import Final, Self
 
 import torch
 from torch import Tensor
+
+from p2pgan._devices import to_device
 
 _SIDE_MAX: Final = 256
 """A longer dimension is not whitened, since that would cost more than the gradient."""
@@ -21,7 +27,40 @@ _MEMORY: Final = 0.92
 _DAMPING: Final = 1e-4
 
 
-class Shampoo:
+class Optimizer(ABC):
+    """Updates one tensor."""
+
+    def step(self, gradient: Tensor, rate: float, number: int) -> None:
+        """Takes the step `number`, from 1."""
+        self.step_together([self], [gradient], [rate], number)
+
+    @classmethod
+    @abstractmethod
+    def step_together(
+        cls, group: list[Self], gradients: list[Tensor], rates: list[float], number: int
+    ) -> None:
+        """Lets some optimizers of this kind take their steps, each with its gradient and rate."""
+
+
+def step_all(
+    optimizers: Sequence[Optimizer],
+    gradients: Sequence[Tensor],
+    rates: Sequence[float],
+    number: int,
+) -> None:
+    """Lets optimizers of any kinds take the step `number`, each with its gradient and rate."""
+    for kind in dict.fromkeys(map(type, optimizers)):
+        places = [place for place, one in enumerate(optimizers) if type(one) is kind]
+        group = [optimizers[place] for place in places]
+        kind.step_together(
+            group,
+            [gradients[place] for place in places],
+            [rates[place] for place in places],
+            number,
+        )
+
+
+class Shampoo(Optimizer):
     """Updates one weight, seen as a tensor of outputs, places in the kernel, and inputs."""
 
     STATE = ("_covariances", "_roots")
@@ -33,17 +72,27 @@ class Shampoo:
         self._roots = {axis: torch.eye(n).to(weight) for axis, n in sides.items()}
         """The inverse square root of each covariance."""
 
-    def step(self, gradient: Tensor, rate: float, number: int) -> None:
-        """Takes the step `number`, from 1. Later steps have a root mean square of `rate`."""
-        gradient = gradient.reshape(self._weight.shape)
+    @classmethod
+    def step_together(
+        cls, group: list[Self], gradients: list[Tensor], rates: list[float], number: int
+    ) -> None:
+        """After the early steps, each step has its rate as its root mean square."""
+        pairs = [
+            (one, g.reshape(one._weight.shape)) for one, g in zip(group, gradients, strict=True)
+        ]
         is_early = number < _EARLY_STEPS
         if is_early or number % _OBSERVE_EVERY == 0:
-            self._observe(gradient, max(1 / number, 1 - _MEMORY) if is_early else 1 - _MEMORY)
+            for one, gradient in pairs:
+                one._observe(gradient, max(1 / number, 1 - _MEMORY) if is_early else 1 - _MEMORY)
         if number % _REFRESH_EVERY == 0 or number.bit_count() == 1:
-            self._refresh(max(_DAMPING, 1 / number**2))
-        change = _whitened(gradient, self._roots)
-        length = rate * min(1, number / _EARLY_STEPS) * change.numel() ** 0.5
-        self._weight.addcdiv_(change, change.norm() + 1e-20, value=-length)
+            covariances = [matrix for one in group for matrix in one._covariances.values()]
+            roots = [one._roots[axis] for one in group for axis in one._covariances]
+            _refresh(roots, covariances, max(_DAMPING, 1 / number**2))
+        changes = [_whitened(gradient, one._roots) for one, gradient in pairs]
+        norms = torch.stack(torch._foreach_norm(changes)) + 1e-20
+        for one, change, norm, rate in zip(group, changes, norms, rates, strict=True):
+            length = rate * min(1, number / _EARLY_STEPS) * change.numel() ** 0.5
+            one._weight.addcdiv_(change, norm, value=-length)
 
     def _observe(self, gradient: Tensor, share: float) -> None:
         for axis, covariance in self._covariances.items():
@@ -52,12 +101,20 @@ class Shampoo:
             products = rows @ rows.T
             covariance.lerp_(products / (products.diagonal().mean() + 1e-30), share)
 
-    def _refresh(self, damping: float) -> None:
-        for axis, covariance in self._covariances.items():
-            # A diverged gradient must reach the weights, where the run notices it.
-            damped = covariance.cpu().nan_to_num(0, 0, 0) + damping * torch.eye(len(covariance))
-            values, vectors = torch.linalg.eigh(damped)
-            self._roots[axis].copy_(vectors * values.clamp(min=damping).rsqrt() @ vectors.T)
+
+def _refresh(roots: list[Tensor], covariances: list[Tensor], damping: float) -> None:
+    """Computes the inverse square roots on the CPU, with one transfer in each direction."""
+    if not roots:
+        return
+    sizes, found = [root.numel() for root in roots], []
+    # A diverged gradient must reach the weights, where the run notices it.
+    joined = torch.cat([one.flatten() for one in covariances]).cpu().nan_to_num(0, 0, 0)
+    for root, covariance in zip(roots, torch.split(joined, sizes), strict=True):
+        damped = covariance.view(root.shape) + damping * torch.eye(len(root))
+        values, vectors = torch.linalg.eigh(damped)
+        found.append((vectors * values.clamp(min=damping).rsqrt() @ vectors.T).flatten())
+    pieces = torch.split(to_device(torch.cat(found), roots[0].device), sizes)
+    torch._foreach_copy_([root.view(-1) for root in roots], pieces)
 
 
 def _whitened(tensor: Tensor, roots: Mapping[int, Tensor]) -> Tensor:
@@ -70,7 +127,7 @@ def _whitened(tensor: Tensor, roots: Mapping[int, Tensor]) -> Tensor:
     return tensor
 
 
-class RmsProp:
+class RmsProp(Optimizer):
     """Updates one bias, as Adam does without momentum, at half the weights' rate."""
 
     STATE = ("_squares",)
@@ -79,8 +136,13 @@ class RmsProp:
     def __init__(self, bias: Tensor) -> None:
         self._bias, self._squares = bias.detach(), torch.zeros_like(bias)
 
-    def step(self, gradient: Tensor, rate: float, number: int) -> None:
-        """Takes the step `number`, from 1."""
-        self._squares.lerp_(gradient.square(), 1 - self._MEMORY)
-        length = rate / 2 * (1 - self._MEMORY**number) ** 0.5
-        self._bias.addcdiv_(gradient, self._squares.sqrt().add_(1e-9), value=-length)
+    @classmethod
+    def step_together(
+        cls, group: list[Self], gradients: list[Tensor], rates: list[float], number: int
+    ) -> None:
+        squares = [one._squares for one in group]
+        torch._foreach_lerp_(squares, torch._foreach_mul(gradients, gradients), 1 - cls._MEMORY)
+        roots = torch._foreach_sqrt(squares)
+        torch._foreach_add_(roots, 1e-9)
+        lengths = [-rate / 2 * (1 - cls._MEMORY**number) ** 0.5 for rate in rates]
+        torch._foreach_addcdiv_([one._bias for one in group], gradients, roots, lengths)

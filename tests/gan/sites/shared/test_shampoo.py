@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo
+from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo, step_all
 
 
 def plain_shampoo(gradients, rate):
@@ -56,3 +56,20 @@ def test_biases_follow_adam_without_momentum():
         adam.step()
         ours.step(other.grad.float(), 0.01, number)
     np.testing.assert_allclose(bias, other, atol=1e-6)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_optimizers_that_step_together_do_what_each_does_alone(seed):
+    rng = np.random.default_rng(seed)
+    shapes = [tuple(rng.integers(1, 6, rng.integers(1, 5))) for _ in range(8)]
+    rates = rng.uniform(0.001, 0.1, len(shapes)).tolist()
+    tensors = [[torch.zeros(shape) for shape in shapes] for _ in range(2)]
+    together, alone = (
+        [Shampoo(one) if one.ndim > 1 else RmsProp(one) for one in side] for side in tensors
+    )
+    for number in range(1, 35):
+        gradients = [torch.from_numpy(rng.standard_normal(one, np.float32)) for one in shapes]
+        step_all(together, gradients, rates, number)
+        for optimizer, gradient, rate in zip(alone, gradients, rates, strict=True):
+            optimizer.step(gradient, rate, number)
+    assert all(one.any() and one.equal(other) for one, other in zip(*tensors, strict=True))
