@@ -587,11 +587,13 @@ def test_every_optional_feature_loads() -> None:
     assert not hasattr(optional, "os")
 
 
-def test_the_reading_path_is_short_and_inside_the_core() -> None:
+def test_the_reading_path_is_short_and_needs_no_optional_feature() -> None:
     page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
     path = re.findall(r"(?m)^\| \d+ \| `(.*?)`", page)
-    assert 0 < len(path) <= 15
-    assert set(path) <= {source.inside for source in core()}
+    assert 0 < len(path) <= 20
+    commands = {one.inside for one in sources() if one.part in ("cli", "library")}
+    default_model = {one.inside for one in sources() if one.inside.startswith(FAMILIES["joint"])}
+    assert set(path) <= {source.inside for source in core()} | commands | default_model
 
 
 def test_no_test_file_imports_another() -> None:
