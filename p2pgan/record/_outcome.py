@@ -20,7 +20,7 @@ from p2pgan.record._problems import (
     status_of,
     worded,
 )
-from p2pgan.record._result import decide, is_majority
+from p2pgan.record._result import is_majority, missing_from
 from p2pgan.record.absences import Absences
 from p2pgan.record.history import figure_in
 from p2pgan.record.schema import MissingReason, OutcomeState, Problem, Record, RunOutcome
@@ -382,7 +382,7 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
         yield from [Problem(code="absent", nodes=[node])] * facts.is_alone
     else:
         yield from _problems_with_neighbors(node, facts, run)
-    if (vote := facts.confirmed) and not decide(votes=vote.holders, members=vote.members).is_result:
+    if (vote := facts.confirmed) and not is_majority(vote.holders, vote.members):
         yield Problem(code="apart", nodes=[node])
 
 
@@ -410,7 +410,7 @@ def _problems_of_shares(node: str, facts: NodeFacts, run: Facts) -> Iterator[Pro
         accused = (accused | {node}) & small
     if shares:
         reports: dict[str, MissingReason] = dict.fromkeys(facts.left_out, "left_out")
-        accused.update(decide(reports=reports, in_mean=shares).missing)
+        accused.update(missing_from(shares, reports))
     if (vote := facts.confirmed) and node in (vote.missing or ()):  # its view is not the group's
         accused &= {node}
     elif vote and vote.is_fetched and (accused & {*facts.left_out}) - {*(vote.missing or ())}:

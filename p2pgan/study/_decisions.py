@@ -9,6 +9,7 @@ from typing import Annotated, Final
 
 import msgspec
 
+from p2pgan.record._result import is_majority
 from p2pgan.study._limits import check_size
 from p2pgan.study.agreement import Ballot, Vote
 from p2pgan.study.members import SITES_MAX, Members
@@ -169,7 +170,7 @@ class Decisions:
             voters, stage = self.voters, self.stage
             is_next = self._may_list(first.scope) if first.voters else first.scope == self.digest
         keys = {one.key for one in proof}
-        if not is_next or not keys <= {*voters} or 2 * len(keys) <= len(voters):
+        if not is_next or not keys <= {*voters} or not is_majority(len(keys), len(voters)):
             return
         for one in proof:
             check_size(one, "vote")

@@ -10,6 +10,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec.structs import replace
 
+from p2pgan.record._result import is_majority
 from p2pgan.study.members import Keys
 from p2pgan.study.signing import COUNT_MAX, Count, Digest
 
@@ -45,7 +46,7 @@ def is_quorum(names: Collection[str], members: Sequence[str], founding: int) -> 
     study. With `founding` equal to their number, this is a plain majority.
     """
     sizes = range(max(1, min(founding, len(members))), len(members) + 1)
-    return all(2 * sum(name in names for name in members[:size]) > size for size in sizes)
+    return all(is_majority(sum(name in names for name in members[:size]), size) for size in sizes)
 
 
 def next_vote(

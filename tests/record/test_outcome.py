@@ -455,3 +455,10 @@ def test_neighbors_that_have_finished_while_a_node_was_down_are_not_missing():
     late = [*MET, *rounds(1, 5, "b", "c"), START, *rounds(6, 30), stop()]
     whole = [START, *rounds(1, 30), stop()]
     assert not assess(facts_of({"a": late, "b": whole, "c": whole}, {"a": "bc"})).missing
+
+
+@pytest.mark.parametrize(("is_fetched", "left_out"), [(True, "a"), (None, "b")])
+def test_a_node_that_fetches_the_mean_of_those_it_has_refused_is_the_odd_one(is_fetched, left_out):
+    own = replace(mean(a=1.0), left_out=["b"])
+    story = [*WHOLE, out_of_line("b"), own, confirmed(*"abc", is_fetched=is_fetched), stop()]
+    assert named_in(outcome_of(story))["left_out"] == left_out

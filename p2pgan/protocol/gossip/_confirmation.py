@@ -33,7 +33,7 @@ from p2pgan.protocol.messages import MAX_SECONDS, Confirm, Member, Missing
 from p2pgan.protocol.settings import LastStepSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel
 from p2pgan.record import schema
-from p2pgan.record._result import decide, is_majority
+from p2pgan.record._result import is_majority
 
 _ASK_S: Final = 2.0
 """The interval at which a node asks its neighbors for their state. They answer at once."""
@@ -122,7 +122,7 @@ class Confirmation:
 
     @property
     def _are_most(self) -> bool:
-        return decide(votes=self._holders.bit_count(), members=len(self._members)).is_result
+        return is_majority(self._holders.bit_count(), len(self._members))
 
     @property
     def is_sure(self) -> bool:

@@ -457,7 +457,7 @@ class _EndingInRounds(Ending):
     def hear(self, link: Link, message: Message, *, answers: bool) -> bool:
         if isinstance(message, News):
             return self._step.hear(link, message)
-        if isinstance(message, Confirm) and message.state in ("voted", "sure"):
+        if self._vote and isinstance(message, Confirm) and message.state in ("voted", "sure"):
             self._step.overtaken()
         return super().hear(link, message, answers=answers)
 

@@ -47,9 +47,19 @@ _NEGLIGIBLE: Final = 0.003
 """Networks that count less against the root's are not sent, since all would wait for them."""
 
 
-def _height(branch: Branch) -> tuple[int, int, int, str]:
-    """Orders trees. A hash breaks ties, since nodes often finish in the order of their ids."""
-    return branch.attempt, branch.progress, zlib.crc32(branch.root.encode()), branch.root
+def precedence(node: str) -> tuple[int, str]:
+    """Orders equal nodes as roots. It is a hash, since they often finish in the order of ids."""
+    return zlib.crc32(node.encode()), node
+
+
+def rounds_to_mean(nodes: float, neighbors: int) -> float:
+    """Returns the rounds that explain how far the mean of so many nodes is from one of them."""
+    return max(0.0, nodes / (1 + neighbors) - 1)
+
+
+def _height(branch: Branch) -> tuple[int, int, tuple[int, str]]:
+    """Orders trees."""
+    return branch.attempt, branch.progress, precedence(branch.root)
 
 
 def _mean_of(branch: Branch | None) -> tuple[int, str]:
@@ -333,8 +343,8 @@ class LastMean:
     def _apart(self, nodes: float) -> float:
         """Returns the rounds that explain how far the mean of so many nodes is from this one."""
         lead = self._lead_among({peer: self._branches.get(peer) for peer in self._present()})
-        hops = min(nodes, len(self._members)) / (1 + len(self._neighborhood.ready()))
-        return abs(lead - self._progress) / ROUND + max(0.0, hops - 1)
+        spread = rounds_to_mean(min(nodes, len(self._members)), len(self._neighborhood.ready()))
+        return abs(lead - self._progress) / ROUND + spread
 
     def _merge_by_work(self, arrivals: tuple[Arrival, ...]) -> Mix:
         members, own = self._members, self._composition if self._weight else ()

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable
 from typing import Final, get_args
 
 from p2pgan.protocol.messages import MAX_MISSING, Missing
-from p2pgan.record._result import decide
+from p2pgan.record._result import missing_from
 from p2pgan.record.absences import Absences
 from p2pgan.record.schema import MissingReason
 
@@ -52,7 +52,7 @@ class MissingNodes:
         """Returns the gravest cases. Of the result's `holders`, only one left out is missing."""
         if self._final is not None:
             return self._final
-        missing = decide(reports=self._reasons, in_mean=self.in_mean, holders=holders).missing
+        missing = missing_from(self.in_mean, self._reasons, holders)
         cases = sorted(missing.items(), key=lambda case: (-_REASONS.index(case[1]), case[0]))
         return tuple(cases[:MAX_MISSING])
 

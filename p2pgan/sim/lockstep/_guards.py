@@ -12,9 +12,11 @@ from p2pgan.mixing._guard import Verdict, admitted, step_of
 from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.protocol._suspicions import Steps, Suspicions
+from p2pgan.protocol.gossip._last_mean import precedence, rounds_to_mean
 from p2pgan.record.schema import PeerOutOfLine
 from p2pgan.run._merging import Details, guards_of, trained_values
 from p2pgan.run.plan import RunPlan
+from p2pgan.sim.lockstep._last_mean import MeanTree, trusted
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import NETS, Net
 
@@ -95,23 +97,49 @@ class Guards:
             for guard in guards:
                 guard.trained()
 
-    def check_last(self, brought: Mapping[Net, Tensor]) -> None:
-        """Has its neighbors judge what a suspect or an attacker brings to the last mean.
+    def check_last(self, brought: Mapping[Net, Tensor], diverged: Collection[int]) -> None:
+        """Grows the trees that daemons would, until every node lets its part of the mean pass."""
+        plan = self._plan
+        order = sorted(range(len(plan.nodes)), key=lambda node: precedence(plan.nodes[node]))[::-1]
+        while True:
+            tree = MeanTree(trusted(plan.overlay, self.kept_out), diverged, order)
+            if self._passes(tree, brought):
+                return
 
-        Daemons judge every branch. That would take a pass over all edges here, and the networks of
-        the other nodes are those that their partners have just let pass.
-        """
-        plan, rank, neighbors = self._plan, self._rank, self._plan.overlay.neighbor_indices()
-        doubted = plan.attackers.union(*self.kept_out)
-        for sender in (index for index, name in enumerate(plan.nodes) if name in doubted):
-            sent = {net: rank.rows([sender], matrix_OE)[0] for net, matrix_OE in brought.items()}
-            peer, theirs = plan.nodes[sender], trained_values(plan, sent, sent)
-            own = [
-                [sender in neighbors[node] and not admitted(guards, peer, theirs, 0.0).factor]
-                for node, guards in zip(rank.own, self._guards, strict=True)
-            ]
-            for node in np.flatnonzero(rank.gather(np.array(own, dtype=np.float64))):
-                self._refused[node].add(peer)
+    def _passes(self, tree: MeanTree, brought: Mapping[Net, Tensor]) -> bool:
+        """Lets each parent judge the means of its branches, and then each child the whole mean."""
+        held, own = {net: one_OE.clone() for net, one_OE in brought.items()}, self._rank.own
+        counts, are_all_in = [1 for _ in self._plan.nodes], True
+
+        def sent_by(node: int) -> dict[Net, Tensor]:
+            return {net: self._rank.rows([node], one_OE)[0] for net, one_OE in held.items()}
+
+        for child, parent in reversed(tree.edges):
+            if not self._admits(parent, child, branch := sent_by(child), counts[child]):
+                are_all_in = False
+                continue
+            counts[parent] += counts[child]
+            for net in held if parent in own else ():
+                held[net][parent - own.start].lerp_(branch[net], counts[child] / counts[parent])
+        if not are_all_in:
+            return False
+        means = {root: sent_by(root) for root in tree.members}
+        roots = {node: root for root, nodes in tree.members.items() for node in nodes}
+        return all(
+            self._admits(child, parent, means[roots[child]], counts[roots[child]])
+            for child, parent in tree.edges
+        )
+
+    def _admits(self, node: int, sender: int, mean: Mapping[Net, Tensor], nodes: int) -> bool:
+        """Lets a node judge the mean of so many `nodes`. If it refuses, it keeps the sender out."""
+        peer, own, refuses = self._plan.nodes[sender], self._rank.own, False
+        if node in own:
+            theirs = trained_values(self._plan, mean, mean)
+            apart = rounds_to_mean(nodes, self._turns[node])
+            refuses = not admitted(self._guards[node - own.start], peer, theirs, apart).factor
+        if refuses := self._rank.anywhere(refuses):
+            self._refused[node].add(peer)
+        return not refuses
 
     @property
     def kept_out(self) -> list[set[str]]:

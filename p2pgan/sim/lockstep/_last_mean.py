@@ -1,14 +1,14 @@
 """The last mean of paired nodes in lockstep, with the transfers that daemons need for it."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from functools import partial
+from typing import NamedTuple
 
 import numpy as np
 
 from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.peer_selection import Arrivals, Neighbors
 from p2pgan.overlay.graph import Overlay
-from p2pgan.record._result import Decision, decide
+from p2pgan.record._result import is_majority, missing_from
 from p2pgan.record.schema import MissingReason
 
 _Weights = Mapping[int, int]
@@ -16,22 +16,32 @@ _Weights = Mapping[int, int]
 
 
 class MeanTree:
-    """A breadth-first tree of each connected part of the overlay, without the nodes `left_out`."""
+    """A breadth-first tree of each connected part of the overlay, without the nodes `left_out`.
 
-    def __init__(self, neighbors: Neighbors, left_out: Collection[int]) -> None:
+    Its root is the part's first node, or its first in `order`.
+    """
+
+    def __init__(
+        self, neighbors: Neighbors, left_out: Collection[int], order: Sequence[int] = ()
+    ) -> None:
         self._nodes = range(len(neighbors))
         self.members: dict[int, list[int]] = {}
         """The nodes of each tree, by its root."""
         self._levels: dict[int, list[tuple[int, int]]] = {}
         """The edges from a child to its parent, by the child's depth."""
         depths = dict.fromkeys(left_out, 0)
-        for root in (node for node in self._nodes if node not in depths):
+        for root in (node for node in order or self._nodes if node not in depths):
             depths[root], self.members[root] = 0, [root]
             for parent in self.members[root]:
                 for child in (node for node in neighbors[parent] if node not in depths):
                     depths[child] = depths[parent] + 1
                     self._levels.setdefault(depths[child], []).append((child, parent))
                     self.members[root].append(child)
+
+    @property
+    def edges(self) -> list[tuple[int, int]]:
+        """Each child with its parent, from the roots down."""
+        return [edge for level in self._levels.values() for edge in level]
 
     def mean(self) -> Rows:
         """Returns the mixing matrix that gives each node the mean of its tree."""
@@ -69,21 +79,28 @@ class MeanTree:
         return Rows(matrix, np.arange(len(means)))
 
 
-class Conclusion:
-    """The trees that daemons would grow, and what their vote would then find.
+def trusted(overlay: Overlay, kept_out: Sequence[Collection[str]]) -> Neighbors:
+    """Returns each node's neighbors, without the edges that either end has in its `kept_out`."""
+    ids = overlay.nodes
+    return [
+        [one for one in peers if ids[one] not in kept_out[node] and ids[node] not in kept_out[one]]
+        for node, peers in enumerate(overlay.neighbor_indices())
+    ]
 
-    `kept_out` has the neighbors that each node takes neither as its parent nor as its child.
-    """
+
+class Decision(NamedTuple):
+    is_result: bool
+    missing: dict[str, MissingReason]
+
+
+class Conclusion:
+    """The trees of the last mean, and what the daemons' vote would then find."""
 
     def __init__(
         self, overlay: Overlay, kept_out: Sequence[Collection[str]], diverged: Collection[int]
     ) -> None:
         self._ids, self._kept_out, neighbors = overlay.nodes, kept_out, overlay.neighbor_indices()
-        trusted = [
-            [peer for peer in peers if self._accepts(node, peer) and self._accepts(peer, node)]
-            for node, peers in enumerate(neighbors)
-        ]
-        self.tree = MeanTree(trusted, diverged)
+        self.tree = MeanTree(trusted(overlay, kept_out), diverged)
         self.roots = {node: root for root, nodes in self.tree.members.items() for node in nodes}
         """The root of each node's tree."""
         self.decisions: dict[int, Decision] = {}
@@ -93,20 +110,18 @@ class Conclusion:
         for voters in MeanTree(neighbors, ()).members.values():
             self._vote([node for node in voters if node in self.roots], len(voters))
 
-    def _accepts(self, node: int, peer: int) -> bool:
-        return self._ids[peer] not in self._kept_out[node]
-
     def _vote(self, nodes: Sequence[int], members: int) -> None:
         """All reports travel with a majority's votes. Without one, a node knows only its own."""
         for root in filter(self.tree.members.__contains__, nodes):
             tree = self.tree.members[root]
             in_mean = {self._ids[node] for node in tree}
-            decided = partial(decide, votes=len(tree), members=members, in_mean=in_mean)
-            if decided().is_result:
-                self.decisions |= dict.fromkeys(nodes, decided(reports=self._reports(nodes)))
+            if is_majority(len(tree), members):
+                missing = missing_from(in_mean, self._reports(nodes))
+                self.decisions |= dict.fromkeys(nodes, Decision(True, missing))
                 self.fetched |= dict.fromkeys({*nodes} - {*tree}, root)
                 return
-            self.decisions |= {node: decided(reports=self._reports([node])) for node in tree}
+            for node in tree:
+                self.decisions[node] = Decision(False, missing_from(in_mean, self._reports([node])))
 
     def _reports(self, nodes: Sequence[int]) -> dict[str, MissingReason]:
         return {peer: "left_out" for node in nodes for peer in self._kept_out[node]}

@@ -437,7 +437,7 @@ class Lockstep(Simulation):
         plan, nets = self.experiment, self.experiment.algorithm.shared
         brought = {net: self._brought(net) for net in nets}
         if self._guards is not None:
-            self._guards.check_last(brought)
+            self._guards.check_last(brought, self._diverged)
         kept_out = self._guards.kept_out if self._guards else [set()] * len(plan.nodes)
         end = Conclusion(plan.overlay, kept_out, self._diverged)
         for arrivals, rows in end.tree.steps():

@@ -183,7 +183,7 @@ def test_the_guard_changes_nothing_among_honest_nodes_without_a_class_in_common(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 2, 21, 41, 65, 93])
+@pytest.mark.parametrize("seed", [1, 2, 21, 41, 65, 93, 1017])
 def test_both_clocks_give_the_same_status_and_leave_out_the_same_nodes(seed):
     assert clocks.check(seed)
 
