@@ -29,6 +29,8 @@ class Local(msgspec.Struct, frozen=True):
     advertised: str | None = None
     old_keys: dict[str, int] = {}
     """When each key file that admits nobody to this run was written, by its node."""
+    start_choice: str = ""
+    """A digest of what `--from` has named, if it was given."""
 
 
 def local_of(directory: RunDirectory, node: str | None) -> Local | None:

@@ -43,6 +43,8 @@ class _Step(NamedTuple):
     end: Callable[[], Orders] = list
     is_told: bool = True
     """Whether the user learns of a long wait."""
+    text: str = ""
+    """What the user then reads, if the wait is not for certain nodes."""
 
 
 class Attendance:
@@ -122,7 +124,11 @@ class Attendance:
         """
         self._taker = taker
         limit_s = self._settings.start_wait_s + READING_PATIENCE * self._settings.wait_s
-        self._take(_Step(list, lambda: () if taker.file else [""], lambda: limit_s, is_told=False))
+        text = (
+            "waiting for the generator; if the site that has proposed it was stopped, as after a "
+            "wrong `--from`, stop all nodes before you start any again"
+        )
+        self._take(_Step(list, lambda: () if taker.file else [""], lambda: limit_s, text=text))
         if taker.file is None:
             raise TransportError(
                 message="no neighbor has sent the generator that the run starts from",
@@ -180,14 +186,15 @@ class Attendance:
         while (awaited := step.awaited()) and not self._leaving.is_set():
             now = time.monotonic()
             if (left_s := began_s + step.limit_s() - now) <= 0:
-                if is_long:
+                if is_long and not step.text:
                     self._say(f"warning: waiting no longer for {names_text(awaited)}")
                 break
             if is_long and reminder.is_due(
                 (*awaited, *self.meeting.absent, *self.meeting.strangers), now
             ):
                 reasons = {peer: way.reason or "" for peer, way in transport.ways().items()}
-                for line in waiting_lines(self.meeting, awaited, left_s, reasons):
+                lines = waiting_lines(self.meeting, awaited, left_s, reasons)
+                for line in [step.text] if step.text else lines:
                     self._say(line)
             self._answer(transport)
         if not self._leaving.is_set():

@@ -1,5 +1,7 @@
 """Finds the generator that a new daemon could start from, and gets the one that all agree on."""
 
+import hashlib
+import os
 from collections.abc import Collection
 from pathlib import Path
 from typing import Any, Final
@@ -36,18 +38,35 @@ class AgreedStart:
         """What this node proposes to the others."""
         self._source, self._is_agreed = f"from {config.start_from}", False
         self._run: PastRun | None = None
+        self._edition = edition
+        self.choice = ""
+        """A digest of what `--from` names, by which a next edition knows it again."""
         if config.start_from:
-            if edition and edition.history.editions and not self.continues:
-                message = "this edition of the group file begins a new generator"
-                raise ConfigError(message=message, at="--from", hint="leave `--from` out")
-            self.file = StartFile.read(Path(config.start_from).expanduser())
-            self.offer = Start(True, False, 0, 0, 0, self.file.fingerprint)
+            self._take_named(Path(config.start_from).expanduser())
         elif edition and self.continues:
             self._find_own(edition)
 
+    def _take_named(self, path: Path) -> None:
+        """Offers the networks of `--from`, unless an earlier edition has gone on from them."""
+        edition = self._edition
+        if edition and edition.history.editions and not self.continues:
+            message = "this edition of the group file begins a new generator"
+            raise ConfigError(message=message, at="--from", hint="leave `--from` out")
+        named = StartFile.read(path)
+        self.choice = hashlib.sha256(os.fsencode(f"{named.fingerprint} {path}")).hexdigest()
+        is_repeated = edition is not None and edition.has_begun_from(self.choice, path)
+        if edition and is_repeated:
+            self._say(
+                "note: an earlier edition has begun with this `--from`, so the group goes on from "
+                "its latest result; to begin there once more, name a copy of that checkpoint"
+            )
+            self._find_own(edition)
+        if self.offer is None:
+            self.file, self.offer = named, Start(not is_repeated, False, 0, 0, 0, named.fingerprint)
+
     def _find_own(self, edition: EditionAtSite) -> None:
         """Takes the site's latest result, or its latest networks if it has never had a result."""
-        runs = [one for one in edition.past if one.number >= edition.history.generator_since]
+        runs = edition.of_this_generator
         for run in runs:
             try:
                 self._consider(run, edition.node)
@@ -93,18 +112,31 @@ class AgreedStart:
             P2PGanError: if that is not what `--from` names, or only `unheard` nodes can have one.
         """
         self._is_agreed = True
-        if self._config.start_from:
+        if self.offer and self.offer.is_chosen:
             self.check_same(fingerprint)
-        if self.continues and not fingerprint and unheard:
+        if self.continues and not fingerprint and unheard and not self._is_fitted_anew:
             raise TransportError(
                 message=f"no site that has come has the group's generator, and "
                 f"{names_text(unheard)} did not come",
                 at=self._config.overlay,
                 hint="start this node again when they can start theirs",
             )
-        if fingerprint != self.fingerprint:
-            self.file, self._source = None, "from a neighbor"
-        return fingerprint != self.fingerprint
+        if fingerprint == self.fingerprint:
+            return False
+        if self._run and self._edition and self._run.number == self._edition.history.number - 1:
+            self._say(
+                f"warning: the group does not go on from {self._source}, since another site has "
+                "a later result, or has named other networks with `--from`"
+            )
+        self.file, self._source = None, "from a neighbor"
+        return True
+
+    @property
+    def _is_fitted_anew(self) -> bool:
+        """Whether the model is a mixture, which each edition puts together from its sites."""
+        past = self._edition.of_this_generator if self._edition else []
+        model = past[0].config.model if past else self._config.model
+        return self._config.privacy.is_on and (not model or model_kind(model).traits.is_private)
 
     def check_same(self, fingerprint: str) -> None:
         """Raises `ConfigError` unless the other nodes start from what this one does."""

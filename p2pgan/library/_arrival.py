@@ -10,7 +10,7 @@ from p2pgan.daemon._earlier import keep_copy
 from p2pgan.daemon._local import local_of
 from p2pgan.daemon._lock import is_locked
 from p2pgan.daemon.network._identity import earlier_key_files, overridden
-from p2pgan.daemon.network.keys import Keyring
+from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.errors import TransportError
 from p2pgan.library._agreed_start import AgreedStart
 from p2pgan.library._edition_at_site import EditionAtSite
@@ -38,6 +38,8 @@ class Arrival:
     start: AgreedStart | None = None
     old_keys: dict[str, int] = field(default_factory=dict)
     """The key files that admit nobody, as `earlier_key_files` gives them."""
+    start_choice: str = ""
+    """The digest of the `--from` with which the node has begun this run."""
     extended: tuple[RunDirectory, str] | None = None
     """The finished run that `--resume` trains further, and the name under which it is kept."""
     account: Account = field(default_factory=dict)
@@ -51,12 +53,13 @@ class Arrival:
         if edition is not None:
             for line in edition.news(config):
                 say(printable(line))
-            if config.keys not in ("auto", "none"):
-                folder, readers = Path(config.keys), config.daemon.readers
+            if folder := _key_folder(config, edition.out):
+                readers = config.daemon.readers
                 arrival.old_keys = earlier_key_files(folder, edition.group, node, readers)
         is_free = "start_fingerprint" in config.daemon.may_differ and not arrival.continues
         if config._has.agreed_start and not is_free:
             arrival.start = AgreedStart(config, edition, say)
+            arrival.start_choice = arrival.start.choice
         return arrival
 
     @classmethod
@@ -75,6 +78,7 @@ class Arrival:
             node=node,
             waits=waits and not is_locked(run, node),
             old_keys=local.old_keys if local else {},
+            start_choice=local.start_choice if local else "",
             extended=(run, name) if is_longer and is_result(outcome) else None,
         )
 
@@ -87,12 +91,12 @@ class Arrival:
     def replaces_run(self) -> bool:
         return self.edition is not None and self.edition.replaces_run
 
-    def key_lines(self, config: RunConfig) -> Iterator[str]:
+    def key_lines(self, config: RunConfig, out: Path | None) -> Iterator[str]:
         """Yields lines that name everyone who may connect to a node of a group."""
-        group = listed_in(config.overlay)
-        if group is None or not is_group(group) or config.keys in ("auto", "none"):
+        group, folder = listed_in(config.overlay), _key_folder(config, out)
+        if group is None or not is_group(group) or folder is None:
             return
-        keys = Keyring(Path(config.keys), self.node, group.public_keys, _old=self.old_keys)
+        keys = Keyring(folder, self.node, group.public_keys, _old=self.old_keys)
         admitted = {*keys.nodes()} - {self.node}
         members, guests = admitted & {*group.nodes}, admitted - {*group.nodes}
         more = f"; by their key files also {names_text(guests, len(guests))}" if guests else ""
@@ -148,3 +152,10 @@ class Arrival:
 
     def move_in(self, directory: RunDirectory) -> None:
         write_account(self.account, directory.checkpoint(self.node).parent)
+
+
+def _key_folder(config: RunConfig, out: Path | None) -> Path | None:
+    """Returns the folder of a node's keys. A run without `--out` is new, and holds none."""
+    if out is None and config.keys == "auto":
+        return None
+    return folder_of(config.keys, RunDirectory(out or Path()).keys)

@@ -11,7 +11,7 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, value_of
 from p2pgan.daemon._earlier import check_stopped, set_aside
-from p2pgan.daemon._local import node_settings
+from p2pgan.daemon._local import local_of, node_settings
 from p2pgan.data.images.cache import remembered
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.library._protection import weakenings
@@ -36,7 +36,7 @@ class EditionAtSite:
     """Finds a node's earlier runs in its `--out`, beside that folder, and under `runs`."""
 
     def __init__(self, group: Overlay, node: str, out: Path | None) -> None:
-        self.group, self.node = group, node
+        self.group, self.node, self.out = group, node, out
         self.code, self.history = code_of(group), history_of(group)
         self._home = None if out is None else RunDirectory(out)
         self.past = sorted(self._past_runs(), key=lambda one: -one.number)
@@ -84,6 +84,23 @@ class EditionAtSite:
         if not (is_own and code and editions and have_same_members(code, editions[0])):
             return 0
         return int(not (run.run_toml.is_file() and run.read_run_toml().get("edition")))
+
+    @property
+    def of_this_generator(self) -> list[PastRun]:
+        """The past runs since the last edition that has begun a new generator."""
+        return [one for one in self.past if one.number >= self.history.generator_since]
+
+    def has_begun_from(self, choice: str, path: Path) -> bool:
+        """Returns whether this node was given the same `--from` in one of those runs.
+
+        A run of version 0.6.0 has stored the `path`, and a later one the digest `choice`.
+        """
+        for run in self.of_this_generator:
+            local = local_of(run.directory, self.node)
+            is_stored = not run.config.edition and run.config.start_from == str(path)
+            if is_stored or (local and local.start_choice == choice):
+                return True
+        return False
 
     def follows(self, run: RunDirectory | None) -> bool:
         """Returns whether a directory holds an earlier edition of this group."""
@@ -155,7 +172,8 @@ def check_revision(config: RunConfig, group: Overlay) -> None:
         raise ConfigError(
             message=f"`revision={config.revision}` has no later editions of a group file",
             at="revision",
-            hint="leave it out; in a group file, do so with `--unset revision`",
+            hint="leave it out, in a group file with `--unset revision`, or make a first edition "
+            "with `p2pgan overlay new --sites FILE`",
         )
 
 

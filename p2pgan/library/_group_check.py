@@ -19,7 +19,12 @@ from p2pgan.overlay import files
 from p2pgan.overlay._editions import history_of
 from p2pgan.overlay._group import check_callable, settings_in
 from p2pgan.overlay.graph import Overlay
-from p2pgan.run._inheritance import cannot_change, check_unchanged
+from p2pgan.run._inheritance import (
+    cannot_change,
+    check_unchanged,
+    renames_classes,
+    with_new_classes,
+)
 from p2pgan.run._resolver import resolve
 from p2pgan.run._situation import Situation
 from p2pgan.run.defaults import with_settings
@@ -54,6 +59,9 @@ def check_group(group: Overlay, last: Overlay | None) -> None:
             raise cannot_change("whether it has differential privacy", "privacy")
         if was.dataset != config.dataset:
             raise cannot_change("its data set", "dataset")
+        is_known = config.model and was.classes and not config.privacy.is_on
+        if is_known and not renames_classes(config, was.classes, config.classes):
+            with_new_classes(config, was.classes, config.classes)
     with TemporaryDirectory() as folder:
         files.write(group, path := Path(folder, "group.json"))
         config, errors = with_settings(config, {"overlay": str(path)}), []

@@ -84,19 +84,26 @@ class Withdrawal:
 
     def check(self) -> None:
         """Raises a `ConfigError` unless the directory has a result that can do without the site."""
-        run, erasure, at = self.run, self.erasure, str(self.run.directory)
+        run, at = self.run, str(self.run.directory)
         folder = StudyFolder(run.directory.path)
         is_member = folder.exists and self.node in folder.members().current
         if is_member and not run.directory.summary.is_file():
             remove = f"p2pgan study remove {shell_word(at)} {self.node}"
             hint = f"a steward takes the site out with `{remove}`"
             raise ConfigError(message="this study has no result yet", at=at, hint=hint)
-        last = (
-            run.directory.checkpoint(one) for one in run.saved_nodes if one not in erasure.nodes
-        )
-        if not any(erasure.held_slots(path) - {*erasure.slots} for path in last):
+        if not any(one._leaves_a_generator() for one in (self, *self._of_earlier_results())):
             message = "no generator here makes the images of any other site, so none would be left"
             raise ConfigError(message=message, at=at, hint="delete the whole directory instead")
+
+    def _leaves_a_generator(self) -> bool:
+        erasure, directory = self.erasure, self.run.directory
+        last = (directory.checkpoint(one) for one in {*self.run.saved_nodes} - {*erasure.nodes})
+        return any(erasure.held_slots(path) - {*erasure.slots} for path in last)
+
+    def _of_earlier_results(self) -> Iterator["Withdrawal"]:
+        for earlier in (Run.open(one.path) for one in earlier_runs(self.run.directory)):
+            if earlier.model.sites and self.node in _known_nodes(earlier):
+                yield Withdrawal.of(earlier, self.node)
 
     def carry_out(self) -> list[str]:
         """Erases the site, and returns a warning for each checkpoint that is unreadable.
@@ -112,9 +119,8 @@ class Withdrawal:
             note_withdrawal(directory, self.node, is_finished=False)
             warnings = self.erasure.carry_out()
             note_withdrawal(directory, self.node, is_finished=True)
-        for earlier in (Run.open(one.path) for one in earlier_runs(directory)):
-            if earlier.model.sites and self.node in _known_nodes(earlier):
-                warnings += Withdrawal.of(earlier, self.node).carry_out()
+        for earlier in self._of_earlier_results():
+            warnings += earlier.carry_out()
         return warnings
 
     def erased(self) -> Iterator[str]:
@@ -145,8 +151,10 @@ class Withdrawal:
                 f"the signed weights of all sites in {directory.path / 'study'}, which the study "
                 "needs to go on, so pass on only a new export"
             )
-        if directory.start.is_file():
-            yield f"{directory.start}, the weights that this run began with"
+        for run in (directory, *earlier_runs(directory)):
+            if run.start.is_file():
+                whose = "this" if run is directory else "an earlier"
+                yield f"{run.start}, the weights that {whose} run began with"
         if self.run.class_names:
             yield "the names of its classes, which the settings and every new export still list"
         yield "the site's name and scores in the log, and any of its images on this machine"

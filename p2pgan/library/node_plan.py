@@ -144,7 +144,7 @@ def _plan(
         given |= (held := edition.held_settings(given) if edition else {})
         config = _in_edition(with_settings(config, held), edition)
         arrival = Arrival.new(config, named, edition, say)
-    for line in arrival.key_lines(config):
+    for line in arrival.key_lines(config, options.out):
         say(line)
     others = other_sites(config, given, options, arrival, say, is_new=is_new)
     sites, form, waiting = meeting.enter_context(others)
@@ -220,6 +220,7 @@ def _plan(
             options.address,
             options.advertised,
             arrival.old_keys,
+            arrival.start_choice,
         ),
     )
     return plan, experiment

@@ -94,6 +94,8 @@ class Run:
         self._saved = opened
         self._own = node
         """The default node, if this run belongs to a `Node`."""
+        self._whole: Path | None = None
+        """The directory that was opened, if this run is an earlier result within it."""
         self._said: set[str] = set()
         self._images = images
         """Images in memory, kept so that `export` can check for copies of them."""
@@ -186,7 +188,9 @@ class Run:
         Raises:
             CheckpointError: if no node has that checkpoint.
         """
-        return Run(self._saved.at_checkpoint(checkpoint), self._images, self._own)
+        view = Run(self._saved.at_checkpoint(checkpoint), self._images, self._own)
+        view._whole = self._whole
+        return view
 
     def generator(self, node: str | int | None = None) -> nn.Module:
         """Returns a node's generator (default: `best`), on the CPU, frozen and in eval mode.
@@ -488,7 +492,8 @@ class Run:
         """
         from p2pgan.library._withdrawing import Withdrawal
 
-        withdrawal = Withdrawal.of(self._saved, str(site))
+        whole = saved.Run.open(self._whole) if self._whole else self._saved
+        withdrawal = Withdrawal.of(whole, str(site))
         withdrawal.check()
         if force is not True:
             message, hint = "a withdrawal cannot be undone", "confirm it with `force=True`"
@@ -639,7 +644,9 @@ def open(path: PathLike, *, model: ModelLike | None = None, checkpoint: Kept = "
         CheckpointError: if `model` differs from the run's; the error says how.
     """
     folder = to_sample(absolute(path), checkpoint, _say)
-    return Run(saved.Run.open(folder, admit("model", model)).at_checkpoint(checkpoint))
+    run = Run(saved.Run.open(folder, admit("model", model)).at_checkpoint(checkpoint))
+    run._whole = None if folder == absolute(path) else absolute(path)
+    return run
 
 
 def _say(line: str) -> None:

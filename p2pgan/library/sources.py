@@ -19,6 +19,7 @@ from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.library.paths import PathLike, absolute
 from p2pgan.run.own_code.loading import admitted
+from p2pgan.text.notes import note
 from p2pgan.types import SITE_SEPARATOR
 
 if TYPE_CHECKING:
@@ -173,7 +174,10 @@ def _with_checkpoint(tables: Mapping[str, Any]) -> Mapping[str, Any]:
     from p2pgan.run.results.best_node import taken
     from p2pgan.run.results.saved import Run
 
-    run = Run.open(to_sample(absolute(start), "last", lambda line: None))
+    folder = to_sample(absolute(start), "last", lambda line: None)
+    if folder != absolute(start):
+        note("the latest training has no result, so `--from` takes the last one", str(folder))
+    run = Run.open(folder)
     return {**tables, "start_from": str(run.file(taken(run, None).node))}
 
 

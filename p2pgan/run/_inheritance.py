@@ -110,6 +110,12 @@ def check_fits(config: RunConfig, given: Collection[str]) -> None:
     check_unchanged(before, {key: value_of(config, key) for key in before if key in given})
 
 
+def renames_classes(config: RunConfig, known: Collection[str], named: Collection[str]) -> bool:
+    """Returns whether `named` gives other names to the labels of a model that cannot add any."""
+    is_fixed = not model_kind(config.model).traits.gathers_classes
+    return is_fixed and len(named) == len(known) and {*named} != {*known}
+
+
 def with_new_classes(config: RunConfig, known: tuple[str, ...], found: Iterable[str]) -> list[str]:
     """Returns the classes of a run that goes on with the `known` ones, which keep their labels.
 

@@ -30,6 +30,7 @@ from p2pgan.run._inheritance import (
     header_of_start,
     inherited,
     is_built_in,
+    renames_classes,
     with_new_classes,
 )
 from p2pgan.run._mask_settings import check_masks, check_possible, wants_masks, with_masks
@@ -608,8 +609,8 @@ def _add_classes(resolved: Resolved) -> None:
         is_one_of_several = run.way == "study" or (run.is_unaware and run.nodes > 1)
         names = {name for site in run.sites for name in site.labels}
         found = [] if is_one_of_several else sorted(names)
-    elif not run.model.kind.traits.gathers_classes and {*found} != {*earlier.classes}:
-        return  # the user gives the labels other names
+    elif renames_classes(config, earlier.classes, found):
+        return
     classes = with_new_classes(config, earlier.classes, found)
     resolved.run = replace(run, config=with_settings(config, {"classes": classes}))
     resolved.values["classes"] = classes

@@ -137,3 +137,31 @@ def test_nodes_that_share_a_folder_go_on_together(group, names, options):
         assert node.wait() == 0, node.output
         assert f"start: the generator {first}" in node.output
     assert first in done("logs summary shared/earlier/edition-1")
+
+
+def test_one_sites_from_holds_for_all_but_only_in_the_first_edition_that_has_it(group):
+    start = group(["a", "b"], "-i 20")
+    results, starts = [finish(start("a"), start("b"))], []
+    shutil.copy("run-a/nodes/a/checkpoint.safetensors", "first")
+    for chosen in ([], ["--from", "first"], ["--from", "first"]):
+        done("overlay new group.json --out group.json")
+        a, b = start("a", *chosen), start("b")
+        results.append(finish(a, b))
+        starts.append(re.search(r"start: the generator (\w+)", b.output)[1])
+        assert ("the group does not go on from the result" in b.output) == (len(starts) == 2)
+    assert starts == [results[0], results[0], results[2]]
+    assert "an earlier edition has begun with this `--from`" in a.output
+
+
+def test_a_site_with_key_files_joins_a_later_edition_while_it_runs(group):
+    start = group(["a", "b"], "-i 20")
+    finish(start("a"), start("b"))
+    done("overlay new group.json -i 100000000 --out group.json")
+    a, b = start("a"), start("b")
+    wait_until(lambda: "node b joined" in a.output, a, b)
+    done("keys new c --out c")
+    for owner, other in ("ca", "cb", "ac", "bc"):
+        shutil.copy(f"{owner}/authorized_keys/{owner}.key", f"{other}/authorized_keys")
+    address = re.search(r"listens at (\S+)", a.output)[1]
+    with node_start("--join", address, "--id", "c", "--keys", "c", "--out", "run-c") as c:
+        wait_until(lambda: "node c joined" in a.output, a, b, c)

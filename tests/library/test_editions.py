@@ -123,6 +123,14 @@ def test_a_wrong_change_leaves_the_last_edition(change, told):
         assert "begins a new generator" in done(f"{NEXT} {change} --fresh")
 
 
+@pytest.mark.parametrize(("model", "adds"), [("pixel-32", False), ("joint-32", True)])
+def test_only_a_joint_model_gets_an_edition_with_more_classes(model, adds):
+    done(f"{FIRST} --set model={model} --set classes=x,y")
+    done(f"{NEXT} --set classes=y,x")
+    refusal = p2pgan(f"{NEXT} --set classes=x,y,z").exception
+    assert (refusal is None) if adds else ("cannot change its classes" in str(refusal))
+
+
 def test_sites_that_only_dial_out_need_one_that_listens():
     callers = [done(f"keys new {name} --dials-out --out {name}") for name in "ab"]
     Path("sites.txt").write_text("".join([*callers, line_of("c")]))
@@ -165,6 +173,19 @@ def test_a_key_file_admits_its_owner_only_if_it_is_written_during_the_run():
     assert {*keys.look()} == {"e"}
     begun(resume=True, said=(said := []))
     assert said[1].endswith("by their key files also `e`")
+
+
+def test_old_key_files_in_the_runs_own_folder_admit_nobody_either():
+    done(f"{FIRST} {DIGITS}")
+    begun()
+    done(f"{NEXT} --fresh")
+    shutil.copytree("a", RUN.keys)
+    shutil.copy("e/authorized_keys/e.key", RUN.keys / "authorized_keys")
+    sources = Sources({"overlay": "group.json"}, None, ["keys=auto"])
+    options = NodeOptions("a", Role.auto, None, None, None, RUN.path, False, None, False)
+    plan, _ = plan_node(sources, options, None, (said := []).append)
+    assert sorted(keyring_of(plan, files.read("group.json"), print).nodes()) == [*"abcd"]
+    assert "may connect: `b`, `c` and `d`" in said
 
 
 def test_a_sites_limit_on_patients_holds_and_a_weaker_one_is_told():

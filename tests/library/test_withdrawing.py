@@ -223,3 +223,16 @@ def test_an_unconfirmed_withdrawal_changes_nothing(untrained):
     with pytest.raises(ConfigError, match="cannot be undone"):
         p2pgan.open(untrained).withdraw("0")
     assert contents(untrained) == before
+
+
+@pytest.mark.parametrize("way", ["command", "python"])
+def test_a_site_leaves_all_earlier_results_although_the_latest_run_has_none(stored, path, way):
+    editions = [shutil.copytree(stored, path / f"earlier/edition-{n}") for n in (1, 2)]
+    for checkpoint in path.glob("nodes/*/*.safetensors"):
+        checkpoint.unlink()
+    if way == "command":
+        done(f"withdraw {path} north --yes")
+    else:
+        p2pgan.open(path).withdraw("north", force=True)
+    for edition in editions:
+        assert Run.open(edition).checkpoint("1").withdrawn_slots

@@ -47,7 +47,8 @@ def to_sample(path: Path, checkpoint: str, say: Callable[[str], None]) -> Path:
         taken, choice = path, "its latest networks; the last finished result is"
     else:
         taken, choice = last.path, "the last finished result,"
-    say(printable(f"note: the latest training has no result, so `sample` takes {choice} {last}"))
+    note = f"the latest training has no result, so a command like `sample` takes {choice} {last}"
+    say(printable(f"note: {note}"))
     return taken
 
 
