@@ -9,7 +9,13 @@ import pytest
 from tests.savings import quick_digest
 from tests.tiny import FULL_SIZE, ROUGH, TINY, patched
 
-FULL_SIZE_FOLDERS = ("tests/gan/scoring/", "tests/gan/sites/", "tests/golden/", "tests/released/")
+FULL_SIZE_FOLDERS = (
+    "tests/gan/scoring/",
+    "tests/gan/sites/joint/",
+    "tests/gan/sites/shared/",
+    "tests/golden/",
+    "tests/released/",
+)
 """These tests are about what the real networks compute or learn."""
 
 

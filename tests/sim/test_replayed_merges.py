@@ -175,6 +175,7 @@ def test_the_mixer_of_a_user(clock, steps):
 
 
 @pytest.mark.parametrize("rule", ["median", "trimmed-mean:1", "geometric-median"])
+@pytest.mark.thinned
 def test_robust_rules(clock, steps, rule):
     def by_the_rule(replay, own, arrivals):
         weights = [body.weight for body, _ in arrivals]
@@ -200,6 +201,7 @@ def alike(tmp_path_factory, pretrained):
 
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("algorithm", ["gossip-sites", "gossip-swap"])
+@pytest.mark.thinned
 def test_the_newer_part_wins(clock, steps, alike, algorithm, seed):
     settings = {"swap": {"average_every": 2}} if algorithm == "gossip-swap" else {}
     settings |= {"dataset": alike, "model": "parts-8-gray-x3", "iterations": 12}

@@ -102,6 +102,7 @@ def test_a_hung_worker_is_waited_for_once_and_is_named(tmp_path, algorithm):
 @pytest.mark.slow
 @pytest.mark.parametrize(("algorithm", "times"), [("fl-gan", 10), ("md-gan", 100)])
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.thinned
 def test_a_worker_that_slows_down_and_is_left_out_is_named(
     tmp_path, slow_down, algorithm, times, seed
 ):
@@ -123,6 +124,7 @@ def test_a_timed_run_counts_all_rounds_without_a_hung_worker(tmp_path, slow_down
 @pytest.mark.slow
 @pytest.mark.parametrize("algorithm", BOTH)
 @pytest.mark.parametrize("speed", [0.5, 0.3, 0.08, 0.04])
+@pytest.mark.thinned
 def test_a_timed_run_names_the_workers_that_contribute_little(tmp_path, algorithm, speed):
     minutes = 1.5 if algorithm == "fl-gan" else 0.7
     played = Played(tmp_path, [1, speed], algorithm=algorithm, minutes=minutes)
@@ -192,6 +194,7 @@ VARIANTS = [
 
 
 @pytest.mark.parametrize("seed", range(40))
+@pytest.mark.thinned
 def test_any_machines_and_links_end_on_time_and_unused_workers_are_named(tmp_path, seed):
     rng, settings = random.Random(seed), VARIANTS[seed % len(VARIANTS)]
     is_split, is_secure = settings["algorithm"] == "md-gan", "secure" in settings.get("fl", {})
@@ -214,6 +217,7 @@ def test_any_machines_and_links_end_on_time_and_unused_workers_are_named(tmp_pat
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(24))
+@pytest.mark.thinned
 def test_a_run_with_faults_ends_and_accounts_for_every_vector(tmp_path, seed):
     rng, settings = random.Random(seed), VARIANTS[seed % len(VARIANTS)]
     speeds = [1, 1, rng.choice([1, 0.5]), rng.choice([0.5, 0.2, 0.02])]

@@ -134,6 +134,7 @@ def assert_learned(parts):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
+@pytest.mark.thinned
 def test_parts_visit_all_sites_of_their_pool_and_no_two_train_one_part_in_a_turn(seed):
     players = begun()
     played = play_on(players, np.random.default_rng(seed), 60)
@@ -240,6 +241,7 @@ def test_pools_form_without_a_site_that_stays_away_and_it_trains_apart_later():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("delay", [1, 3, 9])
+@pytest.mark.thinned
 def test_the_training_of_a_site_behind_a_slow_link_is_kept(delay):
     players = begun("ac")
     mail = []

@@ -44,6 +44,7 @@ def generators(run):
 
 
 @pytest.mark.parametrize("conditional", [False, True])
+@pytest.mark.full_size
 def test_one_generator_makes_both_sites_in_their_shares(sites, monkeypatch, conditional):
     monkeypatch.setattr(task, "_WARM_UP", 64)
     run = simulate(sites, iterations=68, exchange_every=4, train={"conditional": conditional})
@@ -63,6 +64,7 @@ def test_one_generator_makes_both_sites_in_their_shares(sites, monkeypatch, cond
     ],
     ids=["agree", "robust"],
 )
+@pytest.mark.thinned
 def test_only_generators_travel(sites, clock, settings):
     run = simulate(sites, clock=clock, **settings)
     sent = [r.body for r in records_of(RunDirectory(run.path)) if isinstance(r.body, VectorSent)]
@@ -124,6 +126,7 @@ def logged_losses(sites, revision, iterations, **train):
     ],
     ids=["3", "4"],
 )
+@pytest.mark.full_size
 def test_a_run_of_an_older_revision_keeps_its_step(
     sites, monkeypatch, revision, warm_up, usual, slow
 ):
@@ -138,6 +141,7 @@ def test_a_run_of_an_older_revision_keeps_its_step(
 
 
 @pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
+@pytest.mark.thinned
 def test_an_export_makes_the_same_images_without_naming_sites(sites, tmp_path, ending):
     run, path = simulate(sites), tmp_path / f"generator{ending}"
     run.export(path)

@@ -116,6 +116,7 @@ SWAP_SEEDS = range(50)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SWAP_SEEDS)
+@pytest.mark.thinned
 def test_one_discriminator_dies_with_its_node(seed: int) -> None:
     result = swap_trial(seed)
     assert result.killed != result.partner

@@ -86,6 +86,7 @@ def acquainted():
 
 
 @pytest.mark.parametrize("seed", range(10))
+@pytest.mark.thinned
 def test_parts_visit_all_sites_of_their_pool_and_no_other(seed):
     rng, holders, parts = np.random.default_rng(seed), [*map(Holder, range(SLOTS))], new_parts()
     visits = set()
@@ -100,6 +101,7 @@ def test_parts_visit_all_sites_of_their_pool_and_no_other(seed):
 
 
 @pytest.mark.parametrize("seed", range(10))
+@pytest.mark.thinned
 def test_a_part_that_a_broken_swap_has_lost_finds_a_holder_again(acquainted, seed):
     rng, (holders, parts) = np.random.default_rng(seed), acquainted
     play(holders, parts, [], copies=[rng.permutation(ALIKE)[:2].tolist()])
@@ -134,6 +136,7 @@ def test_a_site_takes_its_part_back_when_a_swap_is_undone(acquainted):
 
 
 @pytest.mark.parametrize("seed", range(20))
+@pytest.mark.thinned
 def test_a_forged_parcel_changes_neither_a_known_plan_nor_the_pool(acquainted, seed):
     (holder, *_), parts = acquainted
     plan, rng = holder.rotation.plan().clone(), torch.Generator().manual_seed(seed)

@@ -19,6 +19,7 @@ from p2pgan.library.briefing import Forecast
 from p2pgan.run.results.saved import Run
 from tests.gan.sites.parts_plans import SMALL, defaults_of, plan_of
 from tests.sites import write_shaded
+from tests.tiny import FULL_SIZE, patched
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("pretrained")]
 
@@ -33,7 +34,8 @@ def sites(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def warm(sites):
-    return simulate(sites, iterations=48, exchange_every=16)
+    with patched(FULL_SIZE):
+        return simulate(sites, iterations=48, exchange_every=16)
 
 
 @pytest.fixture
@@ -65,6 +67,7 @@ def test_one_generator_makes_both_sites_in_their_shares(warm):
     assert warm.sample(20, label="light").mean((1, 2, 3)).min() > 0.3
 
 
+@pytest.mark.full_size
 def test_gossip_leaves_each_part_as_its_site_would_train_it_alone(sites, warm):
     alone = parts_of(simulate(sites, iterations=48, algorithm="standalone"))
     for own, together in zip(alone, parts_of(warm), strict=True):
@@ -75,6 +78,7 @@ def test_gossip_leaves_each_part_as_its_site_would_train_it_alone(sites, warm):
 @pytest.mark.parametrize(
     "settings", [{}, {"clock": "virtual", "virtual": {"speeds": "lognormal:1"}}], ids=str
 )
+@pytest.mark.thinned
 def test_all_nodes_of_a_ring_end_with_the_last_copy_of_every_part(tmp_path, settings):
     for site in "abcde":
         write_shaded(tmp_path / site, "dark", 20, side=8)
@@ -218,6 +222,7 @@ def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
+@pytest.mark.thinned
 def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, capsys, ending):
     path = tmp_path / f"generator{ending}"
     warm.export(path)
