@@ -121,12 +121,12 @@ example, a robust rule needs to see each update, so it cannot be combined with s
 REFUSALS_HEAD = """
 ## Other refusals
 
-Each row is a combination that is refused, and its last column says what to use instead. A key
+Each row is a combination that is refused, with what to use instead, and why. A key
 without a value stands for any value but its default. `table.{a,b}` stands for either key, and `/`
 separates alternative values.
 
-| algorithms | refused settings | use instead |
-| --- | --- | --- |"""
+| algorithms | refused settings | use instead | reason |
+| --- | --- | --- | --- |"""
 
 READERS_HEAD = """
 ## Settings that only some runs read
@@ -304,7 +304,8 @@ def compatibility_page() -> str:
     for where, rows in tables.items():
         for row in rows:
             settings = " and ".join(filter(None, (_conditions(row.when), where)))
-            lines.append(_row(_algorithms(row.concerns), settings, _expected(row)))
+            remedy, _, reason = _expected(row).partition(" because ")
+            lines.append(_row(_algorithms(row.concerns), settings, remedy, reason))
     lines.append(READERS_HEAD)
     read_by = defaultdict(list)
     for key in keys():
