@@ -6,6 +6,9 @@ Each seed draws an overlay and some broken nodes, and trains on the digits for a
 iterations under both clocks. Both must give the same exit status, and leave out the same nodes.
 Crashes, freezes and partitions are not drawn, since lockstep has none among peers. Every tenth
 seed trains the GAN, and the others a linear classifier, which takes less time.
+
+The runs in which broken nodes outnumber the sound ones around a sound node are counted separately.
+No guard holds there, and the daemons' result depends on the order of their messages.
 """
 
 import argparse
@@ -19,6 +22,8 @@ import numpy as np
 from torch import nn
 
 import p2pgan
+from p2pgan.overlay.resolve import resolve
+from p2pgan.record._result import is_majority
 
 OVERLAYS = ("complete", "ring", "star", "path")
 KINDS = ("sign-flip", "noise", "scaled", "long-steps", "free-rider")
@@ -41,6 +46,14 @@ def drawn_settings(seed: int) -> dict[str, Any]:
         "attack": {"kind": str(rng.choice(KINDS)), "members": sorted(map(str, broken))},
         **(small if seed % 10 else {"algorithm": str(rng.choice(["gossip", "gossip-ind"]))}),
     }
+
+
+def is_outnumbered(settings: dict[str, Any]) -> bool:
+    """Returns whether broken nodes are a majority of some sound node and its neighbors."""
+    overlay = resolve(settings["overlay"], settings["nodes"], settings["seed"])
+    broken = {*settings["attack"]["members"]}
+    around = ({node, *overlay.neighbors(node)} for node in {*overlay.nodes} - broken)
+    return any(is_majority(len(nodes & broken), len(nodes)) for nodes in around)
 
 
 def ending(clock: str, settings: dict[str, Any]) -> tuple[int, list[str]]:
@@ -70,14 +83,15 @@ def main() -> int:
     parser.add_argument("--count", type=int, default=100)
     options, endings = parser.parse_args(), Counter()
     for seed in range(options.seed, options.seed + options.count):
+        kind = "outnumbered" if is_outnumbered(drawn_settings(seed)) else "not outnumbered"
         try:
-            endings[check(seed)] += 1
+            endings[f"{kind}: {check(seed)}"] += 1
         except AssertionError as error:
-            endings["differ"] += 1
+            endings[f"{kind}: differ"] += 1
             print(f"seed {seed}: {error}", flush=True)
     for words, count in sorted(endings.items()):
         print(f"{count:6} {words}")
-    return int("differ" in endings)
+    return int(any(words.endswith("differ") for words in endings))
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 Shape letters: N nodes, O nodes of this rank, E values of a network as it is exchanged.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 import numpy as np
 from torch import Tensor
@@ -22,6 +22,9 @@ from p2pgan.types import NETS, Net
 
 Received = Mapping[Net, Sequence[Tensor]]
 """What each node of this rank has received from its partner."""
+
+Forge = Callable[[Net, int, Tensor], Tensor]
+"""Returns what a node sends in place of a network that it holds."""
 
 
 class Guards:
@@ -97,38 +100,36 @@ class Guards:
             for guard in guards:
                 guard.trained()
 
-    def check_last(self, brought: Mapping[Net, Tensor], diverged: Collection[int]) -> None:
+    def check_last(self, diverged: Collection[int], forged: Forge) -> None:
         """Grows the trees that daemons would, until every node lets its part of the mean pass."""
         plan = self._plan
         order = sorted(range(len(plan.nodes)), key=lambda node: precedence(plan.nodes[node]))[::-1]
         while True:
             tree = MeanTree(trusted(plan.overlay, self.kept_out), diverged, order)
-            if self._passes(tree, brought):
+            if self._passes(tree, forged):
                 return
 
-    def _passes(self, tree: MeanTree, brought: Mapping[Net, Tensor]) -> bool:
+    def _passes(self, tree: MeanTree, forged: Forge) -> bool:
         """Lets each parent judge the means of its branches, and then each child the whole mean."""
-        held, own = {net: one_OE.clone() for net, one_OE in brought.items()}, self._rank.own
-        counts, are_all_in = [1 for _ in self._plan.nodes], True
+        held = {net: self._exchanged[net].clone() for net in self._plan.algorithm.shared}
+        counts, own = [1 for _ in self._plan.nodes], self._rank.own
 
-        def sent_by(node: int) -> dict[Net, Tensor]:
-            return {net: self._rank.rows([node], one_OE)[0] for net, one_OE in held.items()}
+        def transfer(sender: int, node: int, nodes: int) -> bool:
+            """Gives a node its sender's mean, after which it holds that of so many `nodes`."""
+            rows = {net: self._rank.rows([sender], one_OE)[0] for net, one_OE in held.items()}
+            sent = {net: forged(net, sender, row_E) for net, row_E in rows.items()}
+            if is_admitted := self._admits(node, sender, sent, counts[sender]):
+                counts[node] = nodes
+                for net in held if node in own else ():
+                    held[net][node - own.start].lerp_(sent[net], counts[sender] / nodes)
+            return is_admitted
 
-        for child, parent in reversed(tree.edges):
-            if not self._admits(parent, child, branch := sent_by(child), counts[child]):
-                are_all_in = False
-                continue
-            counts[parent] += counts[child]
-            for net in held if parent in own else ():
-                held[net][parent - own.start].lerp_(branch[net], counts[child] / counts[parent])
-        if not are_all_in:
-            return False
-        means = {root: sent_by(root) for root in tree.members}
-        roots = {node: root for root, nodes in tree.members.items() for node in nodes}
-        return all(
-            self._admits(child, parent, means[roots[child]], counts[roots[child]])
-            for child, parent in tree.edges
-        )
+        upward = [
+            transfer(child, parent, counts[child] + counts[parent])
+            for child, parent in reversed(tree.edges)
+        ]
+        downward = (transfer(parent, child, counts[parent]) for child, parent in tree.edges)
+        return all(upward) and all(downward)
 
     def _admits(self, node: int, sender: int, mean: Mapping[Net, Tensor], nodes: int) -> bool:
         """Lets a node judge the mean of so many `nodes`. If it refuses, it keeps the sender out."""

@@ -432,12 +432,16 @@ class Lockstep(Simulation):
             self._attackers.poison(net, sent_OE := sent_OE.clone())
         return sent_OE
 
+    def _forged(self, net: Net, sender: int, held_E: Tensor) -> Tensor:
+        crowd = self._attackers.crowd(net, self.cohort.exchanged[net])
+        return self._attackers.sent(net, sender, None, held_E, crowd)
+
     def _take_mean(self) -> None:
         """Gives all nodes the exact mean of their networks along a tree, as paired daemons do."""
         plan, nets = self.experiment, self.experiment.algorithm.shared
         brought = {net: self._brought(net) for net in nets}
         if self._guards is not None:
-            self._guards.check_last(brought, self._diverged)
+            self._guards.check_last(self._diverged, self._forged)
         kept_out = self._guards.kept_out if self._guards else [set()] * len(plan.nodes)
         end = Conclusion(plan.overlay, kept_out, self._diverged)
         for arrivals, rows in end.tree.steps():
