@@ -23,6 +23,7 @@ from p2pgan.overlay._group import (
     with_sites,
 )
 from p2pgan.overlay.graph import Overlay, composed
+from p2pgan.run._inheritance import SHAPING
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
@@ -94,11 +95,16 @@ def next_edition(
     if listed and not overlay.public_keys:
         overlay = with_sites(overlay.first(len(listed)), listed)
     members = listed or {node: dict(about) for node, about in overlay.graph.nodes(data=True)}
-    if changes.add:
-        members = members | checked_sites(read_sites(changes.add), str(changes.add))
+    added = checked_sites(read_sites(changes.add), str(changes.add)) if changes.add else {}
     former = editions.history_of(last).kept
     removed = _known(changes.remove, [*last.nodes, *former], "--remove")
-    members = {node: about for node, about in members.items() if node not in removed}
+    if both := removed & added.keys():
+        raise OverlayError(
+            message=f"cannot both add and remove {names_text(both)}",
+            at="--add, --remove",
+            hint="to replace a site's key or address, give only `--add`",
+        )
+    members = {node: about for node, about in (members | added).items() if node not in removed}
     if len(members) < 2 <= len(last.nodes):
         raise OverlayError(message="a group needs at least two sites", at="--remove")
     kept = _known(changes.keep_images, [*last.nodes, *former], "--keep-images")
@@ -160,3 +166,16 @@ def warn_of(group: Overlay, last: Overlay | None) -> None:
         was, now = (config_from(settings_in(one, one.name), at=one.name) for one in (last, group))
         for text in weakenings(was, now).values():
             say(f"warning: this edition gives the sites a weaker protection: {text}")
+        if editions.history_of(group).continues:
+            _warn_of_shapes(*(flat(settings_in(one, one.name)) for one in (last, group)))
+
+
+def _warn_of_shapes(before: dict[str, Any], now: dict[str, Any]) -> None:
+    """Warns of new settings that only the sites can compare with their generator."""
+    for key in sorted(SHAPING.keys() & now.keys() - before.keys()):
+        say(
+            f"warning: a trained generator cannot change {SHAPING[key]}, so the sites refuse "
+            f"another `{key}` than theirs; in that case, take it out again with `--unset {key}`"
+        )
+    if "classes" in now and now["classes"] != before.get("classes"):
+        say("note: a trained generator keeps all its classes, so `classes` can only add to them")

@@ -59,15 +59,20 @@ def summary(
 
     Example: p2pgan logs summary runs/demo
     """
+    from p2pgan import optional
     from p2pgan.inspect.summary import summarise
     from p2pgan.inspect.terminal.overview import summary_text
     from p2pgan.protocol.vectors.gate import MEANINGS
+    from p2pgan.record._earlier import earlier_runs
+    from p2pgan.record.rundir import RunDirectory
 
     result = summarise(_opened(run, is_raw=as_json))
     if as_json:
         print_json(result.to_dict())
     else:
         print_text(summary_text(result, every_node=every_node, reasons=MEANINGS))
+        if earlier_runs(RunDirectory(run)):
+            optional.last_result.to_sample(run, "last", say)
 
 
 @app.command(rich_help_panel=OVERVIEW)

@@ -104,7 +104,8 @@ def place_of(
     if restores_checkpoint(plan, experiment):
         resumption = Resumption.newest(checkpoint, experiment.model)
         if resumption is None:
-            say(f"warning: no checkpoint at {checkpoint}, so training starts from the beginning")
+            start = "this run's first generator" if plan.config.start_from else "the beginning"
+            say(f"warning: no checkpoint at {checkpoint}, so training starts from {start}")
         elif resumption.passed_over:
             say(f"warning: resuming from {resumption.path}: {resumption.passed_over}")
     remove_parts(checkpoint.parent)

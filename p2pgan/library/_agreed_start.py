@@ -83,16 +83,18 @@ class AgreedStart:
 
     def _consider(self, run: PastRun, node: str) -> None:
         path, config = run.directory.checkpoint(node), run.config
-        is_worker = node != COORDINATOR and algorithm(self._config.algorithm).is_split
-        if is_worker or not path.is_file() or model_kind(config.model).traits.is_private:
+        is_worker = node != COORDINATOR and algorithm(config.algorithm).has_coordinator
+        needs_none = node != COORDINATOR and algorithm(self._config.algorithm).is_split
+        if needs_none or not path.is_file() or model_kind(config.model).traits.is_private:
             return
         check_erased(run.directory)
         outcome = stored_outcome(run.directory, node)
         if outcome and _UNUSABLE & {problem.code for problem in outcome.problems}:
             return
         file = StartFile.read(path)
-        # A worker's checkpoint has no outcome, and holds its own update instead of the result.
-        is_whole = is_result(outcome) and bool(file.header.outcome or file.networks.withdrawn_slots)
+        # A worker's checkpoint holds its own update instead of the result.
+        has_ended = bool(file.header.outcome or file.networks.withdrawn_slots)
+        is_whole = is_result(outcome) and has_ended and not is_worker
         length = round(60 * config.minutes) if config.minutes else config.iterations
         withdrawals = len(file.networks.withdrawn_slots)
         offer = Start(False, is_whole, run.number, withdrawals, length, file.fingerprint)
@@ -123,13 +125,24 @@ class AgreedStart:
             )
         if fingerprint == self.fingerprint:
             return False
-        if self._run and self._edition and self._run.number == self._edition.history.number - 1:
-            self._say(
-                f"warning: the group does not go on from {self._source}, since another site has "
-                "a later result, or has named other networks with `--from`"
-            )
         self.file, self._source = None, "from a neighbor"
         return True
+
+    def warn_of(self, agreed: Start | None) -> None:
+        """Warns if the proposal that has won is not the group's latest result."""
+        if agreed is None or not self.continues:
+            return
+        if agreed.is_chosen and self.offer and self.offer.is_result:
+            if agreed.fingerprint != self.fingerprint:
+                self._say(
+                    f"warning: the group does not go on from {self._source}, since another site "
+                    "has named other networks with `--from`"
+                )
+        elif not (agreed.is_chosen or agreed.is_result):
+            self._say(
+                "warning: no site has found a result of an earlier edition, so the group goes on "
+                "from one site's own networks"
+            )
 
     @property
     def _is_fitted_anew(self) -> bool:

@@ -11,6 +11,7 @@ from p2pgan.daemon._local import local_of
 from p2pgan.daemon._lock import is_locked
 from p2pgan.daemon.network._identity import earlier_key_files, overridden
 from p2pgan.daemon.network.keys import Keyring, folder_of
+from p2pgan.data.images.sources import Survey
 from p2pgan.errors import TransportError
 from p2pgan.library._agreed_start import AgreedStart
 from p2pgan.library._edition_at_site import EditionAtSite
@@ -114,12 +115,15 @@ class Arrival:
                 "admit nobody; to let such a site join, write its file again while this node runs"
             )
 
-    def review(self, experiment: Experiment, say: Say) -> None:
-        """Says what the run adds to the earlier ones, and checks it against the privacy budget."""
+    def review(self, experiment: Experiment, sites: Collection[Survey], say: Say) -> None:
+        """Says how the `sites`' classes have changed, and checks the run's privacy budget."""
         config = experiment.config
         earlier = earlier_config(config.start_from) if self.start else None
         if earlier and earlier.classes and (added := {*config.classes} - {*earlier.classes}):
             say(f"new classes: {names_text(added)}")
+        held = {name for site in sites for name in site.labels}
+        if earlier and held and (lacking := {*earlier.classes} - held):
+            say(f"classes that no site trains on now: {names_text(lacking)}")
         if self.edition is None or self.node not in experiment.shards:
             return
         past = [

@@ -137,6 +137,8 @@ def _get_start(start: AgreedStart, attendance: Attendance, say: Say) -> None:
     """Makes `start` the one that the meeting has agreed on, which a neighbor may have to send."""
     meeting = attendance.meeting
     fingerprint, edition = meeting.start, meeting.findings.edition or ""
+    if not meeting.has_begun:
+        start.warn_of(meeting.findings.start or None)
     if start.agree(fingerprint, () if meeting.has_begun else meeting.absent):
         say(printable(f"asking the neighbors for the generator {fingerprint}"))
         attendance.fetch(Taker(edition, fingerprint, lambda file: start.accept(file, fingerprint)))

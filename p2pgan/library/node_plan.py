@@ -189,7 +189,7 @@ def _plan(
         arrival.move_in(directory)
 
     start_of(experiment)  # it raises if the networks do not fit
-    arrival.review(experiment, say)
+    arrival.review(experiment, sites, say)
     # A node that is stopped while it waits changes nothing, so the group can still change.
     has_result = arrival.replaces_run or arrival.extended is not None
     is_deferred = waiting is not None and (has_result or not directory.run_toml.is_file())

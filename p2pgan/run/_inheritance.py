@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from p2pgan.config._inherited import OF_CLASSES, OF_PATIENTS, carried_config
 from p2pgan.config._model_kind import model_kind
@@ -14,6 +14,17 @@ from p2pgan.gan.checkpoint import CheckpointHeader, about_of
 from p2pgan.gan.models import BUILT_IN, model
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.wording import names_text
+
+SHAPING: Final = {
+    "size": "its size",
+    "site.color": "its color",
+    "model": "its model",
+    "masks": "whether it makes masks",
+    "mask_labels": "the labels of its masks",
+    "train.conditional": "whether it has classes",
+    "train.projection": "how it is told the classes",
+}
+"""The settings that shape the networks, each with the words for what it decides."""
 
 
 def header_of_start(config: RunConfig) -> CheckpointHeader | None:
@@ -71,16 +82,7 @@ def cannot_change(what: str, at: str) -> ConfigError:
 
 def check_unchanged(before: Mapping[str, Any], now: Mapping[str, Any]) -> None:
     """Raises `ConfigError` if a setting that shapes the networks is in both, and differs."""
-    names = {
-        "size": "its size",
-        "site.color": "its color",
-        "model": "its model",
-        "masks": "whether it makes masks",
-        "mask_labels": "the labels of its masks",
-        "train.conditional": "whether it has classes",
-        "train.projection": "how it is told the classes",
-    }
-    for key, name in names.items():
+    for key, name in SHAPING.items():
         was, value = (_spelled(key, one.get(key)) for one in (before, now))
         if was and value and was != value:
             raise cannot_change(f"{name}: `{key}` was {was}, and is now {value}", key)

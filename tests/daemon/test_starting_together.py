@@ -165,3 +165,15 @@ def test_a_site_with_key_files_joins_a_later_edition_while_it_runs(group):
     address = re.search(r"listens at (\S+)", a.output)[1]
     with node_start("--join", address, "--id", "c", "--keys", "c", "--out", "run-c") as c:
         wait_until(lambda: "node c joined" in a.output, a, b, c)
+
+
+def test_a_workers_networks_do_not_pass_for_the_result_that_its_coordinator_has_lost(group):
+    names = ["a", "b", "coordinator"]
+    start = group(names, "--set algorithm=fl-gan -i 20")
+    assert not any(node.wait() for node in [*map(start, names)])
+    shutil.rmtree("run-coordinator")
+    done("overlay new group.json --out group.json")
+    for node in [*map(start, names)]:
+        assert node.wait() == 0, node.output
+        assert "no site has found a result" in node.output
+        assert "the result of edition 1" not in node.output

@@ -108,6 +108,7 @@ def test_no_newcomer_takes_the_slot_of_an_earlier_site():
         ("--set revision=8", "has no later editions"),
         ("--remove z", "a site of the group"),
         ("--remove a --remove b --remove c", "at least two sites"),
+        ("--add sites.txt --remove a", "cannot both add and remove `a`"),
         ("--keep-images a", "with `--remove` too"),
         ("--remove a --keep-images a --set model=pixel-32", "takes a `joint-` model"),
         ("--unset seed", "a setting of the group"),
@@ -129,6 +130,12 @@ def test_only_a_joint_model_gets_an_edition_with_more_classes(model, adds):
     done(f"{NEXT} --set classes=y,x")
     refusal = p2pgan(f"{NEXT} --set classes=x,y,z").exception
     assert (refusal is None) if adds else ("cannot change its classes" in str(refusal))
+
+
+def test_the_organizer_is_told_how_to_take_back_a_size_that_only_the_sites_can_check():
+    done(FIRST)
+    assert "`--unset size`" in p2pgan(f"{NEXT} --set size=32").output
+    assert "`size` is unset, and was 32" in done(f"{NEXT} --unset size")
 
 
 def test_sites_that_only_dial_out_need_one_that_listens():

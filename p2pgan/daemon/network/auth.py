@@ -139,8 +139,8 @@ class Authenticator:
             self._tell(
                 key,
                 f"warning: a caller from {address.decode()} was turned away: its key `{key}` is "
-                "unknown (hint: if you trust its owner, save it as `ID.key` in "
-                f"{self._keys.folder})",
+                "unknown (hint: never admit a site that has left your group; if you trust any "
+                f"other owner, save the key as `ID.key` in {self._keys.folder})",
             )
         except Exception as fault:  # noqa: BLE001 - other callers still need answers
             self._tell(
