@@ -50,7 +50,8 @@ def drawn_settings(seed: int) -> dict[str, Any]:
 
 def is_outnumbered(settings: dict[str, Any]) -> bool:
     """Returns whether broken nodes are a majority of some sound node and its neighbors."""
-    overlay = resolve(settings["overlay"], settings["nodes"], settings["seed"])
+    rng = np.random.default_rng(0)  # these overlays draw nothing
+    overlay = resolve(settings["overlay"], settings["nodes"], rng, allow_disconnected=False)
     broken = {*settings["attack"]["members"]}
     around = ({node, *overlay.neighbors(node)} for node in {*overlay.nodes} - broken)
     return any(is_majority(len(nodes & broken), len(nodes)) for nodes in around)
