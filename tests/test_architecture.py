@@ -238,7 +238,7 @@ def protocol_is_pure(source: Source) -> Breaches:
     for imported in source.imports:
         if source.part == "protocol" and imported.module.split(".")[0] in PROTOCOL_MUST_NOT:
             yield imported.line, f"imports {imported.module}"
-        is_pure = imported.module.endswith((".schema", ".absences"))
+        is_pure = imported.module.endswith((".schema", ".absences", "._result"))
         is_log = part_of(imported.module) == "record" and not is_pure
         if source.part == "protocol" and is_log:
             yield imported.line, f"imports {imported.module}"
