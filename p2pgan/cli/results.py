@@ -1,6 +1,7 @@
 """`p2pgan sample`, `score`, `export`, `audit` and `personalise`: use a run's saved generators."""
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -11,6 +12,7 @@ from p2pgan.cli.completion import values_of
 from p2pgan.cli.options import ForceOption, JsonOption
 from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import print_json, say
+from p2pgan.config._mask_labels import Meaning
 from p2pgan.config._sample_form import Units
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError, unknown_name
@@ -197,7 +199,8 @@ def sample(
     label = None if only is None else label_of(opened, only)
     choice = generators.choose(opened, node, everybody=everybody)
     sampler, description = opened._user_sampler(choice.nodes, seed, truncation), f"{count} images"
-    channels = sampler.model.image_shape[0]
+    channels, meaning = sampler.model.image_shape[0], opened.config._mask_meaning
+    shown = partial(side_by_side, channels=channels, _meaning=meaning)
     if opened.config.mask_labels and kind in (".gif", ".png"):
         sampler = with_masks(sampler)
     if is_animated:
@@ -205,16 +208,16 @@ def sample(
         animation = generators.interpolation(sampler, count, latents, frames, label)
         description = f"{latents * frames} frames of {description}"
     if kind == ".gif":
-        generators.write_gif((side_by_side(frame, channels) for frame in animation), out)
+        generators.write_gif(map(shown, animation), out)
     elif kind == ".npy":
         images = np.stack([*animation]) if is_animated else sampler.finite_images(count, label)
         generators.write_array(in_units(images, units) if units else images, out)
     elif kind == ".npz":
         generators.write_arrays(opened, sampler, _wanted(sampler, count, label), out)
     elif kind:
-        image_grid(side_by_side(sampler.finite_images(count, label), channels), out)
+        image_grid(shown(sampler.finite_images(count, label)), out)
     else:
-        _write_folder(sampler, count, label, out, units, opened.config.mask_labels)
+        _write_folder(sampler, count, label, out, units, meaning)
     if opened.config.mask_labels and kind == ".npy":
         say("this file has no masks; a folder or FILE.npz as `--out` has them")
     elif opened.config.mask_labels:
@@ -261,7 +264,7 @@ def _write_folder(
     label: int | None,
     out: Path,
     units: Units | None,
-    mask_labels: tuple[str, ...],
+    meaning: Meaning,
 ) -> None:
     """Writes the images as files, with a progress bar on stderr."""
     from rich.console import Console
@@ -274,9 +277,10 @@ def _write_folder(
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("images", total=count)
         wanted = _wanted(sampler, count, label)
-        write_folder(sampler, wanted, out, lambda more: bar.advance(task, more), units, mask_labels)
+        advance = partial(bar.advance, task)
+        write_folder(sampler, wanted, out, advance, units, meaning.labels, _meaning=meaning)
     for name, folder in zip(sampler.class_names, folder_names(sampler.class_names), strict=True):
-        if name != folder and (out / ("images" if mask_labels else "") / folder).is_dir():
+        if name != folder and (out / ("images" if meaning.labels else "") / folder).is_dir():
             say(printable(f"the class `{name}` is in the folder `{folder}`"))
 
 

@@ -183,4 +183,5 @@ def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
     of_node = f", {name}" if cell.nodes > 1 else ""
     fid = "diverged" if row.state == "diverged" else "not scored"
     fid = f"FID {number_text(fids[node])}" if node in fids else fid
-    return [(f"{cell.name}{of_node}, {fid}", side_by_side(samples, run.model.image_shape[0]))]
+    shown = side_by_side(samples, run.model.image_shape[0], _meaning=run.config._mask_meaning)
+    return [(f"{cell.name}{of_node}, {fid}", shown)]

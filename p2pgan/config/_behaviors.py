@@ -38,6 +38,10 @@ class Behaviors:
     inherited_settings = _Since(9)
     """Checkpoints carry no settings. `--from` passes on neither the reading plan nor the limit on
     patients, adds no classes, and trains a `joint-` generator as it does a young one."""
+    tolerant_masks = _Since(9)
+    """Stray values in masks are labels, and masks that are mostly soft edges pass for images."""
+    matched_layouts = _Since(9)
+    """`mask_shapes=auto` means `drawn`."""
 
     confirmation = _Since(8)
     """A run does not confirm its result."""

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from p2pgan.config._mask_labels import MASK_KEYS
 from p2pgan.config._windows import COMMON_READING, Plan, plan_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, merge, nested, value_of
@@ -14,7 +15,7 @@ OF_PATIENTS: Final = ("site.min_patients", "site.together")
 
 _KEYS: Final = (
     *(*OF_CLASSES, *COMMON_READING, *OF_PATIENTS),
-    *("mask_labels", "withdrawn_slots", "algorithm", "batch_size"),
+    *(*MASK_KEYS, "withdrawn_slots", "algorithm", "batch_size"),
 )
 
 

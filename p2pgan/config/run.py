@@ -11,7 +11,7 @@ from typing import Annotated, Final, Literal
 from msgspec.structs import force_setattr
 
 from p2pgan.config._behaviors import LATEST, Behaviors
-from p2pgan.config._mask_labels import check_mask_labels
+from p2pgan.config._mask_labels import Meaning
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig, LogConfig, MembershipConfig
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig, GateConfig, SwapConfig
@@ -69,9 +69,20 @@ class RunConfig(Table, frozen=True, kw_only=True):
     masks: Annotated[bool, LATER] = False
     """Read a segmentation mask with each of your own images, and generate both (`--masks`)."""
     mask_labels: Annotated[tuple[str, ...], LATER] = ()
-    """The values in the masks that are not background, one entry for each of up to 16 labels: a
-    number such as `2`, a color such as `#ff0000`, several that mean the same (`255|1`), or `any`.
-    Empty: a new run takes those of all sites."""
+    """The values in the masks that are labels, one entry for each of up to 16: a number such as
+    `2`, a color such as `#ff0000`, several that are joined (`255|1`), or `any`. Empty: a new run
+    takes all values of all sites but those of `mask_background` and `mask_void`."""
+    mask_background: Annotated[tuple[str, ...], LATER] = ()
+    """The values in the masks that are background; generated masks have the first. `rest` stands
+    for all values that no setting names, so that `mask_labels` can choose some of many. Empty: 0,
+    or 255 if 0 is a label."""
+    mask_void: Annotated[tuple[str, ...], LATER] = ()
+    """The values in the masks that mark pixels whose label is not known, such as `255`. These
+    pixels count in no loss and in no Dice, and generated masks have none."""
+    mask_shapes: Annotated[Literal["auto", "learned", "drawn"], LATER] = "auto"
+    """Where the shapes in generated masks come from. `auto`: a site draws those of a label as
+    ellipses or outlines if such draws are like its own masks, and learns all others. `learned`: all
+    are learned. `drawn`: roundish ones are drawn, without that comparison."""
     images: Annotated[int | None, SOME] = None
     """Total number of training images, chosen at random; `None`: all. With fewer images, the
     effects of long training appear sooner."""
@@ -156,13 +167,18 @@ class RunConfig(Table, frozen=True, kw_only=True):
         names = "distinct, non-empty class names"
         is_list = "" not in self.classes and len({*self.classes}) == len(self.classes)
         check(is_list, "classes", names, ", ".join(self.classes))
-        check_mask_labels(self.mask_labels)
+        self._mask_meaning.check()
         if self.exchange_every is not None and self.exchange_epochs is not None:
             raise ConfigError(
                 message="`exchange_every` and `exchange_epochs` cannot both be set",
                 at="exchange_every, exchange_epochs",
                 hint="remove one; both set the time between exchanges, in iterations or in epochs",
             )
+
+    @property
+    def _mask_meaning(self) -> Meaning:
+        """What the values in the masks stand for, for use throughout the package."""
+        return Meaning(self.mask_labels, self.mask_background, self.mask_void)
 
     @property
     def _has(self) -> Behaviors:

@@ -7,9 +7,9 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.config._mask_labels import ANY, values_of
+from p2pgan.config._mask_labels import ANY, REST, VOID, Meaning, values_of
 from p2pgan.config._windows import PLANES
-from p2pgan.data._mask_pictures import COLORS
+from p2pgan.data._mask_pictures import COLORS, own_colors
 from p2pgan.data._small_classes import (
     at_site,
     classes_text,
@@ -17,7 +17,7 @@ from p2pgan.data._small_classes import (
     patients_text,
     small_classes,
 )
-from p2pgan.data.images._mask_agreement import has_one_palette, names_of
+from p2pgan.data.images._mask_agreement import INDEX_MAX, has_one_palette, names_of
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._sequences import mixed_sequences
@@ -27,6 +27,12 @@ from p2pgan.text.wording import names_text
 
 HEADING: Final = "the images are read by this plan (the settings in parentheses change it):"
 _INDENT: Final = "  "
+
+_EXAMINED: Final = 200
+"""About how many masks of a site are examined for their background."""
+
+_BACKGROUND_SHARE: Final = 2 / 3
+"""A label with a larger share of the masks, or of their edges, may be their background."""
 
 
 def plan_lines(
@@ -147,7 +153,8 @@ def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
     Raises:
         DataError: if the sites name a value differently.
     """
-    if not (labels := RULES.get().mask_labels):
+    meaning = RULES.get().mask_meaning
+    if not (labels := meaning.labels):
         return [], []
     marks = {mark for own in sites.values() for mark in own._mask_marks}
     names, shown = names_of(marks), {}
@@ -158,12 +165,16 @@ def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
     every, parts = np.concatenate([*shown.values()]), []
     for number, (label, color) in enumerate(zip(labels, COLORS, strict=False), 1):
         values = values_of(label)
-        text = "any value but 0" if label == ANY else " or ".join(values)
+        text = "any other value" if label == ANY else " or ".join(values)
         if values[0].isdecimal() and int(values[0]) in names:
             text += f" {names_text([names[int(values[0])]])}"
-        parts.append(f"{text} in {every[:, number].sum():,} (drawn {color})")
+        drawn = "" if own_colors(meaning) else f" (drawn {color})"
+        parts.append(f"{text} in {every[:, number].sum():,}{drawn}")
     empty = (~every.any(axis=1)).sum()
     line = f"masks: {', '.join(parts)}; {empty:,} of {len(every):,} are empty"
+    background = [*meaning.background_values, *["the rest"] * (REST in meaning.background)]
+    line += f"; background: {', '.join(background) or 'none'}"
+    line += f"; void: {', '.join(meaning.void)}" if meaning.void else ""
     held = {site: rows.any(axis=0) for site, rows in shown.items() if rows.any()}
     apart = ((a, b) for a, b in combinations(held, 2) if not (held[a] & held[b]).any())
     doubts = [
@@ -171,23 +182,44 @@ def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
         "the same, say so with a bar, as in `--set 'mask_labels=1|2'`"
         for pair in islice(apart, 1)
     ]
-    doubts += [
-        f"warning: a label fills the corners of nearly all masks{at_site(site)}; if it is meant as "
-        "the background, give it the value 0"
-        for site, own in sites.items()
-        if own.dataset.masks is not None and _fills_corners(own.dataset.masks)
-    ][:1]
+    if not meaning.background:
+        each = (_background_doubt(site, own, meaning) for site, own in sites.items())
+        doubts += islice(filter(None, each), 1)
+    *lower, highest = sorted(int(label) for label in labels if label.isdecimal()) or [0]
+    if lower and lower[-1] <= INDEX_MAX and highest == 255 and not meaning.void:
+        doubts.append(
+            "warning: 255 is taken for a label, but beside small numbers it often marks pixels "
+            "whose label is not known; if so, `--set mask_void=255` ignores them"
+        )
     if not has_one_palette(marks) and labels[1:] and "#" not in "".join(labels):
         doubts.append(
             "warning: the masks' palettes give one number different colors; if the colors are the "
             "labels, list them in `mask_labels`, as in `#ff0000`"
         )
-    return [f"{line} (`mask_labels`, `site.missing_masks`)"], doubts
+    keys = "`mask_labels`, `mask_background`, `mask_void`, `site.missing_masks`"
+    return [f"{line} ({keys})"], doubts
 
 
-def _fills_corners(masks_MHW: np.ndarray) -> bool:
-    corners_M4 = masks_MHW[:, [0, 0, -1, -1], [0, -1, 0, -1]]
-    return bool(((corners_M4 > 0) & (corners_M4 == corners_M4[:, :1])).all(axis=1).mean() > 0.8)
+def _background_doubt(site: str, own: OwnImages, meaning: Meaning) -> str:
+    """Returns a warning if a label lies where a site's background should, or there is none."""
+    masks_MHW = own.dataset.masks
+    assert masks_MHW is not None
+    masks_MHW = masks_MHW[:: max(1, len(masks_MHW) // _EXAMINED)]
+    edges = np.concatenate([masks_MHW[:, [0, -1]].ravel(), masks_MHW[:, :, [0, -1]].ravel()])
+    counts = [np.bincount(one.ravel(), minlength=VOID)[:VOID] for one in (edges, masks_MHW)]
+    shares = np.max([one / max(1, one.sum()) for one in counts], axis=0)
+    number = 1 + int(shares[1:].argmax())
+    if shares[number] > _BACKGROUND_SHARE:
+        why = f"the label `{meaning.labels[number - 1]}` fills most of the masks or of their edges"
+    elif masks_MHW.all():
+        why = "no pixel of the masks is background"
+    else:
+        return ""
+    value = values_of(meaning.labels[number - 1])[0].replace(ANY, "255")
+    return (
+        f"warning: the background is in doubt{at_site(site)}, as {why}; name its value, as in "
+        f"`--set 'mask_background={value}'`, or confirm the present one with that setting"
+    )
 
 
 def _class_counts(own: OwnImages) -> Counter[str]:

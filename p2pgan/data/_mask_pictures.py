@@ -9,6 +9,8 @@ from typing import Final
 import numpy as np
 from PIL import Image
 
+from p2pgan.config._mask_labels import VOID, Meaning
+
 COLORS: Final = {
     "red": "e6194b",
     "green": "3cb44b",
@@ -27,20 +29,29 @@ COLORS: Final = {
     "maroon": "800000",
     "olive": "808000",
 }
-"""The color of each label, in the order of the label numbers."""
+"""The color of each label, in the order of the label numbers, unless the masks have colors."""
 
 _FILL: Final = 0.3
 """The opacity of a label within its outline, through which the image must still show."""
 
 
-def overlaid(images_KCHW: np.ndarray, masks_KHW: np.ndarray) -> np.ndarray:
+def own_colors(meaning: Meaning) -> list[tuple[int, ...]]:
+    """Returns the color that each label has in the masks; none if they hold numbers."""
+    return [value for value in meaning.written_values()[1:] if isinstance(value, tuple)]
+
+
+def overlaid(
+    images_KCHW: np.ndarray, masks_KHW: np.ndarray, meaning: Meaning | None = None
+) -> np.ndarray:
     """Returns the images with each label tinted and outlined in its color, `[K, 3, H, W]`.
 
     The images are gray or RGB floats in [-1, 1], as is the result. The masks hold label numbers,
-    and the background, 0, is left as it is. An outline lies on the label's own outermost pixels.
+    and the background and void pixels are left as they are. An outline lies on the label's own
+    outermost pixels.
     """
-    masks_KHW = np.asarray(masks_KHW, dtype=np.int64)
-    palette = np.array([[0, 0, 0], *map(list, map(bytes.fromhex, COLORS.values()))]) / 127.5 - 1
+    masks_KHW = np.where(masks_KHW == VOID, 0, masks_KHW).astype(np.int64)
+    colors = own_colors(meaning or Meaning()) or [(*bytes.fromhex(one),) for one in COLORS.values()]
+    palette = np.array([(0, 0, 0), *colors]) / 127.5 - 1
     colors_KCHW = palette[masks_KHW].transpose(0, 3, 1, 2)
     around = np.pad(masks_KHW, ((0, 0), (1, 1), (1, 1)), mode="edge")
     neighbors = around[:, :-2, 1:-1], around[:, 2:, 1:-1], around[:, 1:-1, :-2], around[:, 1:-1, 2:]

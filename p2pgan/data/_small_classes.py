@@ -108,7 +108,7 @@ def labels_shown(masks_MHW: ImagesU8) -> np.ndarray:
     """Returns which label numbers each mask has, `[M, 1 + LABELS_MAX]`. No mask has the label 0."""
     shown = np.zeros((len(masks_MHW), 1 + LABELS_MAX), bool)
     for row, mask_HW in zip(shown, masks_MHW, strict=True):
-        row[1:] = np.bincount(mask_HW.ravel(), minlength=len(row))[1:]
+        row[1:] = np.bincount(mask_HW.ravel(), minlength=len(row))[1 : len(row)]
     return shown
 
 

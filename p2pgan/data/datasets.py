@@ -15,6 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan import optional
+from p2pgan.config._mask_labels import VOID
 from p2pgan.data._places import existing_folder
 from p2pgan.data._places import folder_at as folder_at
 from p2pgan.data.types import ImagesU8, Labels
@@ -74,8 +75,16 @@ class Dataset:
     """The largest unit that is certain to lie in one group: `image`, `file`, or `patient` if every
     image has a certain id."""
     masks: ImagesU8 | None = None
-    """The label number of each pixel of the training images, `[M, H, W]`; 0 is the background."""
+    """The label number of each pixel of the training images, `[M, H, W]`; 0 is the background,
+    and 255 marks the values of `mask_void`."""
     test_masks: ImagesU8 | None = None
+
+    def _without_void(self) -> "Dataset":
+        """Returns the data set with background in the place of its masks' void pixels."""
+        if self.masks is None or self.test_masks is None:
+            return self
+        masks, test_masks = (one * (one != VOID) for one in (self.masks, self.test_masks))
+        return replace(self, masks=masks, test_masks=test_masks)
 
     def patients_of(self, shard: Labels) -> Labels:
         """Returns the patient number of each training image whose index is in `shard`.

@@ -6,14 +6,14 @@ of each label. They can be resized like the image, and no label is ever blended.
 Shape letters: K images, C H W image.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 
 import numpy as np
 import torch
 from torch import Tensor, nn
 
-from p2pgan.config._mask_labels import written_values
+from p2pgan.config._mask_labels import Meaning
 from p2pgan.gan.sampler import Sampler, Shares
 from p2pgan.pixels import Floats, ImagesU8, to_uint8
 
@@ -31,9 +31,9 @@ class Masked(nn.Module):
         return samples[:, : self.channels], values[samples[:, self.channels :].argmax(1)]
 
 
-def array_values(mask_labels: Sequence[str]) -> tuple[int, ...]:
+def array_values(meaning: Meaning) -> tuple[int, ...]:
     """Returns what an array of masks holds for each label number. Colors stay label numbers."""
-    values = np.array(written_values(mask_labels))
+    values = np.array(meaning.written_values())
     return tuple(values.tolist() if values.ndim == 1 else range(len(values)))
 
 

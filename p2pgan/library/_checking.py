@@ -229,7 +229,7 @@ def _draw(sites: Mapping[str, OwnImages], sheet: Path, config: RunConfig, say: S
             some = chosen[first : first + _COLUMNS]
             rows[title] = to_float(own.dataset.images[some])
             if own.dataset.masks is not None:
-                rows[title] = overlaid(rows[title], own.dataset.masks[some])
+                rows[title] = overlaid(rows[title], own.dataset.masks[some], config._mask_meaning)
     for kind in dict.fromkeys(kind for own in sites.values() for kind in own.examples):
         images = [one for own in sites.values() for one in own.examples.get(kind, ())]
         if images:

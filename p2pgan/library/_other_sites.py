@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from p2pgan.config._mask_labels import ANY
+from p2pgan.config._mask_labels import ANY, MASK_KEYS
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._sample_form import SQUARE, aspect_text, ratio_of, units_of
 from p2pgan.config._told_form import told_form
@@ -396,7 +396,7 @@ def _of_running(address: str, keys: Keyring | None) -> Others | None:
             names = classes if is_used and isinstance(classes, list) else []
             labels = Counter(dict.fromkeys(map(str, names), _PLENTY))
             form = told_form(told)
-            form |= {key: told[key] for key in ("masks", "mask_labels") if key in told}
+            form |= {key: told[key] for key in ("masks", *MASK_KEYS) if key in told}
             site = with_settings(RunConfig(), form).site
             survey = Survey(model(name).image_shape, labels, 0, site.aspect or SQUARE, site.units)
             return Others([survey], form)

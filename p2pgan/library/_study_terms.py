@@ -8,6 +8,7 @@ from p2pgan.inspect.progress import left_text
 from p2pgan.run._reading import reading_terms
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.privacy_notice import notice
+from p2pgan.run.results._mask_check import route_lines
 from p2pgan.study._families import codec_under
 from p2pgan.study._pace import iterations_in, usual_round_s
 from p2pgan.study.folder import SiteFile
@@ -92,11 +93,14 @@ def _model_lines(members: Members, plan: Experiment, iterations: int) -> Iterato
     if images and config._has.reading_plan:
         yield from reading_terms(config)
     if config.mask_labels:
+        others = {"background": config.mask_background, "void": config.mask_void}
+        named = "".join(f", the {kind} {names_text(one)}" for kind, one in others.items() if one)
         yield (
-            f"masks: every image needs one, with the labels {names_text(config.mask_labels, 16)}; "
-            "no mask leaves a site. A site cannot add a label, so the founder names those of all "
-            "sites with `study new --set mask_labels=1,2`"
+            f"masks: every image needs one, with the labels {names_text(config.mask_labels, 16)}"
+            f"{named}; no mask leaves a site. A site cannot add a label, so the founder names "
+            "those of all sites with `study new --set mask_labels=1,2`"
         )
+        yield from route_lines(plan)
     if members._gathers_classes:
         so_far = names_text(config.classes or [*filter(None, plan.own_classes)], 100) or "none"
         yield (

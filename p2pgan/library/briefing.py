@@ -20,6 +20,7 @@ from p2pgan.run.images import Say, has_own
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.privacy_notice import notice
 from p2pgan.run.results._gaps import shortness
+from p2pgan.run.results._mask_check import route_lines
 from p2pgan.run.traffic_formulas import communication
 from p2pgan.text.wording import bytes_text, count_text, printable
 
@@ -117,6 +118,7 @@ class Forecast(NamedTuple):
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
         swaps = bool(experiment.algorithm.swapped and experiment.nodes[1:])
         lines += experiment.model.family.notes(config, swaps=swaps)
+        lines += route_lines(experiment)
         if config.fl.secure and experiment.model.sites:
             lines.append(
                 "warning: this generator keeps the sites apart, so `fl.secure` does not hide each "

@@ -143,7 +143,7 @@ def write_array(images: Floats, out: Path) -> None:
 
 def write_arrays(run: Run, sampler: Sampler, wanted: Shares, out: Path) -> None:
     """Writes a `.npz` file that `--data` can read: uint8 `images`, and any `masks` and `labels`."""
-    values, parts = np.array(array_values(run.config.mask_labels)), defaultdict(list)
+    values, parts = np.array(array_values(run.config._mask_meaning)), defaultdict(list)
     for label, images_KCHW, masks_KHW in pairs(sampler, wanted):
         pixels_KHWC = to_uint8(images_KCHW).transpose(0, 2, 3, 1)
         parts["images"].append(pixels_KHWC[..., 0] if pixels_KHWC.shape[3] == 1 else pixels_KHWC)

@@ -327,13 +327,13 @@ class Run:
             ConfigError: if the run was trained without masks.
         """
         generators.check_count("count", count := plain("count", count))
-        if not (labels := self._saved.config.mask_labels):
+        if not self._saved.config.mask_labels:
             message = "the generator was trained without masks"
             raise ConfigError(message=message, at=str(self.path), hint="train with `masks=True`")
         sampler, place = self._sampler(**options)
         samples = with_masks(sampler).finite_images(count, place)
         images, numbers = separated(samples, sampler.model.image_shape[0])
-        masks = np.array(array_values(labels))[numbers]
+        masks = np.array(array_values(self._saved.config._mask_meaning))[numbers]
         return torch.from_numpy(images.copy()), torch.from_numpy(masks)
 
     def in_source_units(self, images: Tensor) -> Tensor:

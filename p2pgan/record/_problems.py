@@ -54,6 +54,7 @@ KINDS: Final = {
     "left_out": Kind(0, 0, "the networks of {} were out of line, and were left out",
         "check the settings, the images and the machine there", True),
     "disagrees": Kind(0, 0, "the images of {} contradict those of the other sites"),
+    "unlike_masks": Kind(0, 0, "the masks that are generated for {} are unlike the real ones"),
     "died": Kind(0, 0, "{} did not finish the run, so the result may lack some of their data",
         is_missing=True),
     "unconfirmed": Kind(0, 0,

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pgan.config._inherited import OF_CLASSES, OF_PATIENTS, carried_config
+from p2pgan.config._mask_labels import MASK_KEYS
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._windows import COMMON_READING
 from p2pgan.config.run import RunConfig
@@ -57,17 +58,19 @@ def earlier_config(checkpoint: str | Path | None) -> RunConfig | None:
 
 def inherited(earlier: RunConfig, config: RunConfig, given: Collection[str]) -> dict[str, Any]:
     """Returns the `earlier` run's settings that `config` takes, unless they are `given`."""
-    keys = [*OF_CLASSES, *(["mask_labels"] if earlier.mask_labels else [])]
+    keys = [*OF_CLASSES, *_changed(earlier, MASK_KEYS)]
     if config._has.inherited_settings and earlier.site.aspect:  # that run has read users' images
         keys += ["site.fit", "site.aspect"]
         rest = {*COMMON_READING, *OF_PATIENTS} - {"site.together", *keys}
         if {*given} & {"site.window", "site.axis"}:  # the plan and the units follow from these
             rest -= {"site.plan", "site.units"}
-        keys += [
-            key for key in sorted(rest) if value_of(earlier, key) != value_of(RunConfig(), key)
-        ]
+        keys += _changed(earlier, sorted(rest))
     values = {key: value_of(earlier, key) for key in keys}
     return {key: [*one] if isinstance(one, tuple) else one for key, one in values.items()}
+
+
+def _changed(config: RunConfig, keys: Iterable[str]) -> list[str]:
+    return [key for key in keys if value_of(config, key) != value_of(RunConfig(), key)]
 
 
 def cannot_change(what: str, at: str) -> ConfigError:

@@ -13,7 +13,8 @@ from p2pgan.text.wording import count_text
 
 def wants_masks(config: RunConfig) -> bool:
     """Returns whether any setting asks for masks."""
-    return bool(config.masks or config.mask_labels or model_kind(config.model).mask_labels)
+    is_set = any(config._mask_meaning) or config.mask_shapes != "auto"
+    return bool(config.masks or is_set or model_kind(config.model).mask_labels)
 
 
 def with_masks(config: RunConfig) -> RunConfig:
@@ -37,6 +38,8 @@ def check_possible(config: RunConfig) -> None:
         why, hint = f"`revision={config.revision}` has none", "leave out `revision`"
     elif config.site.keep_masks:
         why, hint = "`site.keep_masks` takes them for images", "leave out one of the two"
+    elif config.mask_shapes == "drawn" and config.algorithm == "md-gan":
+        why, hint = "MD-GAN cannot draw their shapes", "leave out `mask_shapes`"
     elif config.model and not model_kind(config.model).traits.makes_masks:
         why = f"only a `joint-` model makes them, and this run has `{config.model}`"
         hint = "name a model such as `joint-64`, or leave the choice to the defaults"

@@ -108,7 +108,8 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         units=site.units,
         is_thorough=config._has.thorough_reading,
         masks=wants_masks(config),
-        mask_labels=config.mask_labels,
+        mask_meaning=config._mask_meaning,
+        tolerates_masks=config._has.tolerant_masks,
         missing_masks=site.missing_masks,
     )
     with ExitStack() as stack:

@@ -253,7 +253,7 @@ def _check_masks_wanted(resolved: Resolved) -> None:
     run, config = resolved.run, resolved.config
     check_possible(config)
     if "masks" in run.given and not config.masks:
-        message = "`masks` is off, but `mask_labels`, the model or `--from` asks for masks"
+        message = "`masks` is off, but a `mask_` setting, the model or `--from` asks for masks"
         raise ConfigError(message=message, at="masks", hint="leave out one of them")
     about = header_of_start(config)
     if about and not model_kind(about.model).mask_labels:
@@ -268,7 +268,7 @@ def _take_masks(resolved: Resolved, fetch: Fetch | None) -> None:
     marks = {mark for site in run.sites for mark in site.mask_marks}
     if not (marks or run.has_met):
         marks = mask_marks_of(resolved.config, run.data_dir)
-    if not (labels := [*run.config.mask_labels] or agreed_labels(marks)):
+    if not (labels := [*run.config.mask_labels] or agreed_labels(marks, run.config._mask_meaning)):
         why = "all masks are empty" if run.sites else "this node knows no site's masks"
         if run.has_met:
             why = "the nodes have told no usable values, or their run has begun without masks"

@@ -36,6 +36,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.results._erasure import Erasure
 from p2pgan.run.results._gaps import gaps_of
 from p2pgan.run.results._logged_scores import scores_for_log
+from p2pgan.run.results._mask_check import unlike_masks
 from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.scoring import as_logged, scores_record
 from p2pgan.run.start import first_record
@@ -766,7 +767,8 @@ class _Site:
         table = members.size_table(plan.model.sites)
         slots = {site: table.slot(site) for site in members.current if site not in self._withdrawn}
         classes = plan.class_names if plan.config.train.conditional else ()
-        return [*gaps_of(plan.config, plan.model, generator_P, slots, classes)]
+        gaps = gaps_of(plan.config, plan.model, generator_P, slots, classes)
+        return [*gaps, *unlike_masks(plan, generator_P, table, slots)]
 
     def _outdated_parts(self, generator_P: Tensor) -> list[str]:
         """Returns a line if the site that proposed the result had missed many turns of a part."""

@@ -11,24 +11,15 @@ import pytest
 import tifffile
 from PIL import Image
 
-from p2pgan.config.run import RunConfig
 from p2pgan.data._mask_pictures import overlaid
 from p2pgan.data.images._mask_agreement import agreed_labels, shortened
 from p2pgan.data.images._mask_fitting import mask_reader
 from p2pgan.data.images._mask_survey import of_arrays
 from p2pgan.data.images._nifti import label_volume
 from p2pgan.errors import DataError
-from p2pgan.gan.models import model
 from p2pgan.library.data import settings_of
-from p2pgan.run._resolver import best_settings
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import own_images
 from tests.data.formats import dicom, volume
-
-GRAYS = np.array([40, 110, 170, 230])
-"""The gray of each label in the images, by which a test sees where a mask should lie."""
-
-COLORS = np.array([(0, 0, 0), (0, 0, 255), (0, 200, 0), (255, 0, 0)], np.uint8)
+from tests.data.masks import COLORS, GRAYS, blurred, drawn, paletted, read, save, site
 
 LAYOUTS = [
     ("images/{n}.png", "masks/{n}"),
@@ -62,33 +53,6 @@ def rng():
     return np.random.default_rng(0)
 
 
-def drawn(rng, sides=(32, 32), labels=3):
-    """A mask with a large ellipse of each label, and an image that shows them."""
-    y, x = np.mgrid[: sides[0], : sides[1]] / np.reshape(sides, (2, 1, 1))
-    mask, places = np.zeros(sides, np.uint8), rng.permutation(4)
-    for label in range(1, labels + 1):
-        middle = 0.28 + 0.44 * np.array(divmod(places[label], 2)) + rng.uniform(-0.04, 0.04, 2)
-        mask[np.hypot(y - middle[0], x - middle[1]) < rng.uniform(0.15, 0.2)] = label
-    return np.uint8(GRAYS[mask] + rng.integers(-20, 21, sides)), mask
-
-
-def save(path, pixels, **options):
-    Path(path).parent.mkdir(parents=True, exist_ok=True)
-    (Image.fromarray(pixels) if isinstance(pixels, np.ndarray) else pixels).save(path, **options)
-
-
-def paletted(mask, order=(0, 1, 2, 3)):
-    image = Image.fromarray(np.uint8(np.argsort(order))[mask])
-    image.putpalette(COLORS[[*order]].tobytes())
-    return image
-
-
-def blurred(pixels):
-    image = Image.fromarray(pixels)
-    larger = image.resize((3 * image.width, 3 * image.height), Image.Resampling.BICUBIC)
-    return larger.resize(image.size, Image.Resampling.LANCZOS)
-
-
 HEXES = ("#0000ff", "#00c800", "#ff0000")
 CONVENTIONS = [
     (".png", lambda mask, _: mask, ("1", "2", "3")),
@@ -107,25 +71,6 @@ CONVENTIONS = [
     (".png", lambda mask, _: blurred(np.uint8([0, 38, 75])[mask]), ("38", "75")),
     (".png", lambda mask, _: np.dstack([COLORS[mask], np.uint8([0, 255, 90, 255])[mask]]), HEXES),
 ]
-
-
-def site(rng, name="a", count=8, values=lambda mask: mask, labels=3):
-    for n in range(count):
-        image, mask = drawn(rng, labels=labels)
-        save(f"{name}/images/{n}.png", image)
-        save(f"{name}/masks/{n}.png", values(mask))
-
-
-def read(*paths, said=None, **given):
-    """Returns the settings of a new run, and all its gray images and masks."""
-    sites = "sites:" + "".join(f"{path}|" for path in paths)
-    given = {"masks": True, "site.min_patients": 1, "dataset": sites, **given}
-    config = with_settings(RunConfig(), given)
-    config = with_settings(config, best_settings(config, given, "all nodes", Path()))
-    say = (said if said is not None else []).append
-    data = own_images(config, model(config.model).image_shape, say).dataset
-    images = np.concatenate([data.images, data.test_images])[:, 0]
-    return config, images, config.masks and np.concatenate([data.masks, data.test_masks])
 
 
 def misplaced(images, masks):
@@ -364,7 +309,10 @@ def test_the_channels_of_a_scan_share_its_mask(rng, images, mask):
 
 @pytest.mark.parametrize(
     ("values", "warning"),
-    [(lambda mask: 1 - mask, "fills the corners"), (lambda mask: 2 * mask, "no label in common")],
+    [
+        (lambda mask: 1 - mask, "background is in doubt"),
+        (lambda mask: 2 * mask, "no label in common"),
+    ],
 )
 def test_values_that_may_be_misread_get_a_warning(rng, values, warning):
     site(rng, "a", labels=1)

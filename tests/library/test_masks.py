@@ -144,6 +144,24 @@ def test_every_algorithm_teaches_the_generator_masks(sites, monkeypatch, algorit
     assert next(one for name, one in weights.items() if name.endswith("mask_out")).any()
 
 
+@pytest.mark.usefixtures("rough_audits")
+def test_a_background_and_void_pixels_hold_from_training_to_samples_and_audit(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr("p2pgan.gan.sites._joint.step.WARM_UP", 1)
+    monkeypatch.setattr("p2pgan.gan.scoring._dice.STEPS", 1)
+    images, masks = drawn_shapes(0, 60, (1, 2, 3), side=16)
+    np.savez(tmp_path / "a.npz", images=images, masks=np.uint8([200, 0, 9, 255])[masks])
+    given = {"mask_labels": ["0"], "mask_background": ["200", "rest"], "mask_void": ["255"]}
+    run = p2pgan.train(tmp_path / "a.npz", out=tmp_path / "run", iterations=3, **SMALL, **given)
+    assert run.sample_with_masks(2)[1].unique().tolist() == [200]
+    command("sample", run.path, "--count", 1, "--out", tmp_path / "set")
+    assert np.unique(Image.open(tmp_path / "set/masks/0.png")).tolist() == [200]
+    assert run.utility(4)["dice"]["labels"] == ["0"]
+    for data in ([], ["--data", tmp_path / "a.npz"]):
+        command("audit", run.path, "--out", tmp_path / f"audit{len(data)}.html", *data)
+
+
 def test_a_run_without_masks_says_so():
     with pytest.raises(ConfigError, match="without masks"):
         p2pgan.simulate(nodes=2, iterations=1, progress=False).sample_with_masks()

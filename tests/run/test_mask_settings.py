@@ -89,6 +89,7 @@ def test_each_way_to_ask_for_masks_gives_them(given):
         ({"defaults": "plain", "model": "joint-16"}, "no defaults have chosen"),
         ({"model": "joint-16-masks2"}, "makes masks with 2 labels"),
         ({"masks": False, "mask_labels": ["1"]}, "`masks` is off"),
+        ({"mask_shapes": "drawn", "algorithm": "md-gan"}, "cannot draw"),
         ({"train.augment": True}, "its own augmentation"),
     ],
 )

@@ -21,7 +21,7 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.config._mask_labels import ANY, LABELS_MAX
+from p2pgan.config._mask_labels import ANY, LABELS_MAX, Meaning
 from p2pgan.data.images._mask_pixels import COLOR, WHITE, text_of, unpacked, value_of
 from p2pgan.errors import DataError
 from p2pgan.text.wording import names_text
@@ -36,7 +36,7 @@ NEAR: Final = 24
 
 _VALUE: Final = "([0-9]{1,9}|#[0-9a-f]{6})"
 _NAME_CHARS: Final = 10
-_INDEX_MAX: Final = 31
+INDEX_MAX: Final = 31
 """Values up to this are indices, which look black, and cannot be meant beside colors."""
 
 
@@ -94,26 +94,36 @@ def has_one_palette(marks: Collection[str]) -> bool:
     return all(len({*side}) == len(pairs) for side in zip(*pairs, strict=True))
 
 
-def values_in(marks: Collection[str]) -> list[int]:
-    """Returns the values other than 0, where palettes give their indices if they can."""
+def unlabeled_values(meaning: Meaning) -> set[int]:
+    """Returns the values of the background and of void pixels."""
+    return {*map(value_of, (*meaning.background_values, *meaning.void))}
+
+
+def values_in(marks: Collection[str], others: Collection[int]) -> list[int]:
+    """Returns the values but the `others`, where palettes give their indices if they can."""
     values = {value_of(match[1]) for match in _matches(_VALUE, marks)}
     soft = [value_of(match[1]) for match in _matches(SOFT + _VALUE, marks)]
     by_color = max([0, *values, *soft]) >= COLOR or not has_one_palette(marks)
     palettes = _matches(f"([0-9]{{1,3}}):{_VALUE}", marks)
-    values |= {value_of(match[2 if by_color else 1]) for match in palettes}
+    for index, color in ((int(match[1]), value_of(match[2])) for match in palettes):
+        if color not in others and (by_color or index not in others):
+            values.add(color if by_color else index)
     for value in soft:
-        if np.abs(unpacked([0, *values]) - unpacked(value)).max(axis=1).min() >= NEAR:
+        if np.abs(unpacked([*others, *values]) - unpacked(value)).max(axis=1).min() >= NEAR:
             values.add(value)
-    return sorted(values - {0})
+    return sorted(values.difference(others))
 
 
-def agreed_labels(marks: Collection[str]) -> list[str]:
+def agreed_labels(marks: Collection[str], meaning: Meaning | None = None) -> list[str]:
     """Returns the `mask_labels` for masks with these marks; none if all masks are empty.
+
+    `meaning` has the values that are no labels, by default only 0.
 
     Raises:
         DataError: if the sites' values do not fit together, or are too many.
     """
-    names, values = names_of(marks), values_in(marks)
+    others = unlabeled_values(meaning or Meaning())
+    names, values = names_of(marks), values_in(marks, others)
     listed = names_text(map(text_of, values), 8)
     if ANY in marks and (LABELED in marks or names):
         raise _open(f"some masks number their objects, but others have the labels {listed}")
@@ -121,11 +131,11 @@ def agreed_labels(marks: Collection[str]) -> list[str]:
         return [ANY]
     if len(values) > LABELS_MAX:
         raise _open(f"the masks have over {LABELS_MAX} values beside the background: {listed}")
-    if values and {*values} <= {1, WHITE} and BOTH not in marks:
+    if values and {*values} <= {1, WHITE} and BOTH not in marks and not others & {1, WHITE}:
         return [f"{WHITE}|1" if WHITE in values else f"1|{WHITE}"]
     if {1, WHITE} <= {*values} and (BOTH not in marks or BINARY in marks):
         raise _open(f"cannot tell whether 1 and {WHITE} are one label, among the values {listed}")
-    if values and values[0] <= _INDEX_MAX and values[-1] >= COLOR:
+    if any(0 < value <= INDEX_MAX for value in values) and values[-1] >= COLOR:
         raise _open(f"cannot tell which numbers and colors are one label, among {listed}")
     return [*map(text_of, values)]
 
@@ -135,5 +145,6 @@ def _open(message: str) -> DataError:
         message=message,
         at="mask_labels",
         hint="list the labels, with a bar between values that mean the same, as in `--set "
-        "'mask_labels=1|255,2'`; `--set mask_labels=any` makes all values one label",
+        "'mask_labels=1|255,2'`, and add `--set mask_background=rest` to leave out all others; "
+        "`mask_void` names values to ignore, and `--set mask_labels=any` makes all one label",
     )

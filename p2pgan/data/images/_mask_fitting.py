@@ -7,11 +7,12 @@ from typing import Final
 import numpy as np
 from PIL import Image
 
-from p2pgan.config._mask_labels import ANY, values_of
+from p2pgan.config._mask_labels import ANY, REST, VOID, Meaning, values_of
 from p2pgan.data.images import _nifti
 from p2pgan.data.images._mask_agreement import NEAR, agreed_labels, has_one_palette
 from p2pgan.data.images._mask_pixels import (
     COLOR,
+    WHITE,
     Plane,
     Values,
     is_volume,
@@ -22,6 +23,7 @@ from p2pgan.data.images._mask_pixels import (
     unpacked,
     value_of,
 )
+from p2pgan.data.images._mask_strays import EDGE, without_strays
 from p2pgan.data.images._mask_survey import APART, MaskSurvey, channels_of
 from p2pgan.data.images._pages import Geometry, Page
 from p2pgan.data.images._rules import RULES
@@ -43,29 +45,38 @@ _TURNS: Final[dict[int, Callable[[np.ndarray], np.ndarray]]] = {
 _SHADED_SHARE: Final = 0.25
 """A soft mask with a larger share of pixels far from all labels is some other picture."""
 
-_EDGE: Final = 3
-"""The width in pixels of a soft edge."""
+_BROKEN_SHARE, _PIECES_MORE = 0.25, 2
+"""Resizing has broken a label if it loses this share of its area, and has so many more pieces."""
 
 Notes = tuple[str, ...]
 
 
 class MaskReader:
-    """Reads the masks of one site by the run's `mask_labels`."""
+    """Reads the masks of one site by what the run's settings say of their values."""
 
-    def __init__(self, survey: MaskSurvey, labels: Sequence[str]) -> None:
-        self._survey, self._labels = survey, labels
-        self._numbers = {0: 0} | {
+    def __init__(self, survey: MaskSurvey, meaning: Meaning) -> None:
+        self._survey, self._meaning = survey, meaning
+        labeled = {
             value_of(text): number
-            for number, label in enumerate(labels, 1)
+            for number, label in enumerate(meaning.labels, 1)
             for text in values_of(label)
             if text != ANY
         }
-        self._by_color = max(self._numbers) >= COLOR or not has_one_palette(survey.marks)
+        self._others = dict.fromkeys(map(value_of, meaning.background_values), 0)
+        self._others |= dict.fromkeys(map(value_of, meaning.void), VOID)
+        self._numbers = self._others | labeled
+        self._rest = 1 if ANY in meaning.labels else 0 if REST in meaning.background else None
+        """The label number of all values that no setting names, if these are allowed."""
+        self._kept = sorted({*survey.meant, *self._numbers})
+        """A value that is stray at this site may be a label of the run."""
+        has_palettes = bool(labeled) and not has_one_palette(survey.marks)
+        self._by_color = max(labeled, default=0) >= COLOR or has_palettes
 
     @property
     def key(self) -> str:
         """What decides the result beside the files, for the name of the cache."""
-        return repr(([*self._labels], self._by_color, self._survey.is_blended, self._survey.solids))
+        survey = self._survey
+        return repr((self._meaning, self._by_color, survey.is_blended, survey.solids, survey.meant))
 
     def of_files(
         self,
@@ -111,24 +122,36 @@ class MaskReader:
         if is_soft:
             values_HW = _sharpened(values_HW, self._survey.solids, at)
             notes.add("soft")
-        if ANY in self._labels:
-            return (values_HW > 0).astype(np.uint8)
+        elif self._survey.meant and not np.isin(values_HW, self._kept).all():
+            values_HW = without_strays(values_HW, self._kept)
         values = np.unique(values_HW)
-        palette = plane.palette if self._by_color else {}
-        meant = [palette.get(value, value) for value in values.tolist()]
+        meant = [self._meant(value, plane) for value in values.tolist()]
         meant = [*map(self._nearest, meant)] if is_soft else meant
-        if unknown := [text_of(value) for value in meant if value not in self._numbers]:
+        unknown = [text_of(value) for value in meant if value not in self._numbers]
+        if unknown and self._rest is None:
             raise DataError(
                 message=f"the mask has {names_text(unknown)}, but the run's labels are "
-                f"{names_text(self._labels, 16)} (`mask_labels`)",
+                f"{names_text(self._meaning.labels, 16)} (`mask_labels`)",
                 at=at,
                 hint="correct the mask, or begin a new run or study whose `mask_labels` list the "
-                "values of all sites, as in `--set mask_labels=1,2,3`",
+                "values of all sites, as in `--set mask_labels=1,2,3`; `--set "
+                "mask_background=rest` makes all other values background, and `mask_void` names "
+                "values to ignore",
             )
-        table = np.array([self._numbers[value] for value in meant], np.uint8)
-        if len({*table.tolist()}) < len(table):
+        table = np.array([self._numbers.get(value, self._rest) for value in meant], np.uint8)
+        is_one_label = self._numbers.get(1, 0) == self._numbers.get(WHITE) not in (0, VOID)
+        if is_one_label and {1, WHITE} <= {*meant}:  # a run may have joined these unasked
             notes.add("merged")
         return table[np.searchsorted(values, values_HW)]
+
+    def _meant(self, value: int, plane: Plane) -> int:
+        """Returns a value, or its color in the plane's palette if the settings mean that.
+
+        They may name the background and void pixels by their colors, and labels by their indices.
+        """
+        color = plane.palette.get(value, value)
+        is_other = color in self._others and value not in self._numbers
+        return color if self._by_color or is_other else value
 
     def _nearest(self, value: int) -> int:
         known = [*self._numbers]
@@ -138,8 +161,9 @@ class MaskReader:
 
 def mask_reader(survey: MaskSurvey, say: Say) -> MaskReader:
     """Returns the reader of a site's masks, and warns if their numbers have two readings."""
-    labels = RULES.get().mask_labels or agreed_labels(survey.marks)
-    if survey.may_count and len(labels) > 1:
+    meaning = RULES.get().mask_meaning
+    labels = meaning.labels or tuple(agreed_labels(survey.marks, meaning))
+    if survey.may_count and len(labels) > 1 and REST not in meaning.background:
         say(
             "warning: each mask counts up from 1, and each number is taken for a label; if the "
             "numbers are those of objects, `--set mask_labels=any` makes them one label"
@@ -149,7 +173,13 @@ def mask_reader(survey: MaskSurvey, say: Say) -> MaskReader:
             "warning: each mask counts up from 1, and the numbers are taken for objects of one "
             "label; if they are different labels, list them, as in `--set mask_labels=1,2,3`"
         )
-    return MaskReader(survey, labels)
+    named = {value_of(value) for one in labels if one != ANY for value in values_of(one)}
+    if strays := [text_of(value) for value in survey.strays if value not in named]:
+        say(
+            f"warning: the values {names_text(strays)} occur only as specks or soft edges in a few "
+            "masks, and get those of their surroundings; list any that are labels in `mask_labels`"
+        )
+    return MaskReader(survey, meaning._replace(labels=labels))
 
 
 def _planes_for(
@@ -197,10 +227,11 @@ def _check_size(mask_HW: ImagesU8, geometry: Geometry, image: Path, mask: Path) 
 
 
 def _joined(one_HW: ImagesU8, other_HW: ImagesU8, path: Path) -> ImagesU8:
-    if ((one_HW != other_HW) & (np.minimum(one_HW, other_HW) > 0)).any():
+    low_HW, high_HW = np.minimum(one_HW, other_HW), np.maximum(one_HW, other_HW)
+    if ((low_HW > 0) & (low_HW < high_HW) & (high_HW != VOID)).any():
         message = "this mask and another one of the same image give some pixels different labels"
         raise DataError(message=message, at=str(path), hint="merge them into one mask")
-    return np.maximum(one_HW, other_HW)
+    return np.where(low_HW > 0, low_HW, high_HW)  # a label wins over a void pixel
 
 
 def _sharpened(values_HW: Values, solids: Sequence[int], at: str) -> Values:
@@ -220,7 +251,7 @@ def _sharpened(values_HW: Values, solids: Sequence[int], at: str) -> Values:
     if len(solids) > 1:
         is_label_KHW = distances_KHW.argmin(axis=0) == np.arange(1, len(targets))[:, None, None]
         is_core_KHW = ndimage.minimum_filter(is_label_KHW, (1, 3, 3))
-        is_near_KHW = ndimage.maximum_filter(is_core_KHW, (1, 2 * _EDGE + 1, 2 * _EDGE + 1))
+        is_near_KHW = ndimage.maximum_filter(is_core_KHW, (1, 2 * EDGE + 1, 2 * EDGE + 1))
         distances_KHW[1:][~is_near_KHW & is_near_KHW.any(axis=0)] = np.inf
     sharp_HW: Values = targets[distances_KHW.argmin(axis=0)]
     return sharp_HW
@@ -248,8 +279,24 @@ def _placed(
     shares_KHW = np.stack([np.asarray(one.resize((width, height), way, box)) for one in planes])
     inner_HW[:] = labels[shares_KHW.argmax(axis=0)]
     for label, shares_HW in zip(labels, shares_KHW, strict=True):
-        if label and 2 * (inner_HW == label).sum() < shares_HW.sum():
+        if label in (0, VOID):
+            continue
+        if 2 * (inner_HW == label).sum() < shares_HW.sum():
             notes.add("thin")
             if not (inner_HW == label).any():  # the image still shows it
                 inner_HW[np.unravel_index(shares_HW.argmax(), shares_HW.shape)] = label
+        elif _is_broken(source_HW == label, shares_HW, inner_HW == label):
+            notes.add("thin")
     return mask_HW
+
+
+def _is_broken(source_HW: np.ndarray, shares_HW: np.ndarray, resized_HW: np.ndarray) -> bool:
+    """Returns whether a label has fallen into pieces, given its `shares` of the resized pixels."""
+    if shares_HW[~resized_HW].sum() <= _BROKEN_SHARE * shares_HW.sum():
+        return False
+    from scipy import ndimage  # slow to import
+
+    before, after = (ndimage.label(one, np.ones((3, 3)))[0] for one in (source_HW, resized_HW))
+    # Specks that are smaller than a resized pixel vanish, and must not make up for new pieces.
+    wholes = (np.bincount(before.ravel())[1:] >= source_HW.size / resized_HW.size / 2).sum()
+    return bool(after.max() >= wholes + _PIECES_MORE)

@@ -5,7 +5,7 @@ The facts about each file are cached, so that only new files are opened at the n
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -28,8 +28,9 @@ from p2pgan.data.images._mask_pixels import (
     text_of,
     unpacked,
 )
+from p2pgan.data.images._mask_strays import Held, meant_values
 from p2pgan.data.images._progress import PROGRESS, with_progress
-from p2pgan.data.images._rules import threads
+from p2pgan.data.images._rules import RULES, threads
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.cache import private
 from p2pgan.data.images.tree import ImageEntry, ImageTree
@@ -58,9 +59,10 @@ _THREADS: Final = 4
 class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """What one mask holds."""
 
-    values: tuple[int, ...]
-    """Its lowest values other than 0."""
+    sizes: dict[int, int]
+    """Its lowest values, each with its number of pixels."""
     count: int
+    """The number of its values other than 0."""
     highest: int
     palette: tuple[tuple[int, int], ...] = ()
     is_lossy: bool = False
@@ -68,6 +70,21 @@ class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Some values that lie between their neighbors, if many of its values do."""
     solids: tuple[tuple[int, int], ...] = ()
     """The values of its flat regions, each with its number of pixels."""
+
+    def without(self, others: Collection[int], meant: Collection[int]) -> "_Facts":
+        """Returns the facts about its labels, which are `meant` if any are, and not `others`.
+
+        Here 0 counts as a value too, unless it is one of the `others`.
+        """
+        gone = {*others, *(index for index, color in self.palette if color in others)}
+        kept = {*(meant or self.sizes)} - gone
+        sizes = {value: size for value, size in self.sizes.items() if value in kept}
+        if meant:  # a soft mask may have labels above its lowest values
+            sizes |= {value: size for value, size in self.solids if value in kept}
+        is_whole = bool(meant) or self.highest in self.sizes
+        highest = max(sizes, default=0) if is_whole else self.highest
+        count = len(sizes) if is_whole else self.count
+        return msgspec.structs.replace(self, sizes=sizes, count=count, highest=highest)
 
 
 _Known = dict[str, tuple[tuple[int, int, int], tuple[_Facts, ...]]]
@@ -85,6 +102,9 @@ class MaskSurvey:
     """The values of the labels in the masks with soft edges."""
     may_count: bool = False
     """Whether the values may be labels as well as the numbers of objects."""
+    meant: tuple[int, ...] = ()
+    """The values that are not stray, if some are."""
+    strays: tuple[int, ...] = ()
 
     def is_soft(self, plane: Plane) -> bool:
         """Returns whether a mask has values between its labels."""
@@ -137,10 +157,13 @@ def content_of(path: Path, archive: Archive | None) -> bytes:
 
 
 def _facts(plane: Plane, *, is_exact: bool = False) -> _Facts:
-    distinct = np.unique(plane.values_HW)
-    values = distinct[distinct > 0].tolist()
+    distinct, counts = np.unique(plane.values_HW, return_counts=True)
+    kept = _KEPT + int(distinct[0] == 0)
+    sizes = dict(zip(distinct[:kept].tolist(), counts[:kept].tolist(), strict=True))
     palette = tuple(plane.palette.items())[:_KEPT]
-    facts = _Facts(tuple(values[:_KEPT]), len(values), int(distinct[-1]), palette, plane.is_lossy)
+    facts = _Facts(
+        sizes, int(np.count_nonzero(distinct)), int(distinct[-1]), palette, plane.is_lossy
+    )
     has_bytes = not ((distinct > WHITE) & (distinct < COLOR)).any()
     may_blend = len(distinct) > 2 and distinct[-1] >= APART and has_bytes and not is_exact
     if plane.palette or min(plane.values_HW.shape) < 3 or not (plane.is_lossy or may_blend):
@@ -214,7 +237,12 @@ def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurv
         (soft if one.is_lossy or (is_blended and one.count > 1) else exact).append(one)
     solids = _solids(soft, at)
     found = {marks.SOFT + text_of(value) for value in solids}
-    values = {value for one in exact for value in one.values}
+    others = marks.unlabeled_values(RULES.get().mask_meaning)
+    if 0 not in others and any(0 in one.sizes for one in soft):
+        found.add(marks.SOFT + "0")
+    meant, strays = _meant_and_strays(exact, {*others, *names}, solids)
+    exact = [one.without(others, meant) for one in exact]
+    values = {value for one in exact for value in one.sizes}
     ends = Counter(one.highest for one in exact if one.count)
     counted = sum(one.count == one.highest for one in exact if one.count)
     are_counted = not names and counted >= 0.8 * ends.total()
@@ -226,14 +254,33 @@ def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurv
         return MaskSurvey(frozenset({ANY}), is_blended, solids, not are_many)
     for one in exact:
         found |= {marks.indexed(index, color) for index, color in one.palette}
-        found |= {text_of(value) for value in one.values if not one.palette}
-        found |= {marks.BOTH} if {1, WHITE} <= {*one.values} else set()
+        found |= {text_of(value) for value in one.sizes if not one.palette}
+        found |= {marks.BOTH} if {1, WHITE} <= {*one.sizes} else set()
     found |= {marks.named(value, name) for value, name in names.items()}
     if len(values - {WHITE}) > 1 and not may_count:
         found.add(marks.LABELED)
     if {*values, *solids} == {WHITE}:
         found.add(marks.BINARY)
-    return MaskSurvey(frozenset(found), is_blended, solids, may_count)
+    return MaskSurvey(frozenset(found), is_blended, solids, may_count, meant, strays)
+
+
+def _meant_and_strays(
+    exact: Sequence[_Facts], named: Collection[int], solids: Sequence[int]
+) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    """Returns the values of these masks that are meant, and the stray ones; none without strays.
+
+    The indices of palettes may mean something else in each file, so they are taken as they are.
+    """
+    held = [
+        Held(one.sizes, [*dict(one.solids)] if len(one.blends) >= _BLENDS_MIN else None)
+        for one in exact
+    ]
+    has_all_values = all(one.blends or one.highest in one.sizes for one in exact)
+    if not (RULES.get().tolerates_masks and has_all_values) or any(one.palette for one in exact):
+        return (), ()
+    meant = meant_values(held, {*named, *solids})
+    strays = {value for one in exact for value in one.sizes} - meant
+    return (tuple(sorted(meant)), tuple(sorted(strays))) if strays else ((), ())
 
 
 def _solids(soft: Sequence[_Facts], at: str) -> tuple[int, ...]:

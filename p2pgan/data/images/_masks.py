@@ -40,6 +40,10 @@ _MIDDLE, _INSTANCES_MIN = 512, 16
 """The side of the part in which numbered objects are looked for at full size, and their least
 number. Fewer are found among the masks with few shades."""
 
+_PAINTS, _PAINT_APART, _PAINTED_SHARE = 4, 16, 1 / 3
+"""In a painted file, so many values that are this far from the background have this share of the
+other pixels."""
+
 
 class _Content(NamedTuple):
     """What a file shows."""
@@ -48,6 +52,8 @@ class _Content(NamedTuple):
     """All but `shades`, which a photograph or a scan has, may be a mask."""
     sides: tuple[int, ...] = ()
     """Its shorter and its longer side, if they are known."""
+    is_painted: bool = False
+    """Whether it has flat colors between its shades, as a mask with many soft edges does."""
 
 
 _Look = Callable[[ImageEntry], _Content]
@@ -221,7 +227,10 @@ class _Search:
             raise self._choice(message, pairs)
 
     def _is_shaded(self, file: ImageEntry) -> bool:
-        return self._look(file).look == "shades"
+        content = self._look(file)
+        may_be_soft = content.is_painted and RULES.get().tolerates_masks
+        is_soft_mask = may_be_soft and _is_named(file) and self._has_namesake(file)
+        return content.look == "shades" and not is_soft_mask
 
     def _has_namesake(self, file: ImageEntry) -> bool:
         return len(self._namesakes[self._names[file.inside].core]) > 1
@@ -402,7 +411,15 @@ def _content(name: str, read: Callable[[], bytes]) -> _Content:
     look = _look_of(values)
     if look in ("shades", "strokes") and middle is not None and _are_instances(middle):
         look = "regions"
-    return _Content(look, sides)
+    return _Content(look, sides, _is_painted(values))
+
+
+def _is_painted(values_HW: np.ndarray) -> bool:
+    """Returns whether a few exact values, unlike the most frequent one, fill much of the rest."""
+    shades, counts = np.unique(values_HW, return_counts=True)
+    is_apart = np.abs(shades - shades[counts.argmax()]) >= _PAINT_APART
+    painted = np.sort(counts[is_apart])[-_PAINTS:].sum()
+    return bool(painted > _PAINTED_SHARE * (values_HW.size - counts.max()))
 
 
 def _middle(image: Image.Image) -> np.ndarray:

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from p2pgan.config._mask_labels import Meaning
 from p2pgan.config._windows import Plan
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
@@ -77,8 +78,10 @@ class Rules(NamedTuple):
     as from revision 8 on."""
     masks: bool = False
     """Whether each image is read with its mask."""
-    mask_labels: tuple[str, ...] = ()
-    """The run's labels; empty: each site has its own."""
+    mask_meaning: Meaning = Meaning()
+    """What the values in the masks stand for. Without labels, each site has its own."""
+    tolerates_masks: bool = False
+    """Whether stray values and very soft masks are recognized, as from revision 9 on."""
     missing_masks: str = "refuse"
 
     @property

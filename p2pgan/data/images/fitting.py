@@ -65,10 +65,11 @@ _NOTES: Final = {
     "stretched by over a third; `--set site.fit=pad` keeps their shapes between black borders",
     "soft": "{} have masks with soft edges, whose pixels get the nearest label",
     "joined": "{} have several numbered masks, which are joined; equal values become one label",
-    "merged": "warning: {} have masks with several values that `mask_labels` makes one label",
+    "merged": "warning: {} have masks with both 1 and 255, which `mask_labels` makes one label",
     "turned": "warning: {} are turned by their orientation tag, and their masks with them; `p2pgan "
     "data check --masks` shows whether they fit; if not, save the images upright",
-    "thin": "warning: {} have a label so thin that resizing loses most of it (`size`)",
+    "thin": "warning: {} have a label so thin that resizing breaks it into pieces or loses most "
+    "of it; a larger `size`, or images that are cut into tiles, keep it whole",
     "mask": "warning: {} have at most four shades, as masks do",
     "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
     "text": "warning: {} are ultrasound or other scans that often show a patient's name or number "

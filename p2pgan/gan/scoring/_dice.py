@@ -15,6 +15,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
+from p2pgan.config._mask_labels import VOID
 from p2pgan.gan.modules.state import seeded
 from p2pgan.pixels import ImagesU8, to_float
 
@@ -110,7 +111,7 @@ def _batch(
         np.concatenate([one[part][places] for one, places in zip(sets, chosen, strict=True)])
         for part in (0, 1)
     )
-    one_hot = np.eye(1 + labels, dtype=np.float32)[masks].transpose(0, 3, 1, 2)
+    one_hot = np.eye(1 + VOID, 1 + labels, dtype=np.float32)[masks].transpose(0, 3, 1, 2)
     both = torch.from_numpy(np.concatenate([to_float(images), one_hot], 1)).to(device)
     moves = np.eye(2, 3) + _JITTER * rng.standard_normal((len(both), 2, 3))
     places = functional.affine_grid(both.new_tensor(moves), [*both.shape], align_corners=False)
@@ -127,9 +128,9 @@ def segmented(network: nn.Module, images_MCHW: ImagesU8, device: torch.device) -
 
 
 def dice_by_label(found_MHW: ImagesU8, true_MHW: ImagesU8, labels: int) -> list[float | None]:
-    """Returns each label's Dice over all pixels of all images; `None` if no true mask shows it."""
+    """Returns each label's Dice over all pixels but void ones; `None` if no true mask shows it."""
     found, true, both = (
         np.bincount(one.ravel(), minlength=1 + labels)[1:]
-        for one in (found_MHW, true_MHW, true_MHW[found_MHW == true_MHW])
+        for one in (found_MHW[true_MHW != VOID], true_MHW, true_MHW[found_MHW == true_MHW])
     )
     return [float(2 * both[k] / (found[k] + true[k])) if true[k] else None for k in range(labels)]

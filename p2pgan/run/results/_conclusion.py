@@ -17,6 +17,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.results._agreement import nodes_apart
 from p2pgan.run.results._gaps import gaps_of
+from p2pgan.run.results._mask_check import unlike_masks
 from p2pgan.run.results.collapse import failure
 
 _OTHER_IMAGES = (
@@ -93,6 +94,7 @@ def _gaps(plan: Experiment, vector_P: Tensor, node: str, is_daemon: bool) -> Ite
     slots = {site: table.slot(site) for site in plan.honest if is_shared}
     classes = plan.class_names if plan.config.train.conditional and is_shared else ()
     yield from gaps_of(plan.config, plan.model, vector_P, slots, classes)
+    yield from unlike_masks(plan, vector_P, table, [node] if node in plan.shards else plan.honest)
     may_have_changed = is_daemon and is_shared and node in plan.shards
     if may_have_changed and plan.model.family.has_other_images(plan.setup([node]), vector_P):
         yield Problem(code="outdated_site", nodes=[node], text=_OTHER_IMAGES.format(node))

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import torch
 
+from p2pgan.data._small_classes import labels_shown
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import DataError
 from p2pgan.gan._masked import masked_set
@@ -25,7 +26,7 @@ def dice_document(
     Raises:
         DataError: if no test image shows a label.
     """
-    if data.masks is None or data.test_masks is None or not data.test_masks.any():
+    if data.masks is None or data.test_masks is None or not labels_shown(data.test_masks).any():
         raise DataError(
             message="a segmenter cannot be tested, because no test image has a label in its mask",
             at="--utility",

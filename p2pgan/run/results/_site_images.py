@@ -1,5 +1,6 @@
 """Loads the training images of a stored run, and finds those that a node held out."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -55,13 +56,23 @@ def training_images(
     Raises:
         DataError: if they are not here, or cannot be read.
     """
-    return images_of(run, node, path, data_dir, say, classes).dataset
+    return _read(run, node, path, data_dir, say, classes).dataset
 
 
 def images_of(
     run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...]
 ) -> RunImages:
-    """Loads images like `training_images`, together with their class names and sites."""
+    """Loads images like `training_images`, together with their class names and sites.
+
+    They are meant to be compared with samples, so void pixels in their masks become background.
+    """
+    images = _read(run, node, path, data_dir, say, classes)
+    return replace(images, dataset=images.dataset._without_void())
+
+
+def _read(
+    run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...]
+) -> RunImages:
     config, shape = run.config, run.model.image_shape
     place = None if path is None else str(path)
     if place is None and kind_of(config.dataset) == OWN:
@@ -79,6 +90,8 @@ def images_of(
             classes=config.classes or classes,
             masks=config.masks,
             mask_labels=config.mask_labels,
+            mask_background=config.mask_background,
+            mask_void=config.mask_void,
             site=config.site,
             privacy=config.privacy,
             revision=config.revision,

@@ -14,7 +14,7 @@ import msgspec
 import numpy as np
 
 from p2pgan import __version__
-from p2pgan.config._mask_labels import written_values
+from p2pgan.config._mask_labels import Meaning
 from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config.scorers import worded
 from p2pgan.data._mask_pictures import mask_file
@@ -80,6 +80,8 @@ def write_folder(
     made: Callable[[int], None],
     units: Units | None = None,
     mask_labels: tuple[str, ...] = (),
+    *,
+    _meaning: Meaning | None = None,
 ) -> None:
     """Writes generated images as PNG files into the folder `out`, with a subfolder per class.
 
@@ -107,7 +109,7 @@ def write_folder(
             kind = "images" if mask_labels else ""
             list(pool.map(partial(_write, units), paths(kind, label, len(part)), part))
             if mask_labels:
-                values = np.array(written_values(mask_labels))
+                values = np.array((_meaning or Meaning(mask_labels)).written_values())
                 values = values.astype(np.min_scalar_type(values.max()))
                 list(pool.map(_write_mask, paths("masks", label, len(part)), values[masks]))
             written[label] += len(part)
@@ -179,7 +181,7 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         vector_P,
         conditional=config.train.conditional,
         aspect=config.site.aspect,
-        mask_values=array_values(config.mask_labels),
+        mask_values=array_values(config._mask_meaning),
     )
     names, label = run.class_names, generator.first_label
     note = f"all of class {names[label]!r}" if names else ""
@@ -205,7 +207,9 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     if generator.size:
         about["image_shape"] = (run.model.image_shape[0], *generator.size)
     if labels := config.mask_labels:
-        about["mask_labels"] = dict(zip(labels, array_values(labels)[1:], strict=True))
+        background, *values = array_values(config._mask_meaning)
+        about["mask_labels"] = dict(zip(labels, values, strict=True))
+        about |= {"mask_background": background} if background else {}
     if units := units_of(config.site.units):
         about["source_range"] = [units.black, units.white]
     about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run)}

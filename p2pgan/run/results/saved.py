@@ -322,7 +322,7 @@ class Run:
             if not saved.generator.isfinite().all():
                 raise diverged(f"node `{node}`")
             return model.generator.with_weights(saved.generator).get_submodule("module")
-        aspect, values = self.config.site.aspect, array_values(self.config.mask_labels)
+        aspect, values = self.config.site.aspect, array_values(self.config._mask_meaning)
         return plain_generator(
             model, saved.generator, conditional=conditional, aspect=aspect, mask_values=values
         ).native
@@ -488,6 +488,8 @@ class Run:
             if data is None and not is_built_in(config):
                 say = optional.image_briefing.without_plan(say)
             experiment = prepare(changed, data_dir, say)
+            if config.mask_void and not _trains:  # samples have no void pixels to compare with
+                experiment = replace(experiment, dataset=experiment.dataset._without_void())
             experiment.read_local_states({node: self.file(node) for node in self.saved_nodes})
             return experiment
 

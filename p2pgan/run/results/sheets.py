@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from torch import Tensor
 
+from p2pgan.config._mask_labels import VOID, Meaning
 from p2pgan.data._mask_pictures import overlaid
 from p2pgan.gan._masked import separated, with_masks
 from p2pgan.gan._stretching import stretched
@@ -67,7 +68,7 @@ def _real(plan: Experiment, places: np.ndarray) -> Floats:
     images_KCHW, masks = to_float(plan.dataset.images[places]), plan.dataset.masks
     if masks is None:
         return images_KCHW
-    one_hot = np.eye(1 + plan.model.kind.mask_labels, dtype=np.float32)[masks[places]]
+    one_hot = np.eye(1 + VOID, 1 + plan.model.kind.mask_labels, dtype=np.float32)[masks[places]]
     return np.concatenate([images_KCHW, one_hot.transpose(0, 3, 1, 2)], 1)
 
 
@@ -78,16 +79,16 @@ def _draw(plan: Experiment, rows: Mapping[str, Floats], path: Path) -> None:
         samples_KCHW = stretched(row, plan.config.site.aspect)
         shown[name], masks_KHW = separated(samples_KCHW, plan.model.image_shape[0])
         if masks_KHW is not None:
-            shown[f"{name}, masks"] = overlaid(shown[name], masks_KHW)
+            shown[f"{name}, masks"] = overlaid(shown[name], masks_KHW, plan.config._mask_meaning)
     image_rows(shown, path)
 
 
-def side_by_side(samples_KCHW: Floats, channels: int) -> Floats:
+def side_by_side(samples_KCHW: Floats, channels: int, *, _meaning: Meaning | None = None) -> Floats:
     """Returns pictures of some samples: each image, and beside it any mask drawn over it."""
     images_KCHW, masks_KHW = separated(samples_KCHW, channels)
     if masks_KHW is None:
         return images_KCHW
-    drawn_KCHW = overlaid(images_KCHW, masks_KHW)
+    drawn_KCHW = overlaid(images_KCHW, masks_KHW, _meaning)
     return np.concatenate([np.broadcast_to(images_KCHW, drawn_KCHW.shape), drawn_KCHW], 3)
 
 

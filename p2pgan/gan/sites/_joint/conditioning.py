@@ -28,7 +28,7 @@ from torch import Tensor
 from torch.nn import functional
 
 from p2pgan._devices import to_device
-from p2pgan.gan.sites._joint.layouts import Kind, fineness, harmonics, placement
+from p2pgan.gan.sites._joint.layouts import Kind, described
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._shared.backgrounds import background_of
 from p2pgan.gan.sites.networks import VIEW
@@ -100,7 +100,7 @@ class Describer:
         ]
         if generator.mask_labels:
             masks = np.zeros_like(pixels[:, 0]) if masks is None else masks
-            objects = np.stack([_objects(generator, mask, kinds) for mask in masks])
+            objects = np.stack([described(generator, mask, kinds) for mask in masks])
             pieces.insert(-1, to_device(objects, self._device))
         return torch.cat(pieces, 1)
 
@@ -109,24 +109,6 @@ class Describer:
         view = functional.interpolate(plain, VIEW, mode="bilinear", antialias=True)
         means = [maps.float().mean((2, 3)) for maps in self._stages([view])]
         return torch.cat([(one + 0.01).sqrt() / math.sqrt(one.shape[1]) for one in means], 1)
-
-
-def _objects(
-    generator: JointGenerator, mask_HW: np.ndarray, kinds: Mapping[int, Kind]
-) -> np.ndarray:
-    """Returns the values that describe a mask.
-
-    The fineness is above 1 for a scattered label, -2 for a compact one, and otherwise 0.
-    """
-    outline, values_6L = np.zeros(generator.outline_size), np.zeros((6, generator.mask_labels))
-    for label in range(generator.mask_labels):
-        shown_HW = mask_HW == label + 1
-        values_6L[:5, label] = placement(shown_HW)
-        if kinds.get(label) == "scattered":
-            values_6L[5, label] = fineness(shown_HW)
-        elif kinds.get(label) == "compact":
-            outline, values_6L[5, label] = harmonics(shown_HW), -2
-    return np.concatenate([outline, values_6L.ravel()], dtype=np.float32)
 
 
 def mask_columns(generator: JointGenerator) -> list[list[int]]:

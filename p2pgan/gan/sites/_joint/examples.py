@@ -16,7 +16,7 @@ from torch import Tensor
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages, mask_columns, standardized
 from p2pgan.gan.sites._joint.disagreement import Classes, Summary
-from p2pgan.gan.sites._joint.layouts import Kind, kind_of
+from p2pgan.gan.sites._joint.layouts import Kind, kind_of, matching
 from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
@@ -106,8 +106,8 @@ class Examples:
     """The label number of each pixel of the `images`, for a model with masks."""
     heeds_edges: bool = False
     """Whether `softness` also depends on the images' edges, as it does from revision 8."""
-    reconstructs: bool = True
-    """Whether the decoder trains at the site. Only then can it learn to follow a layout."""
+    mask_shapes: str = "auto"
+    """Which mask labels get a layout, in the words of that setting."""
 
     @cached_property
     def shares(self) -> dict[int, float]:
@@ -159,7 +159,7 @@ class Examples:
             return np.zeros((len(self.shard), 0), bool)
         masks = (self.masks[index].ravel() for index in self.shard)
         numbers = 1 + self.generator.mask_labels
-        return np.array([np.bincount(mask, minlength=numbers)[1:] > 0 for mask in masks])
+        return np.array([np.bincount(mask, minlength=numbers)[1:numbers] > 0 for mask in masks])
 
     @property
     def _showing(self) -> list[np.ndarray]:
@@ -183,12 +183,16 @@ class Examples:
     def layouts(self) -> dict[int, Kind]:
         """The kind of each mask label, from 0, that the decoder gets a layout of."""
         assert self.masks is not None
-        kinds = {}
-        for label, showing in enumerate(self._showing if self.reconstructs else ()):
-            masks = self.masks[self.shard[self._across_patients(showing, _COMPARED_MAX)]]
-            if kind := kind_of(self.generator, masks == label + 1):
+        kinds, compared = {}, set[int]()
+        for label, showing in enumerate(self._showing if self.mask_shapes != "learned" else ()):
+            indices = self.shard[self._across_patients(showing, _COMPARED_MAX)]
+            if kind := kind_of(self.generator, self.masks[indices] == label + 1):
                 kinds[label] = kind
-        return kinds
+                compared.update(indices.tolist())
+        if self.mask_shapes == "drawn":
+            return kinds
+        chosen = sorted(compared)
+        return matching(self.generator, self.images[chosen], self.masks[chosen], kinds)
 
     def _compared(self, most: int) -> np.ndarray:
         """Returns the indices of up to `most` images, of as many patients as possible."""

@@ -126,7 +126,7 @@ class JointFamily(NamedFamily):
                 device=device,
                 masks=data.masks,
                 heeds_edges=config._has.careful_warp,
-                reconstructs=config.algorithm != "md-gan",
+                mask_shapes=_mask_shapes(config),
             )
             for shard in data.shards.values()
         ]
@@ -245,6 +245,13 @@ class JointFamily(NamedFamily):
                 "the name and the number of patients of each smaller class or mask label, and "
                 "changes from which a member can tell who was in it (`site.small_groups`)"
             )
+
+
+def _mask_shapes(config: RunConfig) -> str:
+    if config.algorithm == "md-gan":  # only a decoder that trains at the site can follow a layout
+        return "learned"
+    is_unmatched = config.mask_shapes == "auto" and not config._has.matched_layouts
+    return "drawn" if is_unmatched else config.mask_shapes
 
 
 def _behind_text(

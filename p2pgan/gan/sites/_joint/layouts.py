@@ -8,16 +8,20 @@ drawn one otherwise. Image and mask then fit by construction. Two kinds of label
 | scattered | many round objects anywhere, such as nuclei | random ellipses |
 | compact | one roundish object, such as a lesion | an outline with the described harmonics |
 
-Shape letters: M masks, H W mask, N objects.
+A label of either kind gets a layout only if trial draws are like the site's masks (`matching`).
+
+Shape letters: M masks, C H W image, N objects, L mask labels, A directions.
 """
 
 import math
+from collections.abc import Mapping
 from typing import Final, Literal
 
 import numpy as np
 import torch
 from torch.nn import functional
 
+from p2pgan.gan.scoring._mask_likeness import differences, object_count, objects_of
 from p2pgan.gan.sites._joint.networks import JointGenerator
 
 Kind = Literal["scattered", "compact"]
@@ -47,6 +51,13 @@ _FIXED_SHARE_MAX: Final = 0.25
 
 _FINENESS_MIN, _FINENESS_USUAL = 1.25, 2.5
 
+_DRAWS: Final = 96
+"""The least number of trial draws."""
+
+_DIRECTIONS, _OUTSIDE_MAX = 16, 0.01
+"""The sides of the polygon around a label's real pixels, and the share of its drawn pixels that may
+lie outside that or in padding."""
+
 
 def kind_of(generator: JointGenerator, shown_MHW: np.ndarray) -> Kind | None:
     """Returns how a label with these pixels can be drawn, if it can.
@@ -59,6 +70,84 @@ def kind_of(generator: JointGenerator, shown_MHW: np.ndarray) -> Kind | None:
     if _is_scattered(shown_MHW):
         return "scattered"
     return "compact" if generator.mask_labels == 1 and _is_compact(generator, shown_MHW) else None
+
+
+def matching(
+    generator: JointGenerator,
+    images_MCHW: np.ndarray,
+    masks_MHW: np.ndarray,
+    kinds: Mapping[int, Kind],
+) -> dict[int, Kind]:
+    """Returns those of the `kinds`, by label from 0, whose draws are like these masks."""
+    if not kinds:
+        return {}
+    places_M = np.tile(np.arange(len(masks_MHW)), math.ceil(_DRAWS / len(masks_MHW)))
+    drawn_MHW = _with_draws(generator, masks_MHW[places_M], kinds)
+    unlike = {one.label - 1 for one in differences(masks_MHW, drawn_MHW, generator.mask_labels)}
+    is_padding_MHW = np.stack([*map(_padding, images_MCHW)])[places_M]
+    for label in kinds:
+        shown_MHW = drawn_MHW == label + 1
+        is_outside_MHW = is_padding_MHW | ~_hull((masks_MHW == label + 1).any(0))
+        if (shown_MHW & is_outside_MHW).sum() > _OUTSIDE_MAX * shown_MHW.sum():
+            unlike.add(label)
+    kept = {label: kind for label, kind in kinds.items() if label not in unlike}
+    # The others are then drawn beside other neighbors.
+    return kept if kept == kinds else matching(generator, images_MCHW, masks_MHW, kept)
+
+
+def _with_draws(
+    generator: JointGenerator, masks_MHW: np.ndarray, kinds: Mapping[int, Kind]
+) -> np.ndarray:
+    """Returns masks in which the labels with `kinds` are drawn anew from their descriptions."""
+    values = np.zeros((len(masks_MHW), generator.described), np.float32)
+    columns = slice(generator.columns["outline"].start, generator.columns["objects"].stop)
+    values[:, columns] = [described(generator, mask_HW, kinds) for mask_HW in masks_MHW]
+    descriptions = torch.from_numpy(values)
+    noise = np.random.default_rng(0).standard_normal((len(values), generator.NOISE), np.float32)
+    layouts = generator.layouts(torch.from_numpy(noise), descriptions)
+    is_drawn_MLHW = layouts[..., : generator.side, : generator.side].numpy() > 0.5
+    drawn_MHW = np.where(np.isin(masks_MHW, [label + 1 for label in kinds]), 0, masks_MHW)
+    for label in kinds:
+        drawn_MHW[is_drawn_MLHW[:, label]] = label + 1
+    return drawn_MHW
+
+
+def _padding(image_CHW: np.ndarray) -> np.ndarray:
+    """Returns which pixels lie in two flat bands of one width along opposite edges."""
+    is_flat_HW = (image_CHW == image_CHW[:, :1, :1]).all(0)
+    is_padding_HW: np.ndarray = np.zeros_like(is_flat_HW)
+    for flat, padding in ((is_flat_HW, is_padding_HW), (is_flat_HW.T, is_padding_HW.T)):
+        first, last = int(flat.all(1).argmin()), int(flat.all(1)[::-1].argmin())
+        if abs(first - last) <= 1 and min(first, last):
+            padding[:first] = padding[-last:] = True
+    return is_padding_HW
+
+
+def _hull(shown_HW: np.ndarray) -> np.ndarray:
+    """Returns which pixels lie in a convex polygon around the shown ones."""
+    angles_A = 2 * np.pi * np.arange(_DIRECTIONS) / _DIRECTIONS
+    rows_HW1, columns_HW1 = np.indices(shown_HW.shape)[..., None]
+    reaches_HWA = rows_HW1 * np.sin(angles_A) + columns_HW1 * np.cos(angles_A)
+    is_inside_HW: np.ndarray = (reaches_HWA <= reaches_HWA[shown_HW].max(0) + 0.5).all(2)
+    return is_inside_HW
+
+
+def described(
+    generator: JointGenerator, mask_HW: np.ndarray, kinds: Mapping[int, Kind]
+) -> np.ndarray:
+    """Returns the values that describe a mask.
+
+    The fineness is above 1 for a scattered label, -2 for a compact one, and otherwise 0.
+    """
+    outline, values_6L = np.zeros(generator.outline_size), np.zeros((6, generator.mask_labels))
+    for label in range(generator.mask_labels):
+        shown_HW = mask_HW == label + 1
+        values_6L[:5, label] = placement(shown_HW)
+        if kinds.get(label) == "scattered":
+            values_6L[5, label] = fineness(shown_HW)
+        elif kinds.get(label) == "compact":
+            outline, values_6L[5, label] = harmonics(shown_HW), -2
+    return np.concatenate([outline, values_6L.ravel()], dtype=np.float32)
 
 
 def _is_compact(generator: JointGenerator, shown_MHW: np.ndarray) -> bool:
@@ -121,8 +210,8 @@ def _is_scattered(shown_MHW: np.ndarray) -> bool:
     is_everywhere = float(tiles.min()) >= _TILE_SHARE_MIN * mean
     if not is_everywhere or density_HW.var() >= _FIXED_SHARE_MAX * mean * (1 - mean):
         return False
-    objects = [*map(_objects, shown_MHW)]
-    count = np.median([areas_N.sum() ** 2 / (areas_N**2).sum() for areas_N, _ in objects])
+    objects = [*map(objects_of, shown_MHW)]
+    count = np.median([object_count(areas_N) for areas_N, _ in objects])
     roundness = np.median([np.average(of_N, weights=areas_N) for areas_N, of_N in objects])
     return bool(count >= _OBJECTS_MIN and roundness >= _ROUNDNESS_MIN)
 
@@ -131,20 +220,7 @@ def fineness(shown_HW: np.ndarray) -> float:
     """Returns the logarithm of how often a typical object fits across the image."""
     if not shown_HW.any():
         return _FINENESS_USUAL
-    areas_N, roundness_N = _objects(shown_HW)
+    areas_N, roundness_N = objects_of(shown_HW)
     # Objects that touch are less round, and count as several.
     diameter = 2 * math.sqrt((areas_N * roundness_N).mean() / math.pi)
     return max(_FINENESS_MIN, math.log(len(shown_HW) / diameter))
-
-
-def _objects(shown_HW: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
-    """Returns the area and the roundness of each connected region."""
-    from scipy import ndimage  # slow to import
-
-    numbers = ndimage.label(shown_HW)[0][shown_HW] - 1
-    areas_N = np.bincount(numbers)
-    variances_N = np.full(len(areas_N), 1 / 6)  # that of one pixel
-    for places in np.nonzero(shown_HW):
-        offsets = places - (np.bincount(numbers, places) / areas_N)[numbers]
-        variances_N += np.bincount(numbers, offsets**2) / areas_N
-    return areas_N, areas_N / (2 * math.pi * variances_N)

@@ -13,12 +13,13 @@ from typing import Final
 import torch
 from torch import Tensor, nn
 
+from p2pgan.config._mask_labels import VOID
 from p2pgan.gan.scoring._dice import overlap_loss
 from p2pgan.gan.sites._joint.examples import Sight
 from p2pgan.gan.sites._shared.features import augmented
 
-UNSEEN: Final = 255
-"""The label of the pixels that lie outside all views."""
+UNSEEN: Final = VOID
+"""The label of the pixels that lie outside all views. Like void ones, they count in no loss."""
 
 
 def segmenting_loss(judge: nn.Module, real: Sight, masks_BHW: Tensor) -> Tensor:

@@ -1,13 +1,16 @@
 """A label gets a layout only if it can be drawn, and a drawn layout is as it was described."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 import torch
 
 from p2pgan.data._shapes import drawn_shapes
-from p2pgan.gan.sites._joint.layouts import fineness, harmonics, kind_of, placement
+from p2pgan.gan.sites._joint.layouts import fineness, harmonics, kind_of, matching, placement
 from p2pgan.gan.sites._joint.networks import JointGenerator, new_joint
 from p2pgan.gan.sites._joint.tuned import TunedGenerator
+from tests.gan.sites.stand_ins import examples_of
 
 
 def dotted(places, radii=(3, 3)):
@@ -43,6 +46,65 @@ def test_only_many_round_objects_anywhere_or_a_single_one_can_be_drawn(seed, kin
     wanted = {"cells": "scattered", "one lesion": "compact", "a pupil": "compact"}.get(kind)
     assert kind_of(JointGenerator(1, 64, 0, 1), shown) == wanted
     assert kind_of(JointGenerator(1, 64, 0, 2), shown) != "compact"
+
+
+def cells(rng, radii=(3.4, 2.6), count=15):
+    return np.uint8(dotted(rng.uniform(0, 64, (count, 2)), radii))
+
+
+def with_nuclei(rng):
+    places = rng.uniform(0, 64, (12, 2))
+    return dotted(places, (4.6, 3.8)) + np.uint8(dotted(places, (2.3, 1.8)))
+
+
+def in_dish(rng):
+    return cells(rng) * dotted(np.full((1, 2), 31.5), 33)
+
+
+def padded(rng):
+    """A mask with narrow bars along two edges, which are 9, and which its image shows as black."""
+    mask = cells(rng)
+    mask[:4] = mask[-4:] = 9
+    return mask.T if rng.random() < 0.5 else mask
+
+
+SITES = {
+    "cells": (cells, {0: "scattered"}),
+    "two kinds of cell": (
+        lambda rng: np.where(cells(rng, count=12), 1, 2 * cells(rng, count=12)).astype("u1"),
+        {0: "scattered", 1: "scattered"},
+    ),
+    "a lesion": (lambda rng: np.uint8(KINDS["one lesion"](rng)), {0: "compact"}),
+    "rods": (lambda rng: cells(rng, (2, 4.6), 12), {}),
+    "nuclei in cells": (with_nuclei, {}),
+    "cells in a dish": (in_dish, {}),
+    "cells between bars": (padded, {}),
+}
+
+
+@pytest.mark.parametrize("name", SITES)
+@pytest.mark.parametrize("seed", range(2))
+def test_a_layout_is_used_only_if_its_draws_match_in_shape_place_and_neighbors(seed, name):
+    rng, (draw, wanted) = np.random.default_rng(seed), SITES[name]
+    masks = np.stack([draw(rng) for _ in range(24)])
+    images = (rng.integers(1, 256, masks.shape, "u1") * (masks != 9))[:, None]
+    masks[masks == 9] = 0
+    generator = JointGenerator(1, 64, 0, int(masks.max()))
+    kind = "compact" if name == "a lesion" else "scattered"
+    kinds = dict.fromkeys(range(generator.mask_labels), kind)
+    assert matching(generator, images, masks, kinds) == wanted
+
+
+@pytest.mark.parametrize(
+    ("draw", "drawing"), [(cells, {"auto", "drawn"}), (with_nuclei, {"drawn"})]
+)
+def test_the_setting_overrules_the_comparison(draw, drawing):
+    rng = np.random.default_rng(0)
+    masks = np.stack([draw(rng) for _ in range(23)])
+    images, generator = rng.integers(256, size=(23, 1, 64, 64)), JointGenerator(1, 64, 0, 2)
+    site = replace(examples_of([20]), images=images, masks=masks, generator=generator)
+    ways = ("auto", "drawn", "learned")
+    assert {way for way in ways if replace(site, mask_shapes=way).layouts} == drawing
 
 
 @pytest.mark.parametrize("side", [50, 64])

@@ -8,6 +8,7 @@ import torch
 from torch import nn
 from torch.nn import functional
 
+from p2pgan.config._mask_labels import VOID
 from p2pgan.data._shapes import drawn_shapes
 from p2pgan.gan.scoring._dice import dice_by_label, overlap_loss
 from p2pgan.gan.sites._joint import masks
@@ -79,6 +80,8 @@ def test_the_loss_is_cross_entropy_and_dice_of_the_pixels_that_were_seen():
 def test_dice_counts_all_pixels_and_skips_a_label_that_no_mask_shows():
     found, true = np.array([[[0, 1, 1, 2, 3]]], "u1"), np.array([[[1, 1, 0, 2, 2]]], "u1")
     assert dice_by_label(found, true, 3) == [pytest.approx(0.5), pytest.approx(2 / 3), None]
+    true[0, 0, 2] = VOID
+    assert dice_by_label(found, true, 3)[0] == pytest.approx(2 / 3)
 
 
 @pytest.mark.parametrize("side", [8, 17, 28])
