@@ -277,8 +277,7 @@ def _write_folder(
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("images", total=count)
         wanted = _wanted(sampler, count, label)
-        advance = partial(bar.advance, task)
-        write_folder(sampler, wanted, out, advance, units, meaning.labels, _meaning=meaning)
+        write_folder(sampler, wanted, out, lambda more: bar.advance(task, more), units, meaning)
     for name, folder in zip(sampler.class_names, folder_names(sampler.class_names), strict=True):
         if name != folder and (out / ("images" if meaning.labels else "") / folder).is_dir():
             say(printable(f"the class `{name}` is in the folder `{folder}`"))

@@ -79,9 +79,7 @@ def write_folder(
     out: Path,
     made: Callable[[int], None],
     units: Units | None = None,
-    mask_labels: tuple[str, ...] = (),
-    *,
-    _meaning: Meaning | None = None,
+    mask_labels: tuple[str, ...] | Meaning = (),
 ) -> None:
     """Writes generated images as PNG files into the folder `out`, with a subfolder per class.
 
@@ -97,6 +95,7 @@ def write_folder(
     digits = len(str(max(wanted.values()) - 1))
     names = folder_names(sampler.class_names)
     written = Counter[int | None]()
+    meaning = mask_labels if isinstance(mask_labels, Meaning) else Meaning(mask_labels)
     with _place(out) as folder, ThreadPoolExecutor() as pool:
 
         def paths(kind: str, label: int | None, count: int) -> list[Path]:
@@ -106,10 +105,10 @@ def write_folder(
             return [below / f"{number:0{digits}}.png" for number in numbers]
 
         for label, part, masks in pairs(sampler, wanted):
-            kind = "images" if mask_labels else ""
+            kind = "images" if meaning.labels else ""
             list(pool.map(partial(_write, units), paths(kind, label, len(part)), part))
-            if mask_labels:
-                values = np.array((_meaning or Meaning(mask_labels)).written_values())
+            if meaning.labels:
+                values = np.array(meaning.written_values())
                 values = values.astype(np.min_scalar_type(values.max()))
                 list(pool.map(_write_mask, paths("masks", label, len(part)), values[masks]))
             written[label] += len(part)
