@@ -173,7 +173,7 @@ def test_daemons_agree_on_the_labels_whether_they_meet_come_late_or_join(monkeyp
 
     @contextmanager
     def attendance(meeting, *_):
-        yield SimpleNamespace(compare=partial(compare, meeting))
+        yield SimpleNamespace(compare=partial(compare, meeting), meeting=meeting)
 
     def compare(meeting, *told):
         own = Meeting(starts[-1], PLACES, READING, ())
@@ -200,9 +200,10 @@ def test_daemons_agree_on_the_labels_whether_they_meet_come_late_or_join(monkeyp
     monkeypatch.setattr("p2pgan.library._other_sites.Attendance", attendance)
     monkeypatch.setattr("p2pgan.daemon.joining.ask", lambda *_, **__: charters[0])
     with suppress(ConfigError):  # alone, it lacks a label of the named model
-        start("0", "masks=true")
-    met = [start(node, "masks=true") for node in "10"]
+        start("0", "mask_void=9")
+    met = [start(node, "mask_void=9") for node in "10"]
     told = told_settings(met[1])
     charters.append(Charter(run="run", config=told, overlay=overlay.decode(), members=()))
     for config in (*met, start("1", "masks=true"), start("1", member=PLACES["0"])):
         assert (config.model, config.mask_labels) == ("joint-16-masks3", ("1", "2", "4"))
+        assert config.mask_void == ("9",)
