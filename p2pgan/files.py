@@ -15,6 +15,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, TypeVar
 
+from p2pgan._system.replacing import replace_file
 from p2pgan.errors import P2PGanError
 
 Reached = Callable[[str], None]
@@ -23,7 +24,7 @@ Reached = Callable[[str], None]
 POINTS: Final = ("begun", "written", "synced", "linked", "kept", "renamed", "done")
 """The steps of a write, in order. `linked` and `kept` occur only if the old file is kept."""
 
-WITHOUT_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS, errno.EMLINK)
+WITHOUT_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS, errno.EMLINK, errno.EINVAL)
 """The errors of file systems that lack hard links or have run out of them."""
 
 
@@ -98,7 +99,7 @@ def write_atomic(
 def _write_atomic(
     path: Path, data: bytes, error: type[P2PGanError], previous: Path | None, reached: Reached
 ) -> None:
-    part = path.with_name(f".{path.name}.{os.getpid()}.part")
+    part = _part_of(path)
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         with part.open("wb") as file:
@@ -110,7 +111,7 @@ def _write_atomic(
         reached("synced")
         if previous is not None and path.exists():
             _keep(path, previous, reached)
-        part.replace(path)
+        replace_file(part, path)
         reached("renamed")
         _sync(path.parent)
         reached("done")
@@ -129,9 +130,11 @@ def _write_atomic(
 def made_whole(
     path: Path, error: type[P2PGanError], *, outlasts_power_cut: bool = True
 ) -> Iterator[Path]:
-    """Yields a temporary path beside `path`, to write a large file or a folder atomically.
+    """Yields a temporary path, to write a large file or a folder atomically.
 
     The temporary path is renamed to `path` when the block ends, and removed if the block raises.
+    A folder that exists is filled and not replaced, since it may be a volume or a link, or lie in
+    a folder that cannot be written. Its entries then appear one by one, each of them whole.
 
     Args:
         path: the file or folder to create; an empty folder may exist there. Its parent is created.
@@ -141,16 +144,20 @@ def made_whole(
     Raises:
         error: if a write fails, in the block or after it.
     """
-    part = path.absolute().with_name(f".{path.absolute().name}.{os.getpid()}.part")
+    is_filled = os.path.isdir(path)
+    part = _part_of(path.absolute() / "new" if is_filled else path.absolute())
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         yield part
         if outlasts_power_cut:
             for written in (*part.rglob("*"), part):
                 _sync(written)
-        part.replace(path)
+        if is_filled:
+            _move_up(part)
+        else:
+            replace_file(part, path)
         if outlasts_power_cut:
-            _sync(path.parent)
+            _sync(part.parent)
     except OSError as refusal:
         raise error(
             message=f"cannot write this file or folder: {refusal.strerror or refusal}",
@@ -163,6 +170,21 @@ def made_whole(
             shutil.rmtree(part, ignore_errors=True)
         with suppress(OSError):
             part.unlink()
+
+
+def _part_of(path: Path) -> Path:
+    """Returns a temporary name. Hosts and containers that share a folder share process ids too."""
+    return path.with_name(f".{path.name}.{os.urandom(4).hex()}.part")
+
+
+def _move_up(part: Path) -> None:
+    """Moves the entries of the folder `part` into its parent, which must hold nothing else."""
+    if not part.is_dir():
+        raise OSError(errno.EISDIR, os.strerror(errno.EISDIR))
+    if any(entry != part for entry in part.parent.iterdir()):
+        raise OSError(errno.ENOTEMPTY, os.strerror(errno.ENOTEMPTY))
+    for entry in [*part.iterdir()]:
+        replace_file(entry, part.parent / entry.name)
 
 
 def remove_parts(folder: Path) -> None:
@@ -178,16 +200,15 @@ def _keep(path: Path, previous: Path, reached: Reached) -> None:
     It uses a hard link. Where the file system has none, it renames the file, so that for a moment
     only `previous` exists. `reached` is a test hook that is called after each step.
     """
-    link = previous.with_name(f".{previous.name}.{os.getpid()}.part")
+    link = _part_of(previous)
     try:
-        link.unlink(missing_ok=True)
         os.link(path, link)
         reached("linked")
-        link.replace(previous)
+        replace_file(link, previous)
     except OSError as refusal:
         if refusal.errno not in WITHOUT_LINKS:
             raise
-        path.replace(previous)
+        replace_file(path, previous)
     reached("kept")
 
 

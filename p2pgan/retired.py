@@ -2,12 +2,11 @@
 
 import re
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon.startup import NodePlan, earlier_records
 from p2pgan.data.images import _labels
 from p2pgan.data.images._rules import changed_rules
 from p2pgan.data.images.tree import ImageEntry, ImageTree
@@ -20,6 +19,9 @@ from p2pgan.run import compatibility
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import Say
 from p2pgan.run.plan import RunPlan
+
+if TYPE_CHECKING:
+    from p2pgan.daemon.startup import NodePlan
 
 _TOPICS = {
     "SECURE": "fl.secure", "IMAGES": "replay|final=average", "PARTIES": "md.|judges.reminding",
@@ -99,6 +101,9 @@ def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], Imag
     return {after.inside: after for before, after in pairs if after is not before} or None
 
 
-def had_met(plan: NodePlan) -> bool:
+def had_met(plan: "NodePlan") -> bool:
     """Returns whether a daemon was in contact with a peer before it was restarted."""
+    # Any unknown name imports this module, also in a simulation, which needs no daemon.
+    from p2pgan.daemon.startup import earlier_records
+
     return any(isinstance(record.body, MEETINGS) for record in earlier_records(plan))

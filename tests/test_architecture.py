@@ -22,7 +22,7 @@ PACKAGE = "p2pgan"
 GROUND = {
     *("__init__", "moved", "optional", "paper"),
     *("errors", "types", "seeds", "pixels", "files", "text", "user_code", "_devices"),
-    "_temporary",
+    *("_temporary", "_system"),
 }
 PURE = {"protocol", "overlay", "data", "compression"}
 """They know nothing but the ground; siblings never import each other."""
@@ -550,7 +550,7 @@ def test_help_waits_for_nothing_slow() -> None:
 
 CORE = """
     __init__ _devices _temporary errors files moved optional pixels seeds types user_code
-    text.* config.*
+    _system.* text.* config.*
     compression.codec compression.formats data.batches data.datasets data.partition data.sheets
     data._places data.types gan.* gan.scoring.* gan.sites.* gan.sites.*.*
     mixing.* node.* node.work.* overlay.*

@@ -14,6 +14,7 @@ from typing import Annotated, Any
 import typer
 
 from p2pgan import __version__
+from p2pgan._system.limits import limit_threads
 from p2pgan.cli import (
     compare,
     config,
@@ -119,6 +120,12 @@ class _Remarks(io.FileIO):
         return len(data)
 
 
+def _takes_bytes(stream: object) -> bool:
+    """Returns whether a text stream ends in a plain file, which a console of Windows does not."""
+    buffer = getattr(stream, "buffer", None)
+    return isinstance(getattr(buffer, "raw", buffer), io.FileIO)
+
+
 def _command_of(words: list[str]) -> Any:
     """Returns the command that a command line calls."""
     command: Any = typer.main.get_command(app)
@@ -142,10 +149,11 @@ def main() -> None:
     # OpenMP threads that busy-wait slow small models down up to a hundredfold when another
     # multithreaded program is running. Torch reads this variable when it is imported.
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
+    limit_threads()
     os.environ.update(rejoined(os.environ))
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
         sys.stdout.reconfigure(errors="backslashreplace")  # a pipe on Windows has no ε
-    if isinstance(sys.stderr, io.TextIOWrapper) and sys.stderr is sys.__stderr__:
+    if sys.stderr is sys.__stderr__ and _takes_bytes(sys.stderr):
         raw, encoding = _Remarks(2, "w", closefd=False), sys.stderr.encoding
         sys.stderr = io.TextIOWrapper(raw, encoding, "backslashreplace", write_through=True)
     try:

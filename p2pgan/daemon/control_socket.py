@@ -1,4 +1,4 @@
-"""A node's control socket, server and client: a Unix socket with one request per connection.
+"""A node's control socket, server and client: a local socket with one request per connection.
 
 The client sends its request, shuts down its side, and reads to the end. These are plain sockets,
 because ZeroMQ's IPC listener aborts the process when it runs out of descriptors (libzmq 4.3.5,
@@ -6,6 +6,7 @@ because ZeroMQ's IPC listener aborts the process when it runs out of descriptors
 """
 
 import contextlib
+import getpass
 import os
 import secrets
 import selectors
@@ -18,10 +19,12 @@ import warnings
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import platformdirs
 
+from p2pgan._system import local_sockets
+from p2pgan._system.secret_files import is_ours, keep_secret
 from p2pgan.errors import TransportError
 
 # Only its owner can reach a control socket.
@@ -50,7 +53,7 @@ def new_address() -> str:
     for folder in _folders():
         name = folder / f"{os.getpid()}-{secrets.token_hex(4)}.sock"
         try:
-            if len(os.fsencode(name)) > PATH_BYTES_MAX:
+            if local_sockets.has_unix_sockets() and len(os.fsencode(name)) > PATH_BYTES_MAX:
                 raise OSError(f"the path `{folder}` is too long for a socket")
             _make_private(folder)
         except OSError as error:
@@ -103,8 +106,8 @@ def remove(address: str) -> None:
 
 
 def protect(address: str) -> None:
-    """Sets the permissions of a socket's file to 0600, so that only its owner can connect."""
-    os.chmod(path_of(address), 0o600)
+    """Closes a socket's file to other users, so that only its owner can connect."""
+    keep_secret(Path(path_of(address)))
 
 
 def _folders() -> Iterator[Path]:
@@ -112,9 +115,10 @@ def _folders() -> Iterator[Path]:
         warnings.simplefilter("ignore")  # a missing runtime folder is expected
         runtime = platformdirs.user_runtime_path()
     with suppress(OSError):
-        if runtime.stat().st_uid == os.getuid():  # another owner could swap the folder's contents
+        if is_ours(runtime.stat()):  # another owner could swap the folder's contents
             yield runtime / "p2pgan"
-    yield Path(tempfile.gettempdir()) / f"p2pgan-{os.getuid()}"
+    user = os.getuid() if hasattr(os, "getuid") else getpass.getuser()
+    yield Path(tempfile.gettempdir()) / f"p2pgan-{user}"
 
 
 def _make_private(folder: Path) -> None:
@@ -126,10 +130,10 @@ def _make_private(folder: Path) -> None:
     with suppress(FileExistsError):
         folder.mkdir(mode=OWNER_ONLY)
     status = folder.lstat()  # a symbolic link could point anywhere
-    if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid():
+    if not stat.S_ISDIR(status.st_mode) or not is_ours(status):
         raise PermissionError(f"`{folder}` is not a folder that belongs to you")
     if stat.S_IMODE(status.st_mode) != OWNER_ONLY:
-        folder.chmod(OWNER_ONLY)
+        keep_secret(folder)
 
 
 def _sweep(folder: Path) -> None:
@@ -140,29 +144,18 @@ def _sweep(folder: Path) -> None:
     """
     for path in folder.glob("*-*.sock"):
         pid = path.name.partition("-")[0]
-        problem = None if not pid.isdigit() or _is_process(int(pid)) else _problem(path)
+        is_spared = not pid.isdigit() or local_sockets.may_listen(int(pid))
+        problem = None if is_spared else _problem(path)
         if problem is not None and _is_gone(problem):
             remove(str(path))
 
 
-def _is_process(pid: int) -> bool:
-    try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
-        return False
-    except (PermissionError, OverflowError):
-        return True
-    return True
-
-
 def _problem(path: Path) -> OSError | None:
-    """Tries to connect to the Unix socket at `path`; returns the error, or `None` on success."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
-        asking.settimeout(CONNECT_S)
-        try:
-            asking.connect(os.fsencode(path))
-        except OSError as error:
-            return error
+    """Tries to connect to the socket at `path`; returns the error, or `None` on success."""
+    try:
+        local_sockets.connect(path, CONNECT_S).close()
+    except OSError as error:
+        return error
     return None
 
 
@@ -186,7 +179,7 @@ READ_BYTES: Final = 4096
 
 
 class ControlSocket:
-    """The Unix socket server at which a node receives local commands, such as status or stop.
+    """The server at which a node receives local commands, such as status or stop.
 
     It never blocks, handles one request at a time, and is not thread-safe.
 
@@ -196,8 +189,6 @@ class ControlSocket:
 
     def __init__(self) -> None:
         self.address = new_address()
-        self._listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self._selector = selectors.DefaultSelector()
         self._askers: dict[socket.socket, bytearray] = {}
         """Bytes received from each client, oldest client first."""
         self._asker: socket.socket | None = None
@@ -206,15 +197,13 @@ class ControlSocket:
         """Unsent remainders of answers."""
         self._deaf_until_s: float | None = None
         try:
-            self._listening.bind(path_of(self.address))
-            protect(self.address)
-            self._listening.listen()
+            self._listener = local_sockets.Listener(Path(path_of(self.address)))
         except OSError as error:
-            self.close()
             raise TransportError(
                 message=f"cannot create the control socket: {error.strerror or error}",
                 at=f"`{self.address}`",
             ) from None
+        self._listening, self._selector = self._listener.socket, selectors.DefaultSelector()
         self._listening.setblocking(False)
         self._selector.register(self._listening, selectors.EVENT_READ)
 
@@ -223,6 +212,14 @@ class ControlSocket:
         descriptor = self._selector.fileno()  # not all systems have one
         assert isinstance(descriptor, int)
         return descriptor
+
+    def _awaited(self) -> dict[Any, bool]:
+        """Returns the sockets for which `look` has work once they are ready, on any system.
+
+        The value says whether a socket must be ready for writing, rather than for reading.
+        """
+        keys = self._selector.get_map().values()
+        return {key.fileobj: key.events == selectors.EVENT_WRITE for key in keys}
 
     def look(self) -> bytes | None:
         """Does pending socket I/O, and returns a client's request if one has fully arrived.
@@ -238,7 +235,7 @@ class ControlSocket:
                 self._send(source)
             elif source in self._askers and self._asker is None and self._is_whole(source):
                 self._asker = source
-                return bytes(self._askers[source])
+                return bytes(self._askers[source][len(self._listener.password) :])
         return None
 
     def wake(self) -> None:
@@ -269,8 +266,7 @@ class ControlSocket:
         for asker in [*self._askers]:
             self._forget(asker)
         self._selector.close()
-        self._listening.close()
-        remove(self.address)
+        self._listener.close()
 
     def _accept(self) -> None:
         try:
@@ -293,7 +289,11 @@ class ControlSocket:
             self._forget(asker)
             return False
         request += part
-        if len(request) > MAX_BYTES or not (request or part):  # too long, or a liveness probe
+        password = self._listener.password
+        size = len(request) - len(password)
+        is_stranger = size >= 0 and not secrets.compare_digest(request[: len(password)], password)
+        is_probe = size <= 0 and not part
+        if is_stranger or is_probe or size > MAX_BYTES:
             self._forget(asker)
             return False
         return not part
@@ -314,9 +314,8 @@ def ask(address: str, body: bytes, timeout_s: float) -> bytes:
     check_alive(address)
     until_s = time.monotonic() + timeout_s
     answer = bytearray()
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking, _told(address, timeout_s):
-        asking.settimeout(timeout_s)
-        asking.connect(path_of(address))
+    path = Path(path_of(address))
+    with _told(address, timeout_s), local_sockets.connect(path, timeout_s) as asking:
         asking.sendall(body)
         asking.shutdown(socket.SHUT_WR)
         while len(answer) <= ANSWER_BYTES:

@@ -3,7 +3,6 @@
 import hashlib
 import os
 import secrets
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import Any, Final
 from msgspec.structs import asdict, replace
 
 from p2pgan import optional
+from p2pgan._system.locks import alone_in
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -41,58 +41,33 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.resume import extend_daemons, extended, stored_config
 from p2pgan.run.start import commit, start_of, versions
 
-try:
-    import fcntl
-except ImportError:  # Windows has no `flock`, so folders are not locked there
-    fcntl = None  # type: ignore[assignment]
-
 
 @contextmanager
 def node_lock(directory: RunDirectory, node: str) -> Iterator[None]:
     """Locks a node's folder, so that two processes cannot write to the same log and checkpoints.
 
-    The kernel releases the lock when the process dies, but not while it is frozen. Locking the
-    folder itself needs no file, so it works on a full disk. A file system without locks is not
-    protected.
+    The kernel releases the lock when the process dies, but not while it is frozen. A file system
+    without locks is not protected.
 
     Raises:
         RecordError: if another process holds the lock.
     """
     folder = directory.node_events(node).parent
-    held: int | None = None
-    if fcntl is not None:
-        with suppress(OSError):  # the next write reports the problem
-            folder.mkdir(parents=True, exist_ok=True)
-            held = os.open(folder, os.O_RDONLY)
-    try:
-        if held is not None:
-            _lock(held, directory, node)
-        yield
-    finally:
-        if held is not None:
-            os.close(held)
 
-
-def _lock(held: int, directory: RunDirectory, node: str) -> None:
-    try:
-        while True:
-            with suppress(BlockingIOError):
-                fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                return
-            # A shared lock can be had if the holder is only asking, as `is_locked` does.
-            fcntl.flock(held, fcntl.LOCK_SH | fcntl.LOCK_NB)
-            fcntl.flock(held, fcntl.LOCK_UN)
-            time.sleep(0.01)
-    except BlockingIOError:
+    def refusal() -> RecordError:
         pid = _latest_pid(directory, node)
-        raise RecordError(
+        return RecordError(
             message=f"node `{node}` is already running"
             + ("" if pid is None else f" as process {pid}"),
-            at=str(directory.node_events(node).parent),
-            hint="stop that process first; if it is frozen, end it with `kill -9 PID`",
-        ) from None
-    except OSError:  # a file system without locks
-        pass
+            at=str(folder),
+            hint="stop that process first; in a shared folder, it may be on another host; "
+            "if it is frozen, end it with `kill -9 PID` or the Task Manager",
+        )
+
+    with suppress(OSError):  # the next write reports the problem
+        folder.mkdir(parents=True, exist_ok=True)
+    with alone_in(folder, refusal):
+        yield
 
 
 def _latest_pid(directory: RunDirectory, node: str) -> int | None:

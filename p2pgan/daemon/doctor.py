@@ -17,6 +17,8 @@ from pathlib import Path
 from typing import Final, Literal
 from urllib.parse import urlsplit
 
+from p2pgan._system import limits
+from p2pgan._system.local_sockets import has_unix_sockets
 from p2pgan.daemon import control_socket
 from p2pgan.daemon.network.client import HandshakeResult, greeting_of, numeric, welcome_of
 from p2pgan.daemon.network.keys import Keyring
@@ -47,6 +49,9 @@ direction and a monitor, and as many again while it reconnects.
 FREE_BYTES: Final = 1 << 30
 """Recommended free disk space. It far exceeds a log and two checkpoints, since runs pile up."""
 
+_MEMORY_BYTES: Final = 1 << 30
+"""Recommended free memory."""
+
 PROBE_BYTES: Final = 8 << 20
 """Size of the test write, about that of a checkpoint of the MNIST MLP."""
 
@@ -76,8 +81,8 @@ class Finding:
 def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
     """Checks whether this computer can run a node, and yields one finding per check.
 
-    The checks cover library versions, socket support, processors, the limit of open files, the disk
-    and the downloaded data sets.
+    The checks cover library versions, socket support, processors, memory, the limit of open files,
+    the disk and the downloaded data sets.
 
     Args:
         out: the folder to which runs are written; it need not exist yet.
@@ -86,6 +91,7 @@ def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
     yield from _versions()
     yield from _sockets()
     yield _threads()
+    yield from _memory()
     yield _files(neighbors)
     yield _disk(out)
     yield _data(data_dir)
@@ -118,7 +124,9 @@ def _numbers(text: str) -> tuple[int, ...]:
 def _sockets() -> Iterator[Finding]:
     able = capabilities()
     hint = "install the pyzmq wheel from PyPI"
-    yield _judged("ipc", able.has_ipc, "supported" if able.has_ipc else "missing in libzmq", hint)
+    if has_unix_sockets():
+        found = "supported" if able.has_ipc else "missing in libzmq"
+        yield _judged("ipc", able.has_ipc, found, hint)
     yield _judged(
         "curve", able.has_curve, "supported" if able.has_curve else "missing in libzmq", hint
     )
@@ -131,19 +139,27 @@ def _sockets() -> Iterator[Finding]:
 
 
 def _threads() -> Finding:
-    usable = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    return Finding(check="processors", verdict="ok", found=f"{usable} usable")
+    return Finding(check="processors", verdict="ok", found=f"{limits.usable_cores()} usable")
+
+
+def _memory() -> Iterator[Finding]:
+    if (free := limits.free_memory()) is not None:
+        is_fine = free >= _MEMORY_BYTES
+        yield Finding(
+            check="memory",
+            verdict="ok" if is_fine else "warning",
+            found=f"{free / 2**30:.1f} GiB free",
+            hint="" if is_fine else "close other programs, or raise the container's or job's limit",
+        )
 
 
 def _files(neighbors: int) -> Finding:
     """Checks that the hard limit on open files suffices for a node with this many neighbors."""
-    import resource
-
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, most = limits.open_files()
     needed = FILES + FILES_PER_NEIGHBOR * neighbors
     return _judged(
         "open files",
-        most == resource.RLIM_INFINITY or most >= needed,
+        most >= needed,
         f"{most} allowed, {needed} needed for {neighbors} neighbors",
         f"run `ulimit -H -n {needed}` as root, or set LimitNOFILE={needed} in the systemd unit",
     )

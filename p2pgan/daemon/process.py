@@ -18,6 +18,7 @@ from typing import Final, NoReturn, TypeVar
 import torch
 
 from p2pgan import optional
+from p2pgan._system.signals import stop_signals
 from p2pgan._temporary import exit_at_once
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon._local import keep_local
@@ -256,7 +257,7 @@ def ignoring_os_errors(tell: Callable[[Told], None]) -> Callable[[Told], None]:
 def _signals(loop: NodeLoop) -> Iterator[None]:
     """Installs signal handlers that stop the node, for as long as the context is active.
 
-    SIGINT, SIGTERM and SIGHUP stop it gracefully. A SIGINT during that stop aborts it at once.
+    Each of `stop_signals` stops it gracefully. A SIGINT during that stop aborts it at once.
     """
     stopping = False
 
@@ -270,11 +271,7 @@ def _signals(loop: NodeLoop) -> Iterator[None]:
             loop.wish(ev.StopRequested(reason="interrupted" if interrupted else "terminated"))
         stopping = True
 
-    numbers = [signal.SIGINT, signal.SIGTERM]
-    # `nohup` ignores it.
-    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:
-        numbers.append(signal.SIGHUP)
-    before = {number: signal.signal(number, on_signal) for number in numbers}
+    before = {number: signal.signal(number, on_signal) for number in stop_signals()}
     try:
         yield
     finally:

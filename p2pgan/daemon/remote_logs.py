@@ -9,11 +9,12 @@ import queue
 import threading
 import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from p2pgan._system import locks
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.daemon import joining
 from p2pgan.daemon.network.client import conversation
@@ -43,10 +44,6 @@ PLAIN_MAX: Final = 1_048_576
 MARK: Final = "copied-from.txt"
 """A file that marks a run directory as a copy and lists the addresses asked."""
 
-try:
-    import fcntl
-except ImportError:  # Windows has no `flock`, so copies are not locked there
-    fcntl = None  # type: ignore[assignment]
 
 Ask = Callable[[Message], Message]
 
@@ -228,9 +225,7 @@ def _append(log: Path, begin: int, data: bytes) -> None:
     try:
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("ab") as file:
-            if fcntl is not None:
-                with suppress(OSError):  # a file system without locks
-                    fcntl.flock(file, fcntl.LOCK_EX)
+            locks.wait_for(file.fileno())
             if file.seek(0, os.SEEK_END) == begin:
                 file.write(data)
     except OSError as error:

@@ -1,4 +1,4 @@
-"""Checks that the operating system can run daemons."""
+"""Checks that the operating system can run `p2pgan up` and studies."""
 
 import sys
 
@@ -6,9 +6,9 @@ from p2pgan.errors import ConfigError
 
 
 def require_unix() -> None:
-    """Raises a `ConfigError` on Windows, which lacks the sockets and signals of a daemon."""
+    """Raises a `ConfigError` on Windows, where `p2pgan up` and studies do not run."""
     if sys.platform == "win32":
-        hint = "use WSL, or simulate the nodes with `p2pgan train` or `p2pgan simulate`"
+        hint = "use WSL, or start each daemon with `p2pgan node start`, or use `p2pgan simulate`"
         raise ConfigError(
-            message="networked nodes need Linux, macOS or WSL", at="Windows", hint=hint
+            message="`p2pgan up` and studies need Linux, macOS or WSL", at="Windows", hint=hint
         )

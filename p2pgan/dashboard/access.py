@@ -3,7 +3,6 @@
 import os
 import re
 import secrets
-import sys
 import tempfile
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -12,6 +11,8 @@ from typing import Annotated, Final
 
 import msgspec
 
+from p2pgan._system.replacing import replace_file
+from p2pgan._system.secret_files import exposure, is_ours, keep_secret
 from p2pgan.errors import ConfigError
 
 PORTS_MAX: Final = 16
@@ -81,17 +82,17 @@ class Access:
             self.warn(f"the usual port {self.ports[0]} is taken; using port {port}")
         try:
             self.file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            descriptor, part = tempfile.mkstemp(dir=self.file.parent)  # private from the start
+            descriptor, part = tempfile.mkstemp(dir=self.file.parent)
             with os.fdopen(descriptor, "wb") as written:
+                keep_secret(Path(part))
                 written.write(msgspec.json.encode(_Kept(self.token, self.ports)))
-            Path(part).replace(self.file)
+            replace_file(Path(part), self.file)
         except OSError as error:
             self.warn(f"cannot write {self.file}: {error.strerror}; links may break on restart")
 
 
 def _is_private(file: Path) -> bool:
-    status = file.stat()
-    return sys.platform == "win32" or (status.st_uid == os.getuid() and not status.st_mode & 0o077)
+    return is_ours(file.stat()) and not exposure(file)
 
 
 def host_names(given: Iterable[str]) -> frozenset[str]:

@@ -25,6 +25,7 @@ from typing import Literal
 import torch
 
 from p2pgan import optional
+from p2pgan._system.limits import CGROUPS, cpu_quota
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import Model
 
@@ -93,34 +94,13 @@ def arithmetic(precision: str, device: torch.device) -> AbstractContextManager[o
     return nullcontext()
 
 
-_MEMBERSHIP = Path("/proc/self/cgroup")
-"""Lists the process's cgroup in each hierarchy, as `NUMBER:CONTROLLERS:PATH`."""
-
-
-def cores(limits: Path = Path("/sys/fs/cgroup")) -> int:
+def cores(limits: Path = CGROUPS) -> int:
     """Returns how many CPU cores to use: PyTorch's thread count, capped by any cgroup quota.
 
     The quotas of the process's own cgroup and of all its parents count.
     """
-    own = {"": "/", "cpu": "/"}
-    with suppress(OSError, ValueError):
-        for line in _MEMBERSHIP.read_text().splitlines():
-            _, controllers, path = line.split(":", 2)
-            own |= dict.fromkeys(controllers.split(","), path)
-    of_v2 = _quotas(limits, own[""], ["cpu.max"])
-    of_v1 = _quotas(limits / "cpu", own["cpu"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"])
-    return min([torch.get_num_threads(), *of_v2, *of_v1])
-
-
-def _quotas(root: Path, cgroup: str, names: list[str]) -> Iterator[int]:
-    """Yields the cores that `cgroup` and each of its parents allow, by the files with `names`."""
-    inside = Path(cgroup.lstrip("/"))
-    for folder in (inside, *inside.parents):
-        with suppress(OSError, ValueError):  # there is no such file, or it says `max`
-            text = " ".join((root / folder / name).read_text() for name in names)
-            quota, period = map(int, text.split())
-            if quota > 0:
-                yield max(1, quota // period)
+    threads = torch.get_num_threads()
+    return min(threads, cpu_quota(limits) or threads)
 
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3

@@ -7,7 +7,7 @@ import threading
 import zlib
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from contextvars import copy_context
 from datetime import UTC, datetime
 from itertools import chain
@@ -17,6 +17,7 @@ from typing import Final, Self
 
 import msgspec
 
+from p2pgan._system.locks import alone_in
 from p2pgan.config.daemon import LogConfig
 from p2pgan.errors import RecordError
 from p2pgan.files import NO_ROOM as NO_ROOM
@@ -83,23 +84,12 @@ def exclusive(run: Path) -> Iterator[None]:
     Raises:
         RecordError: if another simulation holds the lock.
     """
-    with ExitStack() as stack:
-        if sys.platform != "win32":
-            import fcntl
-
-            try:
-                folder = os.open(run, os.O_RDONLY)
-                stack.callback(os.close, folder)
-                fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                stack.callback(fcntl.flock, folder, fcntl.LOCK_UN)  # forks share the lock
-            except BlockingIOError:
-                raise RecordError(
-                    message="a simulation is already running in this run directory",
-                    at=str(run),
-                    hint="stop it first, with Ctrl-C or SIGTERM",
-                ) from None
-            except OSError:  # a file system without locks
-                pass
+    refusal = RecordError(
+        message="a simulation is already running in this run directory",
+        at=str(run),
+        hint="stop it first, with Ctrl-C or SIGTERM; in a shared folder, it may be on another host",
+    )
+    with alone_in(run, lambda: refusal):
         yield
 
 
@@ -367,15 +357,15 @@ class LogFile:
 
         If the renaming fails, writing continues in the old file.
         """
-        try:
+        file.close()  # Windows renames no open file
+        self._file = None
+        with suppress(OSError):
             self._path.rename(old_part(self._path, max(old_parts(self._path), default=0) + 1))
-        except OSError:
-            return
-        file.close()
-        self._file, self._end = None, 0
+            self._end = 0
         with suppress(OSError):  # the next write retries and reports the error
             self._file = self._make()
-        self._packer.start()
+        if not self._end:
+            self._packer.start()
 
     def _cut(self, file: io.FileIO) -> None:
         """Removes the partial line that a failed write has left."""

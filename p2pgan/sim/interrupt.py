@@ -6,12 +6,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from types import FrameType, TracebackType
-from typing import Any, Final, Self
+from typing import Any, Self
 
+from p2pgan._system.signals import ENDING as ENDING
 from p2pgan.errors import RankLostError
-
-ENDING: Final = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
-"""The signals of a scheduler and of a closed terminal, which stop a run as Ctrl-C does."""
 
 
 @dataclass

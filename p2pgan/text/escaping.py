@@ -2,8 +2,9 @@
 
 import os
 import re
-import shlex
 from typing import TYPE_CHECKING, Final
+
+from p2pgan._system.shell import quoted
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -51,7 +52,7 @@ def shell_word(word: str | os.PathLike[str]) -> str:
     """Quotes a name or path as one argument of a shell command that the user will paste."""
     text = os.fspath(word)
     is_like_option = not isinstance(word, str) and text.startswith("-")
-    return shlex.quote(f"./{text}" if is_like_option else text)
+    return quoted(f"./{text}" if is_like_option else text)
 
 
 def without_mathtext(figure: "Figure") -> None:

@@ -14,13 +14,12 @@ from contextlib import redirect_stderr, suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, Protocol
 
-import torch
-
 from p2pgan.comparison.cluster.job import command, lock_of
 from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.cluster.submissions import Status, Submission
 from p2pgan.comparison.locks import try_lock
 from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.gan.hardware import cores
 
 if TYPE_CHECKING:
     from submitit import Job
@@ -225,7 +224,7 @@ class Local:
         self._started: dict[str, Job[None]] = {}
 
     def room(self, live: int, threads: int) -> int:
-        return int(live < (self._jobs or max(1, torch.get_num_threads() // threads)))
+        return int(live < (self._jobs or max(1, cores() // threads)))
 
     def submit(self, submission: Submission, threads: int) -> None:
         from submitit import LocalExecutor

@@ -18,7 +18,7 @@ grown.
 """
 
 import math
-import resource
+import mmap
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -219,7 +219,7 @@ class Intake:
 def resident_bytes() -> int:
     """Returns the process's resident size, or 0 if the system does not report it."""
     with suppress(OSError), open(STATUS, "rb", buffering=0) as status:
-        return int(status.read().split()[1]) * resource.getpagesize()
+        return int(status.read().split()[1]) * mmap.PAGESIZE
     return 0
 
 

@@ -21,6 +21,8 @@ import zmq
 from zmq.auth import create_certificates
 from zmq.utils import z85
 
+from p2pgan._system.replacing import replace_file
+from p2pgan._system.secret_files import closing_command, exposure, keep_secret
 from p2pgan.daemon.network.names import is_loopback, look_up
 from p2pgan.errors import ConfigError
 from p2pgan.overlay.addresses import is_public_key
@@ -81,10 +83,11 @@ def create(folder: Path, node: str) -> KeyPair:
         public.parent.mkdir(exist_ok=True)
         # The temporary folder is private, so the secret is never exposed.
         with tempfile.TemporaryDirectory(dir=folder, prefix=".new-") as temporary:
+            keep_secret(Path(temporary))
             written_public, written_secret = create_certificates(temporary, node)
-            Path(written_secret).chmod(0o600)
-            Path(written_secret).replace(secret)
-            Path(written_public).replace(public)
+            keep_secret(Path(written_secret))
+            replace_file(Path(written_secret), secret)
+            replace_file(Path(written_public), public)
     except OSError as error:
         raise ConfigError(
             message=f"cannot write the key files: {error.strerror or error}",
@@ -102,9 +105,7 @@ def own_pair(folder: Path, node: str) -> KeyPair:
     """
     path = _secret(folder, node)
     try:
-        status = path.stat()
-        # As in ssh, a file that another user mounts, as Kubernetes does, may be group-readable.
-        others = status.st_mode & (0o077 if status.st_uid == os.getuid() else 0o007)
+        others = exposure(path)
         pair = None if others else _read(path)
     except OSError as error:
         is_missing = isinstance(error, FileNotFoundError)
@@ -119,9 +120,10 @@ def own_pair(folder: Path, node: str) -> KeyPair:
         ) from None
     if others:
         raise ConfigError(
-            message=f"other users can access the secret key (mode {status.st_mode & 0o777:04o})",
+            message=f"other users can access the secret key ({others})",
             at=str(path),
-            hint=f"run `chmod 600 {path}`; if somebody may have read the key, create a new one",
+            hint=f"run `{closing_command(path)}`; "
+            "if somebody may have read the key, create a new one",
         )
     if pair is None or not pair.secret:
         raise ConfigError(

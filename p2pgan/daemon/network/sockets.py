@@ -5,9 +5,7 @@ Every socket that faces other nodes is made here, so that none lacks a limit.
 
 import errno
 import functools
-import math
 import operator
-import os
 import socket
 import struct
 from collections.abc import Iterator, Mapping, Sequence
@@ -16,9 +14,9 @@ from typing import Final, NamedTuple
 
 import zmq
 
+from p2pgan._system.limits import allow_open_files, open_files
 from p2pgan.daemon.network.keys import KeyPair
 from p2pgan.daemon.network.names import look_up
-from p2pgan.daemon.system import require_unix
 from p2pgan.errors import TransportError
 from p2pgan.node.wire import (
     HEARTBEAT_MS,
@@ -29,10 +27,6 @@ from p2pgan.node.wire import (
 )
 from p2pgan.overlay.addresses import host_of
 from p2pgan.protocol.frames import MAX_FRAME_BYTES
-
-require_unix()
-
-import resource  # noqa: E402
 
 Context = zmq.Context["zmq.Socket[bytes]"]
 Socket = zmq.Socket[bytes]
@@ -400,11 +394,11 @@ def _borrowed(fd: int) -> Iterator[socket.socket]:
     Raises:
         OSError: if the descriptor is closed or is not a TCP socket.
     """
-    copy = os.dup(fd)
+    copy = socket.dup(fd)  # under Windows, a socket is not a file
     try:
         connection = socket.socket(fileno=copy)
     except OSError:
-        os.close(copy)
+        socket.close(copy)
         raise
     with connection:
         is_tcp = connection.type == socket.SOCK_STREAM and connection.family in (
@@ -440,17 +434,12 @@ def has_room(connections: int, callers: int) -> bool:
 
 def descriptors() -> float:
     """Returns the number of files and sockets that this process may have open."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return math.inf if soft == resource.RLIM_INFINITY else soft
+    return open_files()[0]
 
 
 def allow_descriptors() -> None:
     """Raises the soft limit of descriptors as far as allowed."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for wanted in (most, MACOS_DESCRIPTORS) if descriptors() < MACOS_DESCRIPTORS else (most,):
-        with suppress(ValueError, OSError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
-            return
+    allow_open_files(MACOS_DESCRIPTORS)
 
 
 def too_few(reached: int) -> str:

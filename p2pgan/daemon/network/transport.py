@@ -92,6 +92,7 @@ class Transport:
         station: "optional.routing.Station | None" = None,
     ) -> None:
         self._control = ControlSocket()
+        self._polled_control: dict[Any, bool] = {}
         self._clock = clock
         self._context = new_context()
         self._poller = zmq.Poller()
@@ -125,7 +126,6 @@ class Transport:
         for end in (self._wake_receive, self._wake_send):
             end.setblocking(False)
         self._poller.register(self._wake_receive, zmq.POLLIN)
-        self._poller.register(self._control.fileno(), zmq.POLLIN)
 
     def _listen(self, address: str, say: Callable[[str], None]) -> None:
         keys = self._keys
@@ -210,6 +210,7 @@ class Transport:
         due_s = min(due_s, self._look_s) if self._keys else due_s
         heard = self._dialer.half_heard()
         wait_s = 0.0 if heard or self._events else max(0.0, min(timeout_s, due_s - self._clock()))
+        self._follow_control()
         ready, floods = self._wait(wait_s)
         self._flooded(floods)
         if ready.pop(self._wake_receive.fileno(), None):
@@ -231,10 +232,21 @@ class Transport:
         self._end_callers()
         events: list[ev.Event | ControlRequest] = [*self._events]
         self._events.clear()
-        self._control.wake()
-        if self._control.fileno() in ready and (body := self._control.look()) is not None:
+        is_asked = any(one.fileno() in ready for one in self._polled_control)
+        if is_asked and (body := self._control.look()) is not None:
             events.append(ControlRequest(body=body))
         return events
+
+    def _follow_control(self) -> None:
+        """Has the poller wait for the control socket and for its current clients."""
+        self._control.wake()
+        awaited = self._control._awaited()
+        if awaited != self._polled_control:
+            for one in self._polled_control:
+                self._poller.unregister(one)
+            for one, is_writing in awaited.items():
+                self._poller.register(one, zmq.POLLOUT if is_writing else zmq.POLLIN)
+            self._polled_control = awaited
 
     def _wait(self, wait_s: float) -> tuple[dict[Any, int], Mapping[int, Source]]:
         """Waits up to `wait_s` for input, while watching for connections that send too much.

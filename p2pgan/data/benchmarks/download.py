@@ -7,7 +7,6 @@ resumes it, from any mirror. Intact files are never replaced.
 import gzip
 import hashlib
 import http.client
-import os
 import tarfile
 import urllib.error
 import urllib.request
@@ -17,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Literal, Protocol
 
+from p2pgan._system.replacing import replace_file
 from p2pgan.data.benchmarks.catalog import (
     CIFAR_BATCH_BYTES,
     CIFAR_FOLDER,
@@ -194,7 +194,7 @@ def fetch(remote: Remote, path: Path, *, progress: Progress, opener: Opener) -> 
         except _MirrorError as error:
             reasons.append(f"{mirror}: {error}")
         else:
-            os.replace(part, path)
+            replace_file(part, path)
             return
     raise DataError(
         message=f"cannot download `{remote.name}`: {'; '.join(reasons)}",
@@ -325,7 +325,7 @@ def _pack(source: IO[bytes] | None, path: Path) -> None:
     part = path.with_name(f"{path.name}.part")
     with source, gzip.open(part, "wb", compresslevel=1) as packed:
         packed.write(source.read())
-    os.replace(part, path)
+    replace_file(part, path)
 
 
 def _bad_archive(archive: Path, got: str) -> DataError:

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from p2pgan._system.limits import free_memory
 from p2pgan.config._mask_labels import Meaning
 from p2pgan.config._windows import Plan
 from p2pgan.data.types import ImagesU8
@@ -134,6 +135,14 @@ def unless_unused(notes: list[str]) -> Iterator[None]:
         notes.append(f"warning: the images are read without classes: {error}")
 
 
+def _in_memory(shape: tuple[int, ...]) -> ImagesU8:
+    """Allocates an array. Linux would grant too large a one, and kill the process that fills it."""
+    size = math.prod(shape)
+    if size > _IN_MEMORY_BYTES and (free := free_memory()) is not None and size > free:
+        raise MemoryError
+    return np.empty(shape, np.uint8)
+
+
 def room_for(shape: tuple[int, ...]) -> ImagesU8:
     """Allocates an uninitialized uint8 array for images.
 
@@ -145,11 +154,11 @@ def room_for(shape: tuple[int, ...]) -> ImagesU8:
     size, folder = math.prod(shape), RULES.get().scratch
     try:
         if folder is None or size <= _IN_MEMORY_BYTES:
-            return np.empty(shape, np.uint8)
+            return _in_memory(shape)
         with suppress(OSError):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not os.path.isdir(folder) or not os.access(folder, os.W_OK):
-            return np.empty(shape, np.uint8)  # the user is told that nothing is cached
+            return _in_memory(shape)  # the user is told that nothing is cached
         with tempfile.TemporaryFile(dir=folder) as file:
             file.truncate(size)
             mapped = mmap.mmap(file.fileno(), size)
@@ -159,8 +168,10 @@ def room_for(shape: tuple[int, ...]) -> ImagesU8:
     except (MemoryError, OSError) as error:
         need = f"{shape[0]:,} images need {bytes_text(size)}"
         if isinstance(error, MemoryError) or error.errno == errno.ENOMEM:
-            message = f"{need}, which is more memory than this process may address"
-            hint = "raise the memory limit (`ulimit -v`), or use fewer or smaller images"
+            message = f"{need}, which is more memory than this process may use"
+            hint = (
+                "raise the memory limit (`ulimit -v`, or the job's), or use fewer or smaller images"
+            )
             raise DataError(message=message, at="the images", hint=hint) from None
         hint = "free some disk space, or set `XDG_CACHE_HOME` to a folder on another disk"
         message = f"{need} of disk space, which cannot be reserved: {error.strerror}"

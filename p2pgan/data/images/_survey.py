@@ -249,7 +249,7 @@ def _all_facts(
     tree: ImageTree, known: _Known, enough: float
 ) -> Iterator[tuple[ImageEntry, _Facts | None]]:
     """Yields each file with its facts; color is looked for until over `enough` files have it."""
-    packed, colored, step = archive_of(tree.root), 0, _AT_ONCE * (CORES or 1)
+    packed, colored, step = archive_of(tree.root), 0, _AT_ONCE * CORES
     Image.init()  # not by all threads at once
     with (
         Archive(packed) if packed else nullcontext() as archive,

@@ -18,6 +18,7 @@ import msgspec
 import numpy as np
 from platformdirs import user_cache_path
 
+from p2pgan._system.secret_files import keep_secret
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.decode import DIGEST_BYTES
 from p2pgan.data.types import ImagesU8
@@ -139,7 +140,10 @@ def forget_withdrawn(folder: Path, files: Mapping[tuple[str, ...], tuple[int, in
 
 def private(path: Path) -> IO[bytes]:
     """Creates a file that only its owner can read, and opens it for writing."""
-    return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb")
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    with suppress(OSError):  # Windows ignores the mode, and some file systems have no permissions
+        keep_secret(path)
+    return os.fdopen(descriptor, "wb")
 
 
 def private_folder(store: Path, path: Path) -> Path:
@@ -154,7 +158,7 @@ def private_folder(store: Path, path: Path) -> Path:
     try:
         for folder in (store, store / name):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        (store / name).chmod(0o700)
+        keep_secret(store / name)
     except OSError as error:
         raise DataError(
             message=f"cannot create the cache folder: {error.strerror or error}",

@@ -4,7 +4,6 @@ Threads suffice, since Pillow releases the GIL.
 """
 
 import math
-import os
 from collections import Counter
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
@@ -17,6 +16,7 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image
 
+from p2pgan._system.limits import usable_cores
 from p2pgan.config._sample_form import ratio_of
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import dicom
@@ -45,7 +45,7 @@ DARK: Final = 64
 ARRAYS_AT_ONCE: Final = 100
 """The number of in-memory images that a thread resizes in one task."""
 
-CORES: Final = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+CORES: Final = usable_cores()
 """Threads that read images: as many as there are cores for this process."""
 
 _FLAT: Final = 32

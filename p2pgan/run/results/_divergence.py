@@ -1,5 +1,6 @@
 """Keeps the last sound networks of a run that has diverged."""
 
+from p2pgan._system.replacing import replace_file
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.results.best_checkpoint import BEST
@@ -12,4 +13,4 @@ def keep_before_divergence(plan: RunPlan, directory: RunDirectory) -> None:
     """
     for last in map(directory.checkpoint, plan.generators):
         if last.is_file() and not last.with_name(BEST).exists():
-            last.rename(last.with_name(BEST))
+            replace_file(last, last.with_name(BEST))

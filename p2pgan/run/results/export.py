@@ -14,6 +14,7 @@ import msgspec
 import numpy as np
 
 from p2pgan import __version__
+from p2pgan._system.limits import usable_cores
 from p2pgan.config._mask_labels import Meaning
 from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config.scorers import worded
@@ -96,7 +97,7 @@ def write_folder(
     names = folder_names(sampler.class_names)
     written = Counter[int | None]()
     meaning = mask_labels if isinstance(mask_labels, Meaning) else Meaning(mask_labels)
-    with _place(out) as folder, ThreadPoolExecutor() as pool:
+    with _place(out) as folder, ThreadPoolExecutor(usable_cores()) as pool:
 
         def paths(kind: str, label: int | None, count: int) -> list[Path]:
             below = folder / kind / ("" if label is None else names[label])
@@ -132,7 +133,7 @@ def _write_mask(path: Path, mask: np.ndarray) -> None:
 def _place(out: Path) -> Iterator[Path]:
     """Yields the folder into which to write the files meant for `out`.
 
-    If `out` is missing or empty, that is a temporary folder, which is renamed to `out` on success.
+    If `out` is missing or empty, that is a temporary folder, whose files go to `out` on success.
     Otherwise it is `out` itself.
     """
     if not out.exists() or not any(out.iterdir()):
