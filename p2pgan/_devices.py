@@ -1,8 +1,9 @@
-"""Moves values to the device on which a run computes."""
+"""Moves values to the device on which a run computes, and makes up for what a device lacks."""
 
 import numpy as np
 import torch
 from torch import Tensor
+from torch.nn import functional
 
 
 def to_device(values: np.ndarray | Tensor, device: torch.device) -> Tensor:
@@ -11,3 +12,49 @@ def to_device(values: np.ndarray | Tensor, device: torch.device) -> Tensor:
     if device.type == "cuda" and tensor.is_cpu:
         return tensor.pin_memory().to(device, non_blocking=True)
     return tensor.to(device)
+
+
+def float64_device(device: torch.device) -> torch.device:
+    """Returns where a device's values are computed in float64, which Apple's GPU lacks."""
+    return torch.device("cpu") if device.type == "mps" else device
+
+
+def beside_float64(values: Tensor) -> Tensor:
+    """Returns the values as they are, on their `float64_device`."""
+    return values.cpu() if values.device.type == "mps" else values
+
+
+def in_float64(values: Tensor) -> Tensor:
+    """Returns the values in float64, on their `float64_device`."""
+    return beside_float64(values).double()
+
+
+def resized(images_BCHW: Tensor, side: int) -> Tensor:
+    """Resizes square images bilinearly, with antialiasing if they shrink.
+
+    Apple's GPU lacks the gradient of antialiasing, so it multiplies by the filter's matrix.
+    """
+    before = images_BCHW.shape[-1]
+    if side >= before or images_BCHW.device.type != "mps":
+        return functional.interpolate(images_BCHW, side, mode="bilinear", antialias=side < before)
+    identity = torch.eye(before)[None, None]
+    filter_WS = functional.interpolate(identity, (before, side), mode="bilinear", antialias=True)
+    filter_WS = filter_WS[0, 0].to(images_BCHW)
+    return filter_WS.T @ images_BCHW @ filter_WS
+
+
+def wait_for(device: torch.device) -> None:
+    """Returns when a GPU has finished the work that was queued for it."""
+    if device.type == "cuda":
+        torch.cuda.synchronize(device)
+    elif device.type == "mps":
+        torch.mps.synchronize()
+
+
+def global_generator(device: torch.device) -> torch.Generator:
+    """Returns the generator from which PyTorch draws on a device, unless it is given another."""
+    if device.type == "cuda":
+        return torch.cuda.default_generators[device.index]
+    if device.type == "mps":
+        return torch.mps._get_default_mps_generator()
+    return torch.default_generator

@@ -6,6 +6,7 @@ from p2pgan.inspect import progress as time_left
 from p2pgan.inspect.terminal import sentences as sentences
 from p2pgan.inspect import _named as named_sites
 from p2pgan.daemon import doctor as doctor
+from p2pgan.run import device_check as device_check
 from p2pgan.daemon import http as health
 
 # File readers

@@ -1,4 +1,6 @@
-"""A stand-in for a CUDA GPU. It computes on the CPU, and objects to what CUDA would refuse.
+"""A stand-in for a GPU. It computes on the CPU, and objects to what CUDA would refuse.
+
+As Apple's GPU (`mps`), it also refuses float64 and the gradient of antialiased resizing.
 
 A tensor counts as on the GPU while its memory is listed in `Gpu.memories`. The stand-in sees the
 calls that Python makes, and not those inside PyTorch's kernels or its backward pass.
@@ -16,7 +18,8 @@ from torch.multiprocessing.reductions import StorageWeakRef
 from torch.overrides import TorchFunctionMode
 from torch.utils._pytree import tree_leaves, tree_map
 
-DEVICE = torch.device("cuda:0")
+from p2pgan.run import device_check
+
 SHAPE_ONLY = ("view_as", "expand_as", "reshape_as", "_has_compatible_shallow_copy_type")
 ACROSS = ("copy_", "__set__", "__deepcopy__", "backward", "grad", *SHAPE_ONLY)
 WAITING = ("item", "tolist", "__float__", "__int__", "__bool__", "nonzero", "unique", "equal")
@@ -37,15 +40,17 @@ def _tensors(*values):
 
 
 def _names_gpu(value):
-    return isinstance(value, torch.device | str) and str(value).split(":")[0] == "cuda"
+    return isinstance(value, torch.device | str) and str(value).split(":")[0] in ("cuda", "mps")
 
 
 class Gpu(TorchFunctionMode):
     memories: ClassVar = {}
     """Shared by all stand-ins, since the package caches some tensors by device."""
 
-    def __init__(self):
+    def __init__(self, kind="cuda", defect=None):
+        """`defect` gets the name and the result of each call on the GPU, and returns the result."""
         super().__init__()
+        self.device, self._defect = torch.device(kind, 0), defect
         self.waits, self.faults = 0, []
 
     def holds(self, tensor):
@@ -54,6 +59,8 @@ class Gpu(TorchFunctionMode):
 
     def take(self, result):
         for tensor in _tensors(result):
+            if self.device.type == "mps" and tensor.dtype in (torch.float64, torch.complex128):
+                self.refuse("Apple's GPU has no float64")
             self.memories[_memory(tensor)._cdata] = StorageWeakRef(_memory(tensor))
         return result
 
@@ -83,12 +90,17 @@ class Gpu(TorchFunctionMode):
             return func(args[0].detach().clone())
         self._check(name, args, kwargs, given, there)
         result = func(*args, **kwargs)
+        if self.device.type == "mps" and kwargs.get("antialias") and result.requires_grad:
+            self.refuse("Apple's GPU has no gradient of antialiased resizing")
+        if self._defect:
+            result = self._defect(name, result)
         return result if name in ("copy_", *SHAPE_ONLY) and not there[0] else self.take(result)
 
     def _attribute(self, getter, tensor):
         name, value = getattr(getter.__self__, "__name__", ""), getter(tensor)
         if name in ("device", "is_cuda", "is_cpu", "grad") and self.holds(tensor):
-            return {"device": DEVICE, "is_cuda": True, "is_cpu": False}.get(name, self.take(value))
+            facts = {"device": self.device, "is_cuda": self.device.type == "cuda", "is_cpu": False}
+            return facts.get(name, self.take(value))
         return value
 
     def _placed(self, func, name, args, kwargs):
@@ -128,8 +140,11 @@ class Gpu(TorchFunctionMode):
 
 
 @contextmanager
-def stand_in():
-    """While entered, this thread has one GPU. PyTorch's own code is told that there is none."""
+def stand_in(kind="cuda", *, defect=None, cards=1, is_checked=False):
+    """While entered, this thread has a GPU. PyTorch's own code is told that there is none.
+
+    Unless it `is_checked`, runs trust it without the trials that precede their training.
+    """
 
     def outside_torch(true, answer):
         def function(*args, **kwargs):
@@ -138,12 +153,24 @@ def stand_in():
 
         return function
 
-    answers = {"is_available": True, "is_initialized": True, "device_count": 1}
+    answers = {"is_available": True, "is_initialized": True, "device_count": cards}
     answers |= {"current_device": 0, "synchronize": None, "is_bf16_supported": False}
     with ExitStack() as stack:
-        for name, answer in answers.items():
-            function = outside_torch(getattr(torch.cuda, name), answer)
-            stack.enter_context(mock.patch.object(torch.cuda, name, function))
-        generators = (torch.default_generator,)
+        patches = [(torch.cuda, name, answer) for name, answer in answers.items()]
+        if kind == "mps":
+            patches = [
+                (torch.backends.mps, "is_available", True),
+                (torch.mps, "synchronize", None),
+                (torch.mps, "_get_default_mps_generator", torch.default_generator),
+            ]
+        for module, name, answer in patches:
+            function = outside_torch(getattr(module, name), answer)
+            stack.enter_context(mock.patch.object(module, name, function))
+        generators = (torch.default_generator,) * cards
         stack.enter_context(mock.patch.object(torch.cuda, "default_generators", generators))
-        yield stack.enter_context(Gpu())
+        stack.callback(device_check._fault.cache_clear)
+        stack.callback(device_check._roomy.clear)
+        if not is_checked:
+            stack.enter_context(mock.patch.object(device_check, "fault_of", lambda *_: ""))
+            stack.enter_context(mock.patch.object(device_check, "with_room", lambda plan, _: plan))
+        yield stack.enter_context(Gpu(kind, defect))

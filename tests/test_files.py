@@ -27,7 +27,7 @@ def test_a_leftover_of_a_crash_does_not_hinder(tmp_path: Path) -> None:
     leftover.write_bytes(b"half of a much longer content")
     write_atomic(tmp_path / "file", b"whole", RecordError)
     assert (tmp_path / "file").read_bytes() == b"whole"
-    assert not leftover.exists()
+    assert leftover.exists(), "it may belong to a process with the same id on another host"
 
 
 @pytest.mark.parametrize("step", ["fsync", "replace"])

@@ -20,7 +20,7 @@ _MEMBERSHIP = Path("/proc/self/cgroup")
 _MEMORY = Path("/proc/meminfo")
 
 _WINDOWS_FILES: Final = 10_240
-"""Windows has no limit, but ZeroMQ can wait for only so many sockets, and strangers need a bound."""
+"""Windows has no limit, but ZeroMQ can wait for only so many sockets."""
 
 
 def cpu_quota(root: Path = CGROUPS) -> int | None:

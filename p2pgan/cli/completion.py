@@ -30,7 +30,7 @@ def values(key: str) -> list[str]:
     if key in built_in()["values"]:
         return list(built_in()["values"][key])
     if key == "device":  # a pattern, so the setting declares no choices
-        return ["auto", "cpu", "cuda"]
+        return ["auto", "cpu", "mps", "cuda"]
     from p2pgan.config.reference import settings
 
     return [choice for setting in settings() if setting.key == key for choice in setting.choices]

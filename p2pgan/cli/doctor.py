@@ -49,7 +49,7 @@ def doctor(
     device: Annotated[
         str | None,
         typer.Option(
-            help="Also compare a few training steps on this device, such as cuda, with the CPU."
+            help="Also compare a few training steps on this device (cuda, mps) with the CPU."
         ),
     ] = None,
     json: JsonOption = False,
@@ -97,7 +97,8 @@ def _device(device: str) -> Iterator["Finding"]:
         yield Finding(
             check=trial.name,
             verdict="ok" if is_right else "failed",
-            found=f"agreement {trial.agreement:.4f}; {trial.per_s:,.1f} iterations a second on "
+            found=trial.fault
+            or f"agreement {trial.agreement:.4f}; {trial.per_s:,.1f} iterations a second on "
             f"{device}, and {trial.cpu_per_s:,.1f} on the CPU",
             hint="" if is_right else "train with `--device cpu`, and report this as a bug",
         )

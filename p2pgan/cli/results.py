@@ -311,7 +311,7 @@ def score(
     device: Annotated[
         str | None,
         typer.Option(
-            help="auto, cpu, cuda or cuda:N.  [default: the run's, if this machine has it]",
+            help="auto, cpu, mps, cuda or cuda:N.  [default: the run's, if this machine has it]",
             autocompletion=values_of("device"),
         ),
     ] = None,

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2pgan._system.signals import stop_signals
 from p2pgan.cli._withdraw import YesOption, confirm
 from p2pgan.cli.ending import print_ending
 from p2pgan.cli.group import group
@@ -344,6 +345,8 @@ def _run(
             _say("an earlier `p2pgan study end` stopped before it took effect; the study goes on")
         changes = {key: value for key, value in changes.items() if value is not None}
         folder, plan = study.resumed(path, sources, changes, unheard if is_read else _say)
+    for line in plan._place.lines():
+        _say(line)
     stop, word = threading.Event(), shell_word(path)
 
     def on_signal(number: int, _: object) -> None:
@@ -351,7 +354,7 @@ def _run(
             leave_process(EXIT_INTERRUPTED)
         stop.set()
 
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    for number in stop_signals():
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, on_signal)
     while (report := run_site(folder, plan, _say, stop))["state"] == "extended":

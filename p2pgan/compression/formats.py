@@ -19,6 +19,8 @@ import torch
 from torch import Tensor
 from torch.nn.functional import pad
 
+from p2pgan._devices import beside_float64
+
 WORD_BYTES: Final = 4
 """The word size. Every format pads its output to whole words, like the chunks of a vector."""
 
@@ -194,17 +196,17 @@ class Factored:
 
     def encode(self, values_NV: Tensor) -> Tensor:
         matrices = values_NV.unflatten(1, (self.rows, self.columns))  # type: ignore[no-untyped-call]
-        means = [matrices.mean(dim, dtype=torch.float64).float() for dim in (2, 1)]
-        return torch.cat(means, 1).view(torch.uint8)
+        means = [beside_float64(matrices).mean(dim, dtype=torch.float64).float() for dim in (2, 1)]
+        return torch.cat(means, 1).to(values_NV.device).view(torch.uint8)
 
     def decode(self, coded_NB: Tensor, values: int) -> Tensor:
         del values
-        means = coded_NB.contiguous().view(torch.float32)
+        means = beside_float64(coded_NB).contiguous().view(torch.float32)
         rows_NR, columns_NC = torch.split(means, [self.rows, self.columns], 1)
         mean_N1 = rows_NR.mean(1, keepdim=True, dtype=torch.float64).clamp_(min=FLOAT32.tiny)
         shares_NC = (columns_NC / mean_N1).float()
         products = rows_NR[:, :, None] * shares_NC[:, None]
-        return products.clamp_(max=FLOAT32.max).flatten(1)
+        return products.clamp_(max=FLOAT32.max).flatten(1).to(coded_NB.device)
 
 
 def _dice(bits: Tensor, count: int) -> Tensor:

@@ -32,8 +32,8 @@ from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
 
 _DEVICE = Range(
-    "`auto`, `cpu`, `cuda` or `cuda:NUMBER`",
-    lambda value: re.fullmatch("auto|cpu|cuda(:[0-9]|:[1-9][0-9])?", value) is not None,
+    "`auto`, `cpu`, `mps`, `cuda` or `cuda:NUMBER`",
+    lambda value: re.fullmatch("auto|cpu|mps|cuda(:[0-9]|:[1-9][0-9])?", value) is not None,
 )
 
 _MINUTES = Range("a number of minutes above 0, and at most a year", lambda m: 0 < m <= 525_600)
@@ -126,7 +126,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
     seed: int = 0
     """The seed of all random numbers in the run."""
     device: Annotated[str, _DEVICE, LOCAL] = "auto"
-    """Where to train: `auto`, `cpu`, `cuda`, or a GPU by its number, such as `cuda:1`."""
+    """Where to train: `auto`, `cpu`, `mps` (Apple's GPU), `cuda`, or a card by its number, such as
+    `cuda:1`. `auto` takes a GPU that passes a check against the CPU."""
     keys: Annotated[str, LOCAL] = "auto"
     """A folder made by `p2pgan keys new`, with which daemons encrypt and authenticate, or `none`.
     `auto`: the run's `keys` folder if it exists; `p2pgan up` creates it."""

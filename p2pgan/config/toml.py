@@ -141,7 +141,8 @@ def told_settings(config: RunConfig) -> str:
     for key in ("budget", "from_images"):
         tables["privacy"].pop(key, None)
     tables["engine"].pop("checkpoint_s", None)
-    tables["device"] = config.device.partition(":")[0]  # a GPU's number is local
+    # A GPU's number is local, and version 0.6.0 rejects `mps`.
+    tables["device"] = "auto" if config.device == "mps" else config.device.partition(":")[0]
     if config.algorithm != "md-gan":
         del tables["md"]["logarithm"]
     return tomli_w.dumps(tables)

@@ -16,7 +16,8 @@ from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.run.images import Say
 from p2pgan.run.resume import stored_config
 
-_KEPT: Final = {*LOCAL_KEYS, "dataset", "train.precision"} - {"overlay", "start_from", "data"}
+_OWN: Final = {*LOCAL_KEYS, "dataset", "batch_size", "train.precision"}
+_KEPT: Final = _OWN - {"overlay", "start_from", "data"}
 """The directory has copies of the overlay and the start, and the path of own images is private."""
 
 

@@ -29,6 +29,7 @@ from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import save
 from p2pgan.gan.models import as_stored
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
@@ -248,7 +249,10 @@ def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> Non
     there = config_from(read_settings(directory.run_toml), at=at)
     name = read_tables(directory.run_toml).get(RUN_TABLE, {}).get("name")
     ours, theirs = flat(common_settings(config)), flat(common_settings(there))
-    unlike = sorted(key for key in ours | theirs if ours.get(key) != theirs.get(key))
+    compared = {*ours, *theirs}
+    if not algorithm(config.algorithm).has_coordinator:
+        compared.discard("batch_size")  # a peer with a GPU has another one by default
+    unlike = sorted(key for key in compared if ours.get(key) != theirs.get(key))
     if name == run and not unlike:
         if config.model != there.model:
             # Raises if the user-defined networks differ from the run's.

@@ -106,7 +106,7 @@ def run_node(
     if experiment is None:
         is_hub = plan.node == COORDINATOR
         experiment = prepare(
-            plan.config, plan.data_dir, ignoring_os_errors(say), is_coordinator=is_hub
+            plan.config, plan.data_dir, ignoring_os_errors(say), is_coordinator=is_hub, _training=1
         )
     with node_lock(RunDirectory(plan.directory), plan.node):
         return _run_locked(plan, ignoring_os_errors(say), experiment, reached, steering or _signals)

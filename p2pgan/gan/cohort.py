@@ -398,7 +398,7 @@ class Cohort:
         chosen = [nodes[place] for place in places]
         feed = self._feed(chosen, iterations)
         device, seeding = self.scored.device, ExitStack()
-        if self._draws and device.type == "cuda":  # seeding each pass would wait for the GPU
+        if self._draws and device.type != "cpu":  # seeding each pass would wait for the GPU
             where = position(self._inputs.latents.streams_of(chosen[0])[0])
             seeding.enter_context(optional.module_state.seeded(zlib.crc32(where.encode()), device))
         with seeding, block.loaded(places), arithmetic(self._arithmetic, device):

@@ -58,8 +58,11 @@ def products_in(precision: Precision) -> Iterator[None]:
             _switch("high" if precision == "tf32" else "highest", precision == "tf32")
     try:
         yield
-    except torch.OutOfMemoryError as error:
-        message = f"the GPU has run out of memory ({'. '.join(str(error).split('. ')[1:2])})"
+    except RuntimeError as error:
+        if not isinstance(error, torch.OutOfMemoryError) and "MPS backend out of" not in str(error):
+            raise
+        detail = "".join(str(error).split(". ")[1:2])
+        message = "the GPU has run out of memory" + (f" ({detail})" if detail else "")
         hint = "lower `--batch-size` or `engine.block_nodes`, or use `--device cpu`"
         raise ConfigError(message=message, at="--device", hint=hint) from None
     finally:
@@ -80,6 +83,8 @@ def has_bfloat16(device: torch.device) -> bool:
         is_current = device.index in (None, torch.cuda.current_device())
         with nullcontext() if is_current else torch.cuda.device(device):
             return bool(torch.cuda.is_bf16_supported(including_emulation=False))
+    if device.type != "cpu":
+        return False
     capabilities: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()
     return bool(capabilities.get("avx512_bf16") or capabilities.get("amx_bf16"))
 

@@ -65,7 +65,7 @@ class LatentSource:
 
     def draws(self, nodes: Sequence[int], count: int, batch: int) -> Iterator[Latents]:
         """Yields `count` batches of latents for the nodes with these indices."""
-        values = VALUES_AT_ONCE * (GPU_AT_ONCE if self._device.type == "cuda" else 1)
+        values = VALUES_AT_ONCE * (1 if self._device.type == "cpu" else GPU_AT_ONCE)
         at_once = max(1, values // (len(nodes) * batch * self._latent))
         for start in range(0, count, at_once):
             yield from self._drawn(nodes, min(at_once, count - start), batch)

@@ -65,7 +65,7 @@ def timed(run: PlannedRun, minutes: float) -> PlannedRun:
             message = "DP-SGD needs a fixed number of iterations, so that its ε can be computed"
             raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
     forecast = _forecast(run)
-    if "batch_size" in run.cell.defaults and not config.device.startswith("cuda"):
+    if "batch_size" in run.cell.defaults and config.device in ("auto", "cpu"):
         wall_s = 60 * minutes * forecast.iteration_s / _iteration_s(forecast)
         if batch := smaller_batch(forecast, wall_s, given=()):
             run = with_defaults(run, batch)

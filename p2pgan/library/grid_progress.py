@@ -15,6 +15,8 @@ from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config.scorers import titles_of
 from p2pgan.data.images.fitting import reading_progress
+from p2pgan.library._resolving import only_warnings
+from p2pgan.library._where import device_lines
 from p2pgan.library.progress import STOPPING, RoundBar, print_line
 from p2pgan.library.tracking import Tracking
 from p2pgan.record._comparable import summary_lacks_tests
@@ -63,6 +65,11 @@ class GridProgress:
         self._say(f"{cell.run} is not finished and restarts from the beginning")
 
     def started(self, planned: PlannedRun) -> None:
+        say = only_warnings if self._console.quiet else self._say
+        for line in device_lines(planned.config, "lockstep"):
+            if line not in self._notes:
+                self._notes.add(line)
+                say(line)
         self._number += 1
         self._bar = RoundBar(self._console, f"[{self._number}/{self._count}] {planned.cell.run}: ")
         self._bar.start()
@@ -101,12 +108,22 @@ class GridProgress:
         self._say(line)
 
     def job_ended(self, planned: PlannedRun, summary: Mapping[str, Any], run: Path) -> None:
+        say = only_warnings if self._console.quiet else self._say
+        for line in device_lines(planned.config, "lockstep"):
+            if line not in self._notes:
+                self._notes.add(line)
+                say(line)
         self._number += 1
         if self._tracking:
             self._tracking.follow(run)
         self.ended(planned, summary)
 
     def job_failed(self, failure: Failure) -> None:
+        say = only_warnings if self._console.quiet else self._say
+        for line in device_lines(planned.config, "lockstep"):
+            if line not in self._notes:
+                self._notes.add(line)
+                say(line)
         self._number += 1
         self._left -= self._works.get(failure.run, 0)
         self.failures.append(failure)

@@ -87,7 +87,8 @@ def plan_node(
 def _brief(experiment: Experiment, node: str, say: Say, *, resumes: bool) -> None:
     """Tells the node's plan, and for a user's own images the expected time and traffic."""
     neighbors = roles.neighbors_of(experiment, roles.whole_overlay(experiment), node)
-    say(plan_line(experiment, node, neighbors))
+    for line in (plan_line(experiment, node, neighbors), *experiment._place.lines()):
+        say(line)
     if node in experiment.shards and not resumes and experiment.data_name not in DATASETS:
         for line in Forecast.of(experiment, is_one_node=True).lines():
             say(line)
@@ -420,7 +421,9 @@ def _joining(
     if line := sources.unread(config, "daemons"):
         say(line)
     try:
-        experiment = prepare(joining.settle(config, directory, new, member), data_dir(), say)
+        experiment = prepare(
+            joining.settle(config, directory, new, member), data_dir(), say, _training=1
+        )
     except MissingDataError as error:
         if kind_of(config.dataset) != FOLDER or "dataset" in sources.given():
             raise
@@ -435,6 +438,8 @@ def _joining(
     if not options.resume:
         experiment = _in_time(experiment, new.node, flat(sources.given()))
     join_directory(experiment, directory, charter.run, new.node, resume=options.resume)
+    for line in experiment._place.lines():
+        say(line)
     if config.data is not None:
         _remember(directory.path, new.node, config.data, say)
     plan = NodePlan(

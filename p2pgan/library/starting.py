@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
-from p2pgan.library._resolving import is_stored, resolved
+from p2pgan.library._resolving import is_stored, only_warnings, resolved
+from p2pgan.library._where import device_lines
 from p2pgan.library.paths import data_dir
-from p2pgan.library.progress import round_progress, virtual_progress
+from p2pgan.library.progress import round_progress, stderr_lines, virtual_progress
 from p2pgan.library.sources import Sources, check_clock
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
@@ -58,6 +59,12 @@ def _chosen_keys(sources: Sources) -> set[str]:
     return {*typed} if "overlay" in typed and is_stored(sources) else {*flat(sources.given())}
 
 
+def _tell_device(run: RunConfig | Experiment, clock: Clock, is_shown: bool) -> None:
+    say = stderr_lines() if is_shown else only_warnings
+    for line in device_lines(run, clock):
+        say(line)
+
+
 def run_lockstep(
     config: RunConfig | Experiment,
     out: Path | RunDirectory | None,
@@ -73,6 +80,10 @@ def run_lockstep(
     """
     from p2pgan.sim.lockstep.run import simulate
 
+    if ranks is None or ranks.is_first:
+        _tell_device(
+            config, "lockstep" if ranks is None or ranks.is_alone else "torchrun", is_shown
+        )
     with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
 
         def after_round(simulation: "Simulation") -> None:
@@ -95,6 +106,8 @@ def run_virtual(
     """
     from p2pgan.sim.virtual import replay, run
 
+    if isinstance(config, Experiment) or config.virtual.train == "networks":
+        _tell_device(config, "virtual", is_shown)
     with virtual_progress(is_shown=is_shown, tracking=tracking) as (on_progress, on_interrupt):
         if isinstance(out, RunDirectory):
             assert isinstance(config, RunConfig), "a stored run is prepared from its directory"

@@ -34,6 +34,7 @@ from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.network import keys
 from p2pgan.daemon.network.calls import MESSAGE_BYTES_MAX, Line, RebuffError, pair_of, raw
 from p2pgan.daemon.network.names import is_wildcard
+from p2pgan.daemon.system import require_unix
 from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.cache import remember
 from p2pgan.errors import (
@@ -111,6 +112,7 @@ def found(
     Raises:
         P2PGanError: for settings that a study cannot run, and images that cannot be read.
     """
+    require_unix()
     _check_free(path)
     sites, minutes, wait = (wanted[key] for key in ("sites", "minutes", "wait_minutes"))
     check(2 <= sites <= SITES_MAX, "--sites", f"2 to {SITES_MAX} sites", sites)
@@ -367,6 +369,7 @@ def join(
     Raises:
         P2PGanError: if the ticket is refused, or the site's images do not fit the study.
     """
+    require_unix()
     folder = StudyFolder(path)
     if folder.exists and (folder.members().study, folder.site.name) == (
         ticket.study.hex(),
@@ -522,6 +525,7 @@ def resumed(
 
     `changes` has new values for fields of `site.json`, such as the address, which are saved.
     """
+    require_unix()
     folder = StudyFolder.open(path)
     local = {key: value for key, value in flat(sources.given()).items() if is_local(key)}
     site = msgspec.structs.replace(folder.site, **{"address": "", **changes})

@@ -17,7 +17,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import embedding_bag
 
-from p2pgan._devices import to_device
+from p2pgan._devices import float64_device, in_float64, to_device
 from p2pgan.mixing.peer_selection import Arrivals
 
 if TYPE_CHECKING:
@@ -302,10 +302,12 @@ def merge(own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0) 
 @torch.no_grad()
 def distances_from_mean(vectors_NP: Tensor) -> np.ndarray:
     """Returns each node's distance from the mean vector, `‖x_i - x̄‖`, as `(N,)` float64."""
-    squares_N = torch.zeros(len(vectors_NP), dtype=torch.float64, device=vectors_NP.device)
+    squares_N = torch.zeros(
+        len(vectors_NP), dtype=torch.float64, device=float64_device(vectors_NP.device)
+    )
     # Float64 needs twice the memory.
     for columns in _parts(vectors_NP.shape[1], 2 * len(vectors_NP)):
-        part_NC = vectors_NP[:, columns].double()
+        part_NC = in_float64(vectors_NP[:, columns])
         squares_N += (part_NC - part_NC.mean(0)).square().sum(1)
     distances_N: np.ndarray = squares_N.sqrt().cpu().numpy()
     return distances_N

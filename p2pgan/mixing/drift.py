@@ -18,6 +18,7 @@ from collections.abc import Mapping
 import torch
 from torch import Tensor
 
+from p2pgan._devices import beside_float64
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.types import Net
@@ -77,7 +78,7 @@ def movement(
 
 
 def _length(vector_P: Tensor) -> float:
-    return float(torch.linalg.vector_norm(vector_P, dtype=torch.float64))
+    return float(torch.linalg.vector_norm(beside_float64(vector_P), dtype=torch.float64))
 
 
 # --------------------------------------------------------------------------------------------------

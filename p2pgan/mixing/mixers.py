@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 
 from p2pgan import optional
+from p2pgan._devices import beside_float64
 from p2pgan.config.robust import RobustConfig, rule_text
 from p2pgan.mixing.averaging import Incoming, merge, shares
 from p2pgan.types import Net
@@ -210,7 +211,7 @@ def rows_min(rule: "optional.robust.Aggregator") -> int:
 
 def distance(one_P: Tensor, other_P: Tensor) -> float:
     """Returns `‖x - y‖` in float64, because the squares of forged values may overflow float32."""
-    return float(torch.linalg.vector_norm(one_P - other_P, dtype=torch.float64))
+    return float(torch.linalg.vector_norm(beside_float64(one_P - other_P), dtype=torch.float64))
 
 
 def _origin(arrival: Incoming, own_P: Tensor) -> Tensor:

@@ -15,6 +15,7 @@ from typing import Final
 import torch
 from torch import Tensor
 
+from p2pgan._devices import beside_float64, float64_device, in_float64
 from p2pgan.config.robust import RobustConfig, rule_text
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.own import Rule
@@ -52,8 +53,8 @@ class Aggregator(ABC):
 
         Args:
             vectors_KP: float32, at least `rows_min` rows, on any device.
-            weights_K: float64, summing to 1, on the same device. Rank-based rules ignore them,
-                because a weight would let one row count as several.
+            weights_K: float64, summing to 1, on the same device if that has float64. Rank-based
+                rules ignore them, because a weight would let one row count as several.
             centre_P: the vector that all rows started from, for rules that measure distances from
                 it. `None` means 0, as for changes and gradients.
         """
@@ -274,12 +275,12 @@ def aggregate(
     """
     if weights_K is None:
         weights_K = torch.ones(len(vectors_KP))
-    weights_K = weights_K.to(vectors_KP.device, torch.float64)
+    weights_K = weights_K.to(float64_device(vectors_KP.device), torch.float64)
     finite_K = torch.stack([is_finite(vector_P) for vector_P in vectors_KP])
     if not finite_K.all():
         if not finite_K.any():
             return torch.zeros_like(vectors_KP[0]) if centre_P is None else centre_P.clone()
-        vectors_KP, weights_K = vectors_KP[finite_K], weights_K[finite_K]
+        vectors_KP, weights_K = vectors_KP[finite_K], weights_K[beside_float64(finite_K)]
     if len(vectors_KP) < rule.rows_min:
         rule = GeometricMedian()
     return rule(vectors_KP, weights_K / weights_K.sum(), centre_P)
@@ -292,9 +293,11 @@ def _weighted(vectors_KP: Tensor, weights_K: Tensor) -> Tensor:
 
 def _distances(vectors_KP: Tensor, point_P: Tensor) -> Tensor:
     """Returns `‖x_k - p‖`, float64 `(K,)`. From about 1e19 on, float32 overflows to infinity."""
-    squares_K = torch.zeros(len(vectors_KP), dtype=torch.float64, device=vectors_KP.device)
+    squares_K = torch.zeros(
+        len(vectors_KP), dtype=torch.float64, device=float64_device(vectors_KP.device)
+    )
     for part_KC, point_C in zip(_parts(vectors_KP), _parts(vectors_KP, point_P), strict=True):
-        squares_K += torch.linalg.vector_norm(part_KC - point_C, dim=1).double().square()
+        squares_K += in_float64(torch.linalg.vector_norm(part_KC - point_C, dim=1)).square()
     return squares_K.sqrt()
 
 
@@ -304,7 +307,9 @@ def _distances_between(vectors_KP: Tensor) -> Tensor:
     It subtracts vectors, because dot products would lose the differences of near-equal networks.
     """
     count = len(vectors_KP)
-    upper_KK = torch.zeros(count, count, dtype=torch.float64, device=vectors_KP.device)
+    upper_KK = torch.zeros(
+        count, count, dtype=torch.float64, device=float64_device(vectors_KP.device)
+    )
     for i in range(count - 1):
         upper_KK[i, i + 1 :] = _distances(vectors_KP[i + 1 :], vectors_KP[i])
     return upper_KK + upper_KK.T

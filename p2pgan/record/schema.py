@@ -69,7 +69,7 @@ class RunStarted(Body, frozen=True, kw_only=True):
     """A run began. This is the first record of a log."""
 
     config: dict[str, Any]
-    """The resolved configuration, as in `run.toml`."""
+    """The resolved configuration, as in `run.toml`, but with the `device` that `auto` chose."""
     versions: dict[str, str]
     """Version of p2pgan, of Python and of the libraries that decide the numbers."""
     commit: str | None = None

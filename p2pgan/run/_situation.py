@@ -192,7 +192,9 @@ class Situation:
             self.way == "daemon" and algorithm(config.algorithm).has_coordinator
         ):
             return False
-        return config.device.startswith("cuda") or device_of(config) != "cpu"
+        if config.device != "auto":  # a job may be submitted on a machine without its GPU
+            return config.device != "cpu"
+        return device_of(msgspec.structs.replace(config, model=self.model.name)) != "cpu"
 
     @cached_property
     def _sparse_overlay(self) -> Overlay | None:

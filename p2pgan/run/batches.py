@@ -206,7 +206,7 @@ class ShardBatches:
         self._images = torch.from_numpy(dataset.images).to(home)
         self._labels = torch.from_numpy(dataset.training_targets).to(home)
         self.samplers, self._device = samplers, device
-        self._pixels_at_once = PIXELS_AT_ONCE * (GPU_AT_ONCE if device.type == "cuda" else 1)
+        self._pixels_at_once = PIXELS_AT_ONCE * (1 if device.type == "cpu" else GPU_AT_ONCE)
 
     def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
         """Yields `count` batches, each with one row of images for every node index in `nodes`."""

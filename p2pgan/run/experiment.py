@@ -34,6 +34,7 @@ from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.overlay._editions import history_of
 from p2pgan.run._inheritance import earlier_config, header_of_start
+from p2pgan.run._placement import Placement, placement_of
 from p2pgan.run._reading import patient_limit
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
@@ -65,6 +66,8 @@ class Experiment(RunPlan):
     """Each node's data stream, if a `Task` trains on data that the program passed in."""
     local_states: dict[str, Callable[[], bytes]] = field(default_factory=dict, repr=False)
     """How to get each node's local state of a `Task`. The latest `cohort` of a node sets it."""
+    _placement: Placement | None = field(default=None, kw_only=True, repr=False)
+    """Where it computes. `config.device` stays as it was given, so that a stored run can move."""
 
     def local_state(self, node: str) -> bytes:
         if node == EVERYONE:  # a preview shows the first node's generator
@@ -135,9 +138,11 @@ class Experiment(RunPlan):
     @property
     def device(self) -> torch.device:
         """The device that holds the networks; with several GPUs, torch's current one."""
-        if self.config.device == "cuda":
-            return torch.device("cuda", torch.cuda.current_device())
-        return torch.device(self.config.device)
+        return self._place.device
+
+    @property
+    def _place(self) -> Placement:
+        return self._placement or placement_of(self.config)
 
     @property
     def machine(self) -> Hardware:
@@ -147,7 +152,7 @@ class Experiment(RunPlan):
             threads=self.threads,
             block_nodes=engine.block_nodes,
             share=self.round_nodes / len(self.nodes),
-            is_gpu=self.device.type == "cuda",
+            is_gpu=self.device.type != "cpu",
             precision=engine.precision,
         )
 

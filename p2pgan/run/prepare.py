@@ -7,7 +7,6 @@ from pathlib import Path
 
 import msgspec
 import numpy as np
-import torch
 
 from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
@@ -29,6 +28,7 @@ from p2pgan.overlay.resolve import is_family
 from p2pgan.run import compatibility
 from p2pgan.run._guarantee import check_unit
 from p2pgan.run._mask_settings import check_masks, with_masks
+from p2pgan.run._placement import is_tried_for_room, placement_of
 from p2pgan.run._reading import asks_for_limit, can_stretch, patient_limit
 from p2pgan.run.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.run.compatibility import refuse
@@ -75,6 +75,7 @@ def prepare(
     *,
     is_coordinator: bool = False,
     clock: Clock | None = None,
+    _training: int | None = None,
 ) -> Experiment:
     """Checks a configuration, loads its images, and returns the run ready to train.
 
@@ -85,6 +86,8 @@ def prepare(
         say: receives notes about a node's own images, to show only to their owner.
         is_coordinator: whether this process is a coordinator, which needs no images.
         clock: how the nodes will be run, such as `lockstep`; `None` if nothing will be trained.
+        _training: how many nodes this process trains, for which a GPU must have room. By default
+            it is one for a daemon, and else all.
     Raises:
         ConfigError, OverlayError, DataError: if the configuration cannot be run.
     """
@@ -117,6 +120,7 @@ def prepare(
         own_classes=images.classes,
         streams=optional.own_step.streams_of(asked, overlay.nodes) if pair.step == "own" else {},
         secret=secrets.randbits(256) if has_secrets(config) else None,
+        _placement=placement_of(resolved),
     )
     if pair.step == "own":
         experiment = optional.task_trial.tried(experiment, clock, say)
@@ -124,6 +128,10 @@ def prepare(
         experiment = optional.task_trial.for_learner(experiment, say)
     elif pair.outline:
         experiment = optional.task_trial.for_modules(experiment)
+    if _training is None:
+        _training = 1 if clock in ("daemons", "study", "torchrun") else len(shards)
+    if _training and shards and is_tried_for_room(config, experiment.device):
+        experiment = optional.device_check.with_room(experiment, _training)
     if experiment.scoring.can_score and pair.objective is None:
         check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
@@ -159,7 +167,6 @@ def _on_overlay(
         nodes=len(overlay.nodes),
         exchange_every=_exchange_every(config, batch_size, shards),
         exchange_epochs=None,
-        device=device_of(config),
         train=_resolved_training(config, chosen, pair),
     )
     compatibility.check(resolved, clock, chosen)
@@ -517,15 +524,10 @@ def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndar
 
 
 def device_of(config: RunConfig) -> str:
-    count = torch.cuda.device_count() if config.device != "cpu" and torch.cuda.is_available() else 0
-    if config.device.startswith("cuda"):
-        if int(config.device.partition(":")[2] or 0) >= count:
-            message = (
-                f"PyTorch finds {count or 'no'} CUDA GPU{'s' if count > 1 else ''} on this machine"
-            )
-            hint = "use `--device cpu` to run without one"
-            if count:
-                hint = f"GPUs are numbered from 0; {hint}"
-            raise ConfigError(message=message, at=f"--device {config.device}", hint=hint)
-        return config.device
-    return "cuda" if count else "cpu"
+    """Returns the device that a run computes on here, such as `cpu`, `cuda` or `mps`.
+
+    Raises:
+        ConfigError: if the run names a GPU that is missing or fails its check.
+    """
+    device = placement_of(config).device
+    return device.type if config.device == "auto" else config.device

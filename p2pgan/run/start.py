@@ -147,6 +147,9 @@ def first_record(
     record = run_started(plan.config, time, is_anew=is_anew)
     if not isinstance(plan, Experiment):
         return record
+    record.config["device"] = (
+        plan.device.type if plan.config.device == "auto" else plan.config.device
+    )
     nodes = [one for one in plan.shards if node in (None, one)]
     shards = {one: _shard(plan, one) for one in nodes}
     names = None

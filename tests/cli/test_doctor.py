@@ -91,7 +91,7 @@ def test_a_key_that_was_copied_under_a_second_name(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("agreement", "status"), [(0.95, 0), (0.94, 1), (float("nan"), 1)])
 def test_a_device_that_disagrees_with_the_cpu_fails(tmp_path, monkeypatch, agreement, status):
-    trial = SimpleNamespace(name="steps", agreement=agreement, per_s=2.0, cpu_per_s=1.0)
+    trial = SimpleNamespace(name="steps", agreement=agreement, per_s=2.0, cpu_per_s=1.0, fault="")
     monkeypatch.setattr("p2pgan.daemon.doctor.machine", lambda *_: [])
     monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", lambda *_: None)
     monkeypatch.setattr("p2pgan.run.device_check.trials", lambda *_, **__: [trial])

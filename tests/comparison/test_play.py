@@ -282,7 +282,6 @@ def test_two_at_a_time_are_refused(out: Path) -> None:
 
 @pytest.mark.always
 def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Shown with stand-ins; nobody has run it there."""
     locked: list[int] = []
 
     def locking(descriptor: int, mode: int, size_bytes: int) -> None:
@@ -291,9 +290,9 @@ def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.M
         locked.append(size_bytes)
 
     monkeypatch.setitem(sys.modules, "fcntl", None)
-    windows = types.SimpleNamespace(locking=locking, LK_NBLCK=2)
+    windows = types.SimpleNamespace(locking=locking, LK_NBLCK=2, LK_UNLCK=0)
     monkeypatch.setitem(sys.modules, "msvcrt", windows)
-    monkeypatch.setattr("p2pgan.comparison.locks.sys", types.SimpleNamespace(platform="win32"))
+    monkeypatch.setattr("p2pgan._system.locks.sys", types.SimpleNamespace(platform="win32"))
     with compare_module._locked(ComparisonDirectory(out)):
         assert locked == [1]
         with (

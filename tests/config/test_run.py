@@ -163,7 +163,7 @@ def test_the_edge_of_the_range_is_in_it(key: str, value: float | str) -> None:
         ("algorithm", 3.5, "text"),
         ("train", "x", "a table"),
         ("train.init", "hee", "one of `he`, `glorot`"),
-        ("device", "gpu", "`auto`, `cpu`, `cuda` or `cuda:NUMBER`"),
+        ("device", "gpu", "`auto`, `cpu`, `mps`, `cuda` or `cuda:NUMBER`"),
     ],
 )
 def test_wrong_type(key: str, value: Any, expected: str) -> None:

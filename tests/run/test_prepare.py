@@ -108,6 +108,8 @@ def test_a_late_worker_takes_the_last_shard_of_a_larger_split() -> None:
 def test_the_device_must_be_among_the_gpus(monkeypatch, asked, gpus, device) -> None:
     monkeypatch.setattr("torch.cuda.is_available", lambda: gpus > 0)
     monkeypatch.setattr("torch.cuda.device_count", lambda: gpus)
+    monkeypatch.setattr("torch.cuda.current_device", lambda: 0)
+    monkeypatch.setattr("p2pgan.run.device_check.fault_of", lambda *_: "")
     if device:
         assert device_of(config(device=asked)) == device
     else:

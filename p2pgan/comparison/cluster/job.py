@@ -23,7 +23,7 @@ from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.run.images import held_images
 from p2pgan.run.own_code.loading import admit, sources_of
 from p2pgan.sim.lockstep._time_limit import ProcessorLimit
-from p2pgan.sim.lockstep.run import simulate
+from p2pgan.sim.lockstep.run import prepared, simulate
 from p2pgan.sim.lockstep.simulation import Simulation
 
 EXIT_STOPPED: Final = 130
@@ -148,7 +148,9 @@ def _train(path: Path) -> bool:
                     message="this file has changed since the job was submitted", at=code.source
                 )
             admit(code.key, code.source)
-        done = simulate(order.config, Path(order.data_dir), Path(order.out), on_round)
+        experiment = prepared(order.config, Path(order.data_dir))
+        sys.stderr.writelines(f"{line}\n" for line in experiment._place.lines())
+        done = simulate(experiment, Path(order.data_dir), Path(order.out), on_round)
         done.directory.state.unlink(missing_ok=True)  # comparisons restart stopped runs
     return not done.summary["interrupted"]
 

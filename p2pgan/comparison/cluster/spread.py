@@ -286,9 +286,11 @@ def _check(cluster: Cluster, planned: Sequence[PlannedRun], directory: Compariso
     if {*place} & {*"%'\\"} or not place.isprintable():  # Slurm treats these specially
         raise ConfigError(expected="a path without `%`, `'` or `\\`", got=f"`{place}`", at="--out")
     devices = {one.config.device.partition(":")[0] for one in planned}
-    if cluster.engine == "local" and "cuda" in devices:
+    if cluster.engine == "local" and (gpus := devices - {"auto", "cpu"}):
         hint = "omit `--cluster local` to use this machine's GPU; local jobs use only the CPU"
-        raise ConfigError(expected="`cpu` or `auto`", got="`cuda`", at="--device", hint=hint)
+        raise ConfigError(
+            expected="`cpu` or `auto`", got=f"`{min(gpus)}`", at="--device", hint=hint
+        )
     if cluster.asks_for_gpus and devices == {"cpu"}:
         expected = "`cuda` or `auto`, since the jobs ask for GPUs"
         raise ConfigError(expected=expected, got="`cpu`", at="--device")

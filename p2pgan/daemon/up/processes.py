@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 from multiprocessing import connection
 from multiprocessing.context import ForkServerProcess
 from pathlib import Path
@@ -30,6 +31,7 @@ from p2pgan.record.reader import Follower, in_time
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, RunOutcome, Scores
 from p2pgan.record.scores import mean_fid, moment_of
+from p2pgan.run._placement import Placement, spread
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import place_of
 from p2pgan.run.own_code.loading import sources_of
@@ -290,6 +292,7 @@ class NodeProcesses:
             overlay=str(overlay_file),
             allow_disconnected=True,
             daemon=self._daemon_config(node),
+            device=self._device(node),
         )
         return NodePlan(
             config=config,
@@ -300,6 +303,18 @@ class NodeProcesses:
             overlay_file=overlay_file,
             resume=resume,
         )
+
+    @cached_property
+    def _placements(self) -> list[Placement]:
+        plan = self.experiment
+        return spread(plan.config, plan._place, len(whole_overlay(plan).nodes))
+
+    def _device(self, node: str) -> str:
+        """Returns a node's setting `device`. The nodes take the usable cards in turn."""
+        cards = [str(one.device) for one in self._placements if one.device.type == "cuda"]
+        if not cards:
+            return self.experiment.device.type
+        return cards[whole_overlay(self.experiment).nodes.index(node) % len(cards)]
 
     def _daemon_config(self, node: str) -> DaemonConfig:
         """Returns a node's daemon settings, with the HTTP port offset by the node's index."""

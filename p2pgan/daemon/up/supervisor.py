@@ -33,6 +33,7 @@ from p2pgan.node.results import sum_up_processes
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._placement import spread_lines
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.run.resume import extend_daemons
@@ -176,6 +177,8 @@ def up(
     warm_up()
     on_progress, say = ignoring_os_errors(on_progress), ignoring_os_errors(say)
     with gathered(config, data_dir, out, options) as family, _signals(family):
+        for line in spread_lines(family._placements):
+            say(line)
         family.start()
         view = MergedView(say, warnings_only=not options.logs)
         view.names = site_names(family.directory)

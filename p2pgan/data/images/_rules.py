@@ -169,9 +169,7 @@ def room_for(shape: tuple[int, ...]) -> ImagesU8:
         need = f"{shape[0]:,} images need {bytes_text(size)}"
         if isinstance(error, MemoryError) or error.errno == errno.ENOMEM:
             message = f"{need}, which is more memory than this process may use"
-            hint = (
-                "raise the memory limit (`ulimit -v`, or the job's), or use fewer or smaller images"
-            )
+            hint = "raise the memory limit (`ulimit -v` or a job's), or use fewer or smaller images"
             raise DataError(message=message, at="the images", hint=hint) from None
         hint = "free some disk space, or set `XDG_CACHE_HOME` to a folder on another disk"
         message = f"{need} of disk space, which cannot be reserved: {error.strerror}"

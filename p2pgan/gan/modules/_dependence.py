@@ -6,6 +6,7 @@ from dataclasses import replace
 import torch
 from torch import Tensor
 
+from p2pgan._devices import in_float64
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules._contents import selected_state
@@ -25,7 +26,9 @@ Observer = Callable[[Task], object]
 
 def samples_of(task: Task, place: str, device: torch.device = CPU) -> Tensor | None:
     """Returns the same two samples at every call, or `None` if the task has no `sample`."""
-    return task_samples(task.eval(), 2, 0, place, device).double() if has(task, "sample") else None
+    return (
+        in_float64(task_samples(task.eval(), 2, 0, place, device)) if has(task, "sample") else None
+    )
 
 
 def observed(observe: Observer, task: Task) -> bytes:

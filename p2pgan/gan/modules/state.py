@@ -16,6 +16,7 @@ from torch.nn.modules.batchnorm import _NormBase
 from torch.nn.utils.parametrizations import _SpectralNorm
 from torch.nn.utils.spectral_norm import SpectralNorm
 
+from p2pgan._devices import global_generator
 from p2pgan.gan.layers import Role, Slot
 from p2pgan.gan.modules._contents import lazy_buffers
 from p2pgan.gan.modules._exactness import INTEGER_MAX, PRECISION
@@ -196,8 +197,7 @@ def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> M
 @contextmanager
 def seeded(seed: int, device: torch.device = CPU) -> Iterator[torch.Generator]:
     """Temporarily seeds PyTorch's global random generator for a device, which modules draw from."""
-    is_gpu = device.type == "cuda"
-    generator = torch.cuda.default_generators[device.index] if is_gpu else torch.default_generator
+    generator = global_generator(device)
     with EXCLUSIVE:
         before = generator.get_state()
         try:

@@ -11,6 +11,7 @@ import math
 import torch
 from torch import Tensor
 
+from p2pgan._devices import in_float64
 from p2pgan.gan.latents import IMAGES_AT_ONCE
 from p2pgan.gan.models import Model
 from p2pgan.gan.scoring.scorer import Scorer
@@ -21,7 +22,7 @@ IMAGES = 100
 
 def mean_features(scorer: Scorer, images_KCHW: Tensor) -> Tensor:
     """Returns the mean of the scorer's features over the images, `(F,)`."""
-    return scorer(images_KCHW)[1].mean(0).double().cpu()
+    return scorer(images_KCHW)[1].mean(0).cpu().double()
 
 
 def generator_merit(scorer: Scorer, real_F: Tensor, images_KCHW: Tensor) -> float:
@@ -56,7 +57,7 @@ def discriminator_merit(
     views = model.discriminator.views(torch.stack([vector_P, own_P]))
     with torch.no_grad():
         both = images.to(own_P).expand(2, *images.shape)
-        y_2KO = model.discriminator.apply(views, both, training=False).double()
+        y_2KO = in_float64(model.discriminator.apply(views, both, training=False))
     logits_2K = (y_2KO[..., :1] + y_2KO[..., 1:]).flatten(1) if projection else y_2KO[..., 0]
     agreement = float(torch.corrcoef(logits_2K)[0, 1])
     return agreement if agreement > 0 else 0.0  # also for NaN
@@ -85,7 +86,7 @@ def logits(
             model.discriminator.apply(views, part.to(discriminator_P)[None], training=False)
             for part in torch.split(images_KCHW, IMAGES_AT_ONCE)
         ]
-    y_KO = torch.cat(outputs, 1)[0].double().cpu()
+    y_KO = torch.cat(outputs, 1)[0].cpu().double()
     return y_KO[:, 0] + y_KO[:, 1:].amax(1) if projection else y_KO[:, 0]
 
 

@@ -17,6 +17,7 @@ from typing import Final
 import torch
 from torch import Tensor
 
+from p2pgan._devices import beside_float64, in_float64
 from p2pgan.gan.scoring._margins import KnownReference, Origins, joined, margins
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Reference, activations, scores_of
@@ -216,15 +217,15 @@ def nearest_neighbors(
     """
     images_KD = images_KCHW.flatten(1).to(device)
     least_K = torch.full((len(images_KD),), torch.inf, device=device)
-    distance_K = least_K.double()
+    distance_K = in_float64(least_K)
     place_K, start = torch.zeros_like(least_K, dtype=torch.int64), 0
     for part in training:
         part_MD = part.flatten(1).to(device)
         squares_M = part_MD.square().sum(1)
         # |x - t|^2 less |x|^2, which is the same for every t.
         rough_K, index_K = torch.addmm(squares_M, images_KD, part_MD.mT, alpha=-2.0).min(1)
-        exact_K = (images_KD.double() - part_MD[index_K].double()).square().sum(1).sqrt()
-        distance_K = torch.where(rough_K < least_K, exact_K, distance_K)
+        exact_K = (in_float64(images_KD) - in_float64(part_MD[index_K])).square().sum(1).sqrt()
+        distance_K = torch.where(beside_float64(rough_K < least_K), exact_K, distance_K)
         place_K = torch.where(rough_K < least_K, start + index_K, place_K)
         least_K = torch.minimum(rough_K, least_K)
         start += len(part)

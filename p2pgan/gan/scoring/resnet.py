@@ -176,17 +176,15 @@ class ResNetFeatures(nn.Module):
 
 def normalised(images_BCHW: Tensor) -> Tensor:
     """Converts gray or color images in [-1, 1] to the input that ImageNet networks expect."""
-    mean, deviation = _colours(images_BCHW.device).to(images_BCHW.dtype)
+    mean, deviation = _colours(images_BCHW.device, images_BCHW.dtype)
     scaled: Tensor = ((images_BCHW + 1) / 2 - mean) / deviation
     return scaled.contiguous(memory_format=torch.channels_last)
 
 
 @cache
-def _colours(device: torch.device) -> Tensor:
+def _colours(device: torch.device, dtype: torch.dtype) -> Tensor:
     with torch.inference_mode(False):
-        return torch.tensor([_MEAN, _DEVIATION], dtype=torch.float64, device=device)[
-            ..., None, None
-        ]
+        return torch.tensor([_MEAN, _DEVIATION], dtype=dtype, device=device)[..., None, None]
 
 
 class _Block(nn.Module):

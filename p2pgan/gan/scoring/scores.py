@@ -258,7 +258,7 @@ def activations(scorer: Scorer, images_KCHW: Tensor, batch: int = _BATCH) -> tup
     """Returns the images' probabilities `(K, C)` and features `(K, F)`, float64 on the CPU."""
     outputs = [scorer(part) for part in torch.split(images_KCHW, batch)]
     probabilities, features = zip(*outputs, strict=True)
-    return torch.cat(probabilities).double().cpu(), torch.cat(features).double().cpu()
+    return torch.cat(probabilities).cpu().double(), torch.cat(features).cpu().double()
 
 
 def _statistics(features: Tensor) -> tuple[Tensor, Tensor]:

@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan._devices import beside_float64, float64_device
 from p2pgan.gan.sites._shared.clusters import AT_ONCE, CLUSTER_MIN, CLUSTER_USUAL, Clustering
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.pixels import to_float
@@ -27,7 +28,7 @@ SIZE_UNIT: Final = 10_000
 
 
 def _thumbnails(images_MCHW: Tensor) -> Tensor:
-    return functional.adaptive_avg_pool2d(images_MCHW, 16).flatten(1).double()
+    return functional.adaptive_avg_pool2d(beside_float64(images_MCHW), 16).flatten(1).double()
 
 
 @dataclass(frozen=True)
@@ -78,20 +79,21 @@ class Groups:
         return cls(centres, axes, (4 * sizes.log2()).round().div(4).exp2())
 
     def to(self, device: torch.device) -> "Groups":
-        """Returns these groups with their tensors on `device`."""
-        return Groups(*(tensor.to(device) for tensor in vars(self).values()))
+        """Returns these groups for images on `device`."""
+        return Groups(*(tensor.to(float64_device(device)) for tensor in vars(self).values()))
 
     def locate(self, images_BCHW: Tensor, labels_B: Tensor) -> tuple[Tensor, Tensor]:
         """Assigns each image to the nearest cluster of its class.
 
         Returns the cluster indices, and each image's whitened PCA coordinates within its cluster.
         """
+        labels_B = beside_float64(labels_B)
         offsets_BJD = _thumbnails(images_BCHW)[:, None] - self.centres_KJD[labels_B]
         distances_BJ = offsets_BJD.norm(dim=2).masked_fill(self.sizes_KJ[labels_B] == 0, torch.inf)
         clusters_B = distances_BJ.argmin(1)
         offsets_BD = offsets_BJD[torch.arange(len(labels_B), device=labels_B.device), clusters_B]
         places_BA = torch.einsum("bd,bda->ba", offsets_BD, self.axes_KJDA[labels_B, clusters_B])
-        return clusters_B, places_BA.to(images_BCHW)
+        return clusters_B.to(images_BCHW.device), places_BA.to(images_BCHW)
 
 
 def _clusters(x_MD: Tensor, most: int) -> list[Tensor]:

@@ -9,6 +9,7 @@ from typing import Final, Literal
 import torch
 from torch import Tensor
 
+from p2pgan._devices import in_float64
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results._gaps import shortness
 from p2pgan.seeds import EVERYONE
@@ -35,7 +36,7 @@ def _spacing(images_KCHW: Tensor) -> float:
 
     A generator with site codes can collapse to one image per code, and still have `variety`.
     """
-    flat = images_KCHW.flatten(1).double()
+    flat = in_float64(images_KCHW.flatten(1))
     return float(torch.cdist(flat, flat).fill_diagonal_(math.inf).amin(1).median())
 
 

@@ -117,7 +117,7 @@ class Run:
 
     directory: RunDirectory
     config: RunConfig
-    """The stored configuration, with `cuda` relaxed to `auto`."""
+    """The stored configuration, with a named GPU relaxed to `auto`."""
     networks: Model | None = None
     """A user's networks, kept here because a later model of the same structure takes their name."""
     say: Say = unheard
@@ -142,7 +142,7 @@ class Run:
         directory = RunDirectory.open(path)
         tables = read_settings(directory.run_toml)
         config = config_from(tables, at=str(directory.run_toml))
-        if config.device.startswith("cuda"):
+        if config.device != "cpu":
             config = msgspec.structs.replace(config, device="auto")
         if config.start_fingerprint and directory.start.is_file():  # the run may have moved
             config = msgspec.structs.replace(config, start_from=str(directory.start))
@@ -186,7 +186,7 @@ class Run:
         return replace(self, config=msgspec.structs.replace(self.config, score=score))
 
     def on_device(self, device: str) -> "Run":
-        """Returns the same run, to be scored on `cpu`, `cuda` or `auto`.
+        """Returns the same run, to be scored on `cpu`, `cuda`, `mps` or `auto`.
 
         Raises:
             ConfigError: for an unknown device.
@@ -348,7 +348,7 @@ class Run:
             "data": place or self.config.data,
         }
         config = msgspec.structs.replace(without_code(self.config), **plain)
-        real_KCHW = prepare(config, data_dir).scoring.real_images(count)
+        real_KCHW = prepare(config, data_dir, _training=0).scoring.real_images(count)
         return stretched(real_KCHW.numpy(), config.site.aspect)
 
     def _user_sampler(self, nodes: Sequence[str], seed: int, truncation: float = 1.0) -> Sampler:
@@ -487,7 +487,7 @@ class Run:
             say = self.say
             if data is None and not is_built_in(config):
                 say = optional.image_briefing.without_plan(say)
-            experiment = prepare(changed, data_dir, say)
+            experiment = prepare(changed, data_dir, say, _training=0)
             if config.mask_void and not _trains:  # samples have no void pixels to compare with
                 experiment = replace(experiment, dataset=experiment.dataset._without_void())
             experiment.read_local_states({node: self.file(node) for node in self.saved_nodes})

@@ -12,6 +12,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan._devices import wait_for
 from p2pgan.config._uncertainty import as_numbers, of_numbers
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.models import Model
@@ -445,8 +446,7 @@ class Simulation(ABC):
         is_busy = part in ("train_s", "exchange_s")
         start_s, used_s = self.time_s(), processor_s() if is_busy else 0.0
         yield
-        if self.experiment.device.type == "cuda":
-            torch.cuda.synchronize(self.experiment.device)  # queued GPU work belongs to this part
+        wait_for(self.experiment.device)  # queued GPU work belongs to this part
         parts = asdict(self.costs)
         parts["processor_s"] += processor_s() - used_s if is_busy else 0.0
         self.costs = Costs(**parts | {part: parts[part] + self.time_s() - start_s})

@@ -18,6 +18,7 @@ import torch
 from scipy.sparse import csr_array
 from torch import Tensor
 
+from p2pgan._devices import beside_float64
 from p2pgan.errors import ConfigError
 from p2pgan.mixing import averaging
 from p2pgan.sim.parallel.ranks import Ranks
@@ -120,6 +121,7 @@ class RankNodes:
         """
         if self._ranks.is_alone:
             return averaging.distances_from_mean(vectors_OP)
+        vectors_OP = beside_float64(vectors_OP)
         sum_P = self._link.add(vectors_OP.sum(0, dtype=torch.float64).cpu())
         mean_P = (sum_P / self.nodes).to(vectors_OP.device)
         squares_O = torch.stack([(row_P - mean_P).square().sum() for row_P in vectors_OP])

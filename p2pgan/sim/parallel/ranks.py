@@ -265,7 +265,7 @@ def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks
         yield Ranks(Alone())
         return
     gpu = None
-    if device != "cpu" and torch.cuda.is_available():
+    if device not in ("cpu", "mps") and torch.cuda.is_available():
         number = int(device.partition(":")[2] or place.local_rank)
         gpu = torch.device("cuda", number % torch.cuda.device_count())
         torch.cuda.set_device(gpu)

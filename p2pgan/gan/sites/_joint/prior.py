@@ -17,7 +17,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan._devices import to_device
+from p2pgan._devices import in_float64, to_device
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.rare_labels import RareLabels, image_shares
 from p2pgan.gan.sites._shared.shampoo import Optimizer
@@ -229,5 +229,5 @@ def _principal_axes(covariance_DD: Tensor) -> tuple[Tensor, Tensor]:
     try:
         variances_D, axes_DD = torch.linalg.eigh(covariance_DD)
     except torch.linalg.LinAlgError:  # type: ignore[attr-defined]
-        variances_D, axes_DD = torch.linalg.eigh(covariance_DD.double())
+        variances_D, axes_DD = torch.linalg.eigh(in_float64(covariance_DD))
     return variances_D.to(covariance_DD), axes_DD.to(covariance_DD)

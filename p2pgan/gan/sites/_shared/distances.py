@@ -7,6 +7,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan._devices import in_float64
 from p2pgan.gan.losses import Curve
 
 _USUAL_CONTRAST, _CONTRAST_FLOOR = 0.3, 0.03
@@ -22,10 +23,10 @@ def energy_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
     the energy distance up to a constant, divided by the mean distance between real samples.
     """
     x, y = (pooled(maps.float(), side).flatten(1) for maps in (real, fake))
-    rows, count = torch.cat([x, y]).double(), len(x)
+    rows, count = in_float64(torch.cat([x, y])), len(x)
     products = rows @ rows.T
     squares = products.diagonal()[:, None] + products.diagonal() - 2 * products
-    distances, pairs = squares.clamp(min=1e-12).sqrt().float(), count * (count - 1)
+    distances, pairs = squares.clamp(min=1e-12).sqrt().float().to(x.device), count * (count - 1)
     among_real, among_fake = distances[:count, :count].sum(), distances[count:, count:].sum()
     return (2 * distances[:count, count:].mean() - among_fake / pairs) / (among_real / pairs + 1e-3)
 

@@ -13,6 +13,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
+from p2pgan._devices import resized
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._shared.small_maps import SIDE_MAX, SmallConvolution
@@ -157,7 +158,7 @@ def augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
         zoom, down, across = (float(next(uniforms)[0, 0]) for _ in range(3))
         wanted, whole = side if number else int(VIEW * (1 + _ZOOM * zoom)), images.flatten(0, 1)
         if wanted != side:
-            whole = functional.interpolate(whole, wanted, mode="bilinear", antialias=wanted < side)
+            whole = resized(whole, wanted)
         padded = functional.pad(whole, [_SHIFT] * 4, mode="reflect")
         top, left = (int(share * (wanted + 2 * _SHIFT - VIEW + 1)) for share in (down, across))
         crop = padded[..., top : top + VIEW, left : left + VIEW]
