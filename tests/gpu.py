@@ -171,6 +171,6 @@ def stand_in(kind="cuda", *, defect=None, cards=1, is_checked=False):
         stack.callback(device_check._fault.cache_clear)
         stack.callback(device_check._roomy.clear)
         if not is_checked:
-            stack.enter_context(mock.patch.object(device_check, "fault_of", lambda *_: ""))
+            stack.enter_context(mock.patch.object(device_check, "fault_of", return_value=""))
             stack.enter_context(mock.patch.object(device_check, "with_room", lambda plan, _: plan))
         yield stack.enter_context(Gpu(kind, defect))

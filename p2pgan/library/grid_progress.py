@@ -108,22 +108,12 @@ class GridProgress:
         self._say(line)
 
     def job_ended(self, planned: PlannedRun, summary: Mapping[str, Any], run: Path) -> None:
-        say = only_warnings if self._console.quiet else self._say
-        for line in device_lines(planned.config, "lockstep"):
-            if line not in self._notes:
-                self._notes.add(line)
-                say(line)
         self._number += 1
         if self._tracking:
             self._tracking.follow(run)
         self.ended(planned, summary)
 
     def job_failed(self, failure: Failure) -> None:
-        say = only_warnings if self._console.quiet else self._say
-        for line in device_lines(planned.config, "lockstep"):
-            if line not in self._notes:
-                self._notes.add(line)
-                say(line)
         self._number += 1
         self._left -= self._works.get(failure.run, 0)
         self.failures.append(failure)

@@ -12,6 +12,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan._devices import to_device
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images.arrays import ArrayPart
@@ -37,6 +38,7 @@ _TRIALS: Final = (
     ("joint-64", "bfloat16"),
 )
 _STEPS: Final = 3
+_SHAKE: Final = 0.02
 
 _GENERAL_MODEL: Final = "cnn-mnist-small"
 """Stands in for a model that cannot be compared on random images, such as a user's own."""
@@ -118,6 +120,10 @@ def _steps(plan: Experiment) -> tuple[Cohort, Tensor]:
     """Trains a few steps, and returns the node and the change in its generator."""
     cohort, family = plan.cohort(plan.nodes), plan.model.family
     family.skip_warm_up(cohort)  # it would leave the discriminator out
+    # A new generator may make one image of all latents, and rounding then decides its first step.
+    count = plan.model.generator.parameters
+    shaken_P = np.random.default_rng(0).normal(0, _SHAKE, count).astype(np.float32)
+    cohort.vectors["G"][0, :count] += to_device(shaken_P, plan.device)
     before = family.probe(cohort.vectors["G"][0])
     cohort.train(_STEPS)
     return cohort, family.probe(cohort.vectors["G"][0]) - before

@@ -80,16 +80,20 @@ class Groups:
 
     def to(self, device: torch.device) -> "Groups":
         """Returns these groups for images on `device`."""
-        return Groups(*(tensor.to(float64_device(device)) for tensor in vars(self).values()))
+        exact = float64_device(device)
+        return Groups(
+            self.centres_KJD.to(exact), self.axes_KJDA.to(exact), self.sizes_KJ.to(device)
+        )
 
     def locate(self, images_BCHW: Tensor, labels_B: Tensor) -> tuple[Tensor, Tensor]:
         """Assigns each image to the nearest cluster of its class.
 
         Returns the cluster indices, and each image's whitened PCA coordinates within its cluster.
         """
+        is_unused_BJ = beside_float64(self.sizes_KJ[labels_B] == 0)
         labels_B = beside_float64(labels_B)
         offsets_BJD = _thumbnails(images_BCHW)[:, None] - self.centres_KJD[labels_B]
-        distances_BJ = offsets_BJD.norm(dim=2).masked_fill(self.sizes_KJ[labels_B] == 0, torch.inf)
+        distances_BJ = offsets_BJD.norm(dim=2).masked_fill(is_unused_BJ, torch.inf)
         clusters_B = distances_BJ.argmin(1)
         offsets_BD = offsets_BJD[torch.arange(len(labels_B), device=labels_B.device), clusters_B]
         places_BA = torch.einsum("bd,bda->ba", offsets_BD, self.axes_KJDA[labels_B, clusters_B])
