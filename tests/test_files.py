@@ -3,6 +3,7 @@
 import errno
 import os
 import stat
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -173,3 +174,19 @@ def test_a_file_system_that_flushes_no_folder_will_do(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", fsync)
     write_atomic(tmp_path / "a", b"new", RecordError)
     assert (tmp_path / "a").read_bytes() == b"new"
+
+
+@pytest.mark.parametrize("is_link", [False, True])
+@pytest.mark.parametrize("fails", [False, True])
+def test_an_empty_folder_is_filled_from_inside_and_never_replaced(tmp_path, is_link, fails):
+    (volume := tmp_path / "volume").mkdir()
+    (link := tmp_path / "link").symlink_to(volume)
+    before = volume.stat().st_ino
+    with suppress(KeyboardInterrupt), made_whole(link if is_link else volume, RecordError) as part:
+        assert part.resolve().parent == volume.resolve(), "its parent may be read-only"
+        (part / "class").mkdir(parents=True)
+        (part / "file").touch()
+        if fails:
+            raise KeyboardInterrupt
+    assert (volume.stat().st_ino, link.is_symlink()) == (before, True)
+    assert sorted(path.name for path in volume.iterdir()) == ([] if fails else ["class", "file"])

@@ -10,6 +10,7 @@ from torch import nn
 from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan._devices import resized
 from p2pgan.cli.app import app
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.sites._joint.site_table import SiteTable
@@ -114,6 +115,59 @@ def test_every_algorithm_trains(gpu, name, clock):
     run = p2pgan.simulate(algorithm=name, clock=clock, **SMALL)
     assert gpu.waits
     assert run.sample(2).isfinite().all()
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(
+    "fault",
+    [
+        torch.Tensor.double,
+        lambda x: x.sum(dtype=torch.float64),
+        lambda x: torch.zeros(1, dtype=torch.float64).to(x.device),
+        lambda x: nn.functional.interpolate(x.requires_grad_(), 2, mode="bilinear", antialias=True),
+    ],
+)
+def test_the_stand_in_for_apples_gpu_refuses_what_that_lacks(fault):
+    with stand_in("mps"), pytest.raises(DeviceError):
+        fault(torch.ones(1, 1, 4, 4).to("mps"))
+
+
+@pytest.mark.always
+@pytest.mark.parametrize(("before", "side"), [(8, 3), (128, 70), (17, 16), (5, 9)])
+def test_apples_gpu_resizes_as_the_cpu_does(before, side):
+    def with_gradient(device):
+        given = images(before)[:2].to(device).requires_grad_()
+        made = resized(given, side)
+        return made.cpu(), torch.autograd.grad(made.square().sum(), given)[0].cpu()
+
+    with stand_in("mps"):
+        there = with_gradient("mps")
+    torch.testing.assert_close(there, with_gradient("cpu"))
+
+
+ON_APPLE = {
+    **FEATURES,
+    **{
+        rule: {"nodes": 5, "algorithm": "fl-gan", "robust": {"generator": rule}}
+        for rule in ("krum:1", "geometric-median", "centred-clipping")
+    },
+    "quality": {"score": SMALL["score"] | {"final_samples": 16}, "final": "agree"},
+    "virtual time": {"clock": "virtual", "codec": {"format": "int8"}, "final": "average"},
+    "moments": {"codec": {"factored": True}, "exchange": {"moments": "travel"}},
+    "parts": FEATURES["site model"] | {"model": "parts-16-gray-x2"},
+    "joint": {"model": "joint-80-gray", "data": images(80), "score": UNTRAINED, "batch_size": 2},
+}
+
+
+@pytest.mark.usefixtures("pretrained", "rough_site_models")
+@pytest.mark.parametrize("name", ON_APPLE)
+def test_apples_gpu_trains(monkeypatch, name):
+    monkeypatch.setattr("p2pgan.gan.sites._joint.step.WARM_UP", 1)
+    with stand_in("mps") as gpu:
+        run = p2pgan.simulate(**SMALL | {"device": "mps"} | ON_APPLE[name])
+    assert not gpu.faults, gpu.faults[0]
+    assert gpu.waits
+    assert run.scores
 
 
 @pytest.mark.parametrize("name", FEATURES)

@@ -132,7 +132,8 @@ def expect(holds: object, what: str) -> None:
 
 def wine_environment(top: Path) -> dict[str, str]:
     weights = os.environ.get("HF_HOME", Path.home() / ".cache/huggingface")
-    inherited = {key: value for key, value in os.environ.items() if key != "P2PGAN_DATA_DIR"}
+    of_linux = ("P2PGAN_DATA_DIR", "PYTHONDONTWRITEBYTECODE")  # compiling takes minutes under wine
+    inherited = {key: value for key, value in os.environ.items() if key not in of_linux}
     return inherited | {
         "LC_ALL": "C.UTF-8",
         "WINEPREFIX": str(top / "wp"),

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, config_from, flat, value_of
-from p2pgan.daemon.directory import resumed_config
 from p2pgan.errors import ConfigError
 from p2pgan.gan.hardware import cores
 from p2pgan.library.sources import check_clock
@@ -64,6 +63,8 @@ def resumed(
     Raises:
         P2PGanError: if it is not a simulation, or a setting may not change on resume.
     """
+    from p2pgan.daemon.directory import resumed_config  # a new simulation needs nothing of daemons
+
     at = f"--resume {path}"
     if out is not None or recipe is not None:
         raise ConfigError(

@@ -16,6 +16,7 @@ RUN/state.zip                           the state from which a lockstep simulati
 RUN/summary.json                        the result, as `--json` prints it
 RUN/withdrawn.json                      the nodes that `p2pgan withdraw` has erased
 RUN/earlier/<name>/                     a result from before the daemons trained further
+RUN/.lock, RUN/nodes/<id>/.lock         locked while a simulation or a daemon runs
 RUN/pictures/                           samples and curves
 """
 

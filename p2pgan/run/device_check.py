@@ -125,8 +125,11 @@ def _steps(plan: Experiment) -> tuple[Cohort, Tensor]:
     shaken_P = np.random.default_rng(0).normal(0, _SHAKE, count).astype(np.float32)
     cohort.vectors["G"][0, :count] += to_device(shaken_P, plan.device)
     before = family.probe(cohort.vectors["G"][0])
-    cohort.train(_STEPS)
-    return cohort, family.probe(cohort.vectors["G"][0]) - before
+    for _ in range(_STEPS):  # a generator may be a moving average that is updated only now and then
+        cohort.train(_STEPS)
+        if (change := family.probe(cohort.vectors["G"][0]) - before).any():
+            break
+    return cohort, change
 
 
 # -- the check before training ---------------------------------------------------------------------

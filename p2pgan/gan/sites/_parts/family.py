@@ -78,6 +78,9 @@ class PartsFamily(NamedFamily):
         for generator_V in cohort.vectors["G"]:
             self.parts(generator_V).ages_S.clamp_(min=WARM_UP / AGE_UNIT)
 
+    def probe(self, generator_V: Tensor) -> Tensor:
+        return self.parts(generator_V).weights_SP.flatten().cpu().clone()
+
     def cheap_iterations(self, config: RunConfig, shards: Collection[np.ndarray]) -> float:
         batch, is_deep = config.batch_size, self.model.kind.is_deep
         assert batch is not None

@@ -1,0 +1,88 @@
+"""One process at a time uses a folder, on one host, across hosts and beside version 0.6.0."""
+
+import errno
+import fcntl
+import os
+import stat
+
+import pytest
+
+from p2pgan._system.locks import LOCK_FILE, alone_in, is_in_use
+
+
+class TakenError(Exception):
+    pass
+
+
+def is_refused(folder):
+    try:
+        with alone_in(folder, TakenError):
+            return False
+    except TakenError:
+        return True
+
+
+def become_another_host(monkeypatch):
+    """NFS shares only the locks of files, and locks exclusively only what is open for writing."""
+    true = fcntl.flock
+
+    def flock(descriptor, how):
+        if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+            return
+        is_read_only = fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE == os.O_RDONLY
+        if how & fcntl.LOCK_EX and is_read_only:
+            raise OSError(errno.EBADF, "Bad file descriptor")
+        true(descriptor, how)
+
+    monkeypatch.setattr(fcntl, "flock", flock)
+
+
+@pytest.mark.parametrize("is_elsewhere", [False, True])
+def test_a_second_process_is_refused_until_the_first_has_left(tmp_path, monkeypatch, is_elsewhere):
+    with alone_in(tmp_path, TakenError):
+        if is_elsewhere:
+            become_another_host(monkeypatch)
+        assert is_refused(tmp_path)
+        assert is_in_use(tmp_path), "the refused one has disturbed the lock"
+    assert not is_in_use(tmp_path)
+    assert not is_refused(tmp_path)
+    assert not [*tmp_path.iterdir()]
+
+
+def test_version_0_6_0_and_this_one_respect_each_other(tmp_path):
+    older = os.open(tmp_path, os.O_RDONLY)
+    with alone_in(tmp_path, TakenError), pytest.raises(BlockingIOError):
+        fcntl.flock(older, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    fcntl.flock(older, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    assert is_in_use(tmp_path)
+    assert is_refused(tmp_path)
+    os.close(older)
+
+
+def test_the_file_of_a_killed_process_locks_nothing(tmp_path):
+    (tmp_path / LOCK_FILE).touch()
+    assert not is_in_use(tmp_path)
+    assert not is_refused(tmp_path)
+
+
+def test_a_file_that_its_holder_has_just_removed_is_not_taken_for_the_lock(tmp_path, monkeypatch):
+    become_another_host(monkeypatch)
+    flock, removals = fcntl.flock, [tmp_path / LOCK_FILE]
+
+    def late(descriptor, how):
+        if removals and removals[0].exists():
+            removals.pop().unlink()
+        flock(descriptor, how)
+
+    monkeypatch.setattr(fcntl, "flock", late)
+    with alone_in(tmp_path, TakenError):
+        assert not removals
+        assert is_refused(tmp_path)
+
+
+def test_a_file_system_without_locks_can_be_used(tmp_path, monkeypatch):
+    def flock(*_):
+        raise OSError(errno.ENOLCK, "No locks available")
+
+    monkeypatch.setattr(fcntl, "flock", flock)
+    assert not is_refused(tmp_path)
