@@ -7,10 +7,15 @@ from torch.nn import functional
 
 
 def to_device(values: np.ndarray | Tensor, device: torch.device) -> Tensor:
-    """Moves values to a device. A copy to a GPU does not block."""
+    """Moves values to a device. A copy to a CUDA GPU does not block.
+
+    Apple's GPU gets float64 as float32.
+    """
     tensor = values if isinstance(values, Tensor) else torch.from_numpy(values)
     if device.type == "cuda" and tensor.is_cpu:
         return tensor.pin_memory().to(device, non_blocking=True)
+    if device.type == "mps" and tensor.dtype == torch.float64:
+        tensor = tensor.float()
     return tensor.to(device)
 
 

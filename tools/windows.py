@@ -75,7 +75,7 @@ class Process:
 
     def _read(self) -> None:
         for line in self.popen.stdout:
-            text = line.decode("cp1252" if self.name == "windows" else "utf-8", "replace").rstrip()
+            text = line.decode("utf-8", "replace").rstrip()
             print(f"{self.name:8}| {text}", flush=True)
             self.output += text + "\n"
 

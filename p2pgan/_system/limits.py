@@ -4,7 +4,7 @@ import math
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, MutableMapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -45,14 +45,14 @@ def usable_cores() -> int:
     return min(count, cpu_quota() or count)
 
 
-def limit_threads() -> None:
+def limit_threads(environment: MutableMapping[str, str]) -> None:
     """Keeps the numerical libraries that are imported later within a CPU quota.
 
     They start a thread for each core of the host, and those threads would use up the quota by
     waiting for each other.
     """
     if cpu_quota() == usable_cores():
-        os.environ.setdefault("OMP_NUM_THREADS", str(usable_cores()))
+        environment.setdefault("OMP_NUM_THREADS", str(usable_cores()))
 
 
 def free_memory(root: Path = CGROUPS) -> int | None:

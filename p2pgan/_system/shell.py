@@ -1,8 +1,25 @@
-"""Quotes a word for the shells of this system."""
+"""Suits what a command prints to the shells of this system."""
 
+import io
 import re
 import shlex
 import sys
+from collections.abc import Mapping
+
+
+def encode_any_text(environment: Mapping[str, str]) -> None:
+    """Lets the standard streams take characters such as ε, whatever the locale.
+
+    Windows would write files and pipes in a legacy code page, and gets UTF-8.
+    """
+    for stream in (sys.stdout, sys.stderr):
+        if not isinstance(stream, io.TextIOWrapper):
+            continue
+        if sys.platform == "win32":
+            encoding = None if environment.get("PYTHONIOENCODING") else "utf-8"
+            stream.reconfigure(encoding=encoding, errors="backslashreplace")
+        elif stream.errors == "strict":
+            stream.reconfigure(errors="backslashreplace")
 
 
 def quoted(word: str) -> str:

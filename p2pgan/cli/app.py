@@ -15,6 +15,7 @@ import typer
 
 from p2pgan import __version__
 from p2pgan._system.limits import limit_threads
+from p2pgan._system.shell import encode_any_text
 from p2pgan.cli import (
     compare,
     config,
@@ -149,10 +150,9 @@ def main() -> None:
     # OpenMP threads that busy-wait slow small models down up to a hundredfold when another
     # multithreaded program is running. Torch reads this variable when it is imported.
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
-    limit_threads()
+    limit_threads(os.environ)
     os.environ.update(rejoined(os.environ))
-    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
-        sys.stdout.reconfigure(errors="backslashreplace")  # a pipe on Windows has no ε
+    encode_any_text(os.environ)
     if sys.stderr is sys.__stderr__ and _takes_bytes(sys.stderr):
         raw, encoding = _Remarks(2, "w", closefd=False), sys.stderr.encoding
         sys.stderr = io.TextIOWrapper(raw, encoding, "backslashreplace", write_through=True)

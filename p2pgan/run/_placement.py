@@ -1,6 +1,5 @@
 """Decides on which device a run computes, and says why."""
 
-import os
 import shutil
 from typing import Final, NamedTuple
 
@@ -132,9 +131,7 @@ def _why_unused() -> str:
             f"PyTorch {torch.__version__} is a build without CUDA, which cannot use this machine's "
             "NVIDIA GPU; the guide to installing says how to get another"
         )
-    if (visible := os.environ.get("CUDA_VISIBLE_DEVICES")) is not None:
-        return f"`CUDA_VISIBLE_DEVICES={visible}` shows PyTorch no usable GPU"
     return (
-        f"NVIDIA's driver has no GPU for CUDA {torch.version.cuda}, which PyTorch needs; "
-        "`nvidia-smi` shows its GPUs and the newest CUDA that it supports"
+        f"NVIDIA's driver offers no GPU for CUDA {torch.version.cuda}, which PyTorch needs; "
+        "check `CUDA_VISIBLE_DEVICES`, and the GPUs and the version that `nvidia-smi` shows"
     )

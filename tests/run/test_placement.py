@@ -129,17 +129,11 @@ def test_a_run_without_progress_still_warns_of_a_faulty_gpu():
         p2pgan.simulate(progress=False, **SMALL)
 
 
-@pytest.mark.parametrize(
-    ("has_cuda", "visible", "words"),
-    [(False, "", "without CUDA"), (True, "", "CUDA_VISIBLE_DEVICES="), (True, None, "driver")],
-)
-def test_an_unused_nvidia_card_is_explained(monkeypatch, has_cuda, visible, words):
+@pytest.mark.parametrize(("has_cuda", "words"), [(False, "without CUDA"), (True, "driver")])
+def test_an_unused_nvidia_card_is_explained(monkeypatch, has_cuda, words):
     monkeypatch.setattr(_placement.shutil, "which", lambda name: name)
     monkeypatch.setattr("torch.cuda.is_available", lambda: False)
     monkeypatch.setattr("torch.backends.cuda.is_built", lambda: has_cuda)
-    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
-    if visible is not None:
-        monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
     assert words in placement_of(config()).lines()[0]
     with pytest.raises(ConfigError, match=words):
         placement_of(config("cuda"))

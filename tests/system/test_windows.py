@@ -1,5 +1,6 @@
 """The ways of Windows, against stand-ins. `python -m tools.windows` tries them under wine."""
 
+import io
 import socket
 import stat
 import subprocess
@@ -29,6 +30,14 @@ def test_a_simulation_imports_no_daemon(tmp_path):
     command = [sys.executable, "-c", SIMULATION]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
     assert done.stdout.splitlines()[-1] == "[]"
+
+
+def test_redirected_output_takes_any_character(monkeypatch):
+    pipe = io.TextIOWrapper(io.BytesIO(), "cp1252", "surrogateescape", write_through=True)
+    monkeypatch.setattr(shell, "sys", SimpleNamespace(platform="win32", stdout=pipe, stderr=None))
+    shell.encode_any_text({})
+    pipe.write("ε → 1")
+    assert pipe.buffer.getvalue().decode() == "ε → 1"
 
 
 @pytest.fixture
