@@ -170,6 +170,15 @@ def test_apples_gpu_trains(monkeypatch, name):
     assert run.scores
 
 
+def test_apples_gpu_evaluates_a_run(tmp_path):
+    p2pgan.simulate(**SMALL | {"device": "cpu"}, out=tmp_path)
+    words = ["score", str(tmp_path), "--device", "mps", "--samples", "20", "--copies"]
+    with stand_in("mps") as gpu:
+        result = CliRunner().invoke(app, words)
+    assert (result.exit_code, gpu.faults) == (0, []), result.output
+    assert gpu.waits
+
+
 @pytest.mark.parametrize("name", FEATURES)
 def test_an_iteration_never_waits_for_the_gpu(gpu, name):
     waits = []

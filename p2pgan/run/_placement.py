@@ -49,10 +49,10 @@ def placement_of(config: RunConfig) -> Placement:
 def is_tried_for_room(config: RunConfig, device: torch.device) -> bool:
     """Returns whether a run tries an iteration on its GPU beforehand.
 
-    A fitted model has no iterations, and a `Task` would use up its data.
+    A private mixture may read its images only once, and a `Task` would use up its data.
     """
     pair = model(config.model or "")
-    return device != _CPU and not pair.kind.is_fitted and pair.step != "own"
+    return device != _CPU and not pair.kind.traits.is_private and pair.step != "own"
 
 
 def without_gpu(config: RunConfig, problem: str, hint: str) -> Placement:

@@ -28,6 +28,7 @@ from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.text._memory import out_of_memory
+from p2pgan.user_code import is_own
 
 _TRIALS: Final = (
     ("mlp-digits", "float32"),
@@ -145,7 +146,7 @@ def fault_of(device: torch.device, config: RunConfig) -> str:
     if kind.is_site_model:
         side, slots = max(min(kind.side, _SIDE_MAX), kind.traits.side_min), min(kind.slots, 1)
         name = dataclasses.replace(kind, side=side, slots=slots, mask_labels=0).name
-    elif kind.family not in ("dense", "convolutional") or model(name).objective is not None:
+    elif kind.traits.is_private or is_own(name) or model(name).objective is not None:
         name = _GENERAL_MODEL
     return _fault(device, name, config.train.precision)
 
