@@ -87,7 +87,7 @@ def plan_node(
 def _brief(experiment: Experiment, node: str, say: Say, *, resumes: bool) -> None:
     """Tells the node's plan, and for a user's own images the expected time and traffic."""
     neighbors = roles.neighbors_of(experiment, roles.whole_overlay(experiment), node)
-    for line in (plan_line(experiment, node, neighbors), *experiment._place.lines()):
+    for line in (*experiment._place.lines(), plan_line(experiment, node, neighbors)):
         say(line)
     if node in experiment.shards and not resumes and experiment.data_name not in DATASETS:
         for line in Forecast.of(experiment, is_one_node=True).lines():

@@ -159,7 +159,9 @@ def test_help_and_lists_import_nothing_slow(tmp_path: Path) -> None:
 def test_a_run_ends_with_status_0_and_json_is_one_document(tmp_path: Path) -> None:
     done = p2pgan("simulate", *TINY, "--json", "--out", "run", cwd=tmp_path)
     assert done.returncode == 0
-    assert [line.partition(":")[0] for line in done.stderr.splitlines()] == ["iteration 20/20"]
+    where, *progress = done.stderr.splitlines()
+    assert where.startswith("computing on ")
+    assert [line.partition(":")[0] for line in progress] == ["iteration 20/20"]
     document = json.loads(done.stdout)
     assert document == json.loads((tmp_path / "run/summary.json").read_text())
 

@@ -84,7 +84,8 @@ def test_json_is_the_summary_and_nothing_else(app: typer.Typer, tmp_path: Path) 
     records = map(json.loads, (tmp_path / "here/events.jsonl").read_text().splitlines())
     scores = [one for one in records if (one["kind"], one["node"]) == ("scores", "0")]
     steps = [one["iterations"] for one in scores if "after" not in one]
-    heads = [line.partition(": FID ")[0] for line in result.stderr.splitlines()]
+    where, *heads = (line.partition(": FID ")[0] for line in result.stderr.splitlines())
+    assert where.startswith("computing on ")
     assert heads == [f"iteration {step}/{steps[-1]}" for step in steps] != []
     assert (tmp_path / "here/pictures/samples.png").is_file()
 

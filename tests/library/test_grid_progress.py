@@ -48,6 +48,7 @@ def test_a_line_for_each_run_and_the_time_that_is_left(
     play(progress, RUNS[1], summary(None))
     assert text.getvalue().splitlines() == [
         "2 runs to train; 1 run already there",
+        "computing on the CPU",
         "[1/2] centralised-n1-s0: FID 12.35 on 500 samples; 62 s, about 0:03:00 left",
         "[2/2] gossip-n3-s0: FID - on 500 samples; 62 s, about 0:00:00 left",
     ]
@@ -71,6 +72,7 @@ def test_what_is_interrupted_or_replaced_is_told(progress: GridProgress, text: i
     assert text.getvalue().splitlines()[1:] == [
         "centralised-n1-s0 is not finished and restarts from the beginning",
         "Stopping after this round; Ctrl-C again stops at once.",
+        "computing on the CPU",
         f"[1/2] centralised-n1-s0: interrupted; {GOES_ON}",
     ]
 

@@ -27,7 +27,7 @@ def test_open_settings_are_resolved() -> None:
     config = experiment(nodes=None, iterations=3000).config
     assert (config.nodes, config.model, config.batch_size) == (10, "mlp-digits", 16)
     assert (config.exchange_every, config.exchange_epochs) == (20, None)
-    assert config.device in ("cpu", "cuda")
+    assert config.device == "auto"
 
 
 def test_what_was_resolved_prepares_the_same_again() -> None:

@@ -54,7 +54,8 @@ pytestmark = pytest.mark.usefixtures("alert_supervisor")
 def run(config: RunConfig, out: Path, on_progress: Callable[[Progress], None]) -> Any:
     said: list[str] = []
     outcome = supervisor.up(config, out.parent, out, on_progress=on_progress, say=said.append)
-    return outcome, said
+    assert said[0].startswith("computing on ")
+    return outcome, said[1:]
 
 
 def check_gone(out: Path) -> None:
