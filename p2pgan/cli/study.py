@@ -345,6 +345,8 @@ def _run(
             _say("an earlier `p2pgan study end` stopped before it took effect; the study goes on")
         changes = {key: value for key, value in changes.items() if value is not None}
         folder, plan = study.resumed(path, sources, changes, unheard if is_read else _say)
+    for line in plan._place.lines():
+        _say(line)
     stop, word = threading.Event(), shell_word(path)
 
     def on_signal(number: int, _: object) -> None:

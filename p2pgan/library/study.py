@@ -546,8 +546,6 @@ def resumed(
         hint = "if they have moved, name their new place with `p2pgan study run DIR --data PATH`"
         raise DataError(message="cannot find this site's images", at=site.data, hint=hint)
     plan = _prepared(config, site, members, say)
-    for line in plan._place.lines():
-        say(line)
     _guarantee.check_within(_guarantee.promised(plan, site.name), members.terms.guarantee)
     _guarantee.recorded(plan, site.name, folder.directory)
     if site != folder.site or members.iterations or members.terms.classes:

@@ -324,7 +324,8 @@ def site(folder, monkeypatch):
 
     def resumed(path, sources, changes, say):
         site.changes.append(changes)
-        return folder, SimpleNamespace(model=SimpleNamespace(objective=None))
+        place = SimpleNamespace(lines=list)
+        return folder, SimpleNamespace(model=SimpleNamespace(objective=None), _place=place)
 
     def run_site(*_):
         return {"state": site.states.pop(0), "digest": "d"}
