@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from p2pgan._system.interfaces import interface_names
 from p2pgan.config._editions import DIALS_OUT
 from p2pgan.errors import TransportError
 from p2pgan.overlay.addresses import host_of, with_host
@@ -155,7 +156,7 @@ def places_of(address: str, *, may_be_open: bool) -> Places:
             case if it has keys or runs with `--insecure`.
     """
     name = name_in(address)
-    if name is None or name in (interface for _, interface in socket.if_nameindex()):
+    if name is None or name in interface_names():
         return Places((address,))
     resolved = look_up(address)
     everywhere = (with_host(address, "*"),)

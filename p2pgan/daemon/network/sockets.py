@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 import zmq
 
+from p2pgan._system.interfaces import interface_names
 from p2pgan._system.limits import allow_open_files, open_files
 from p2pgan.daemon.network.keys import KeyPair
 from p2pgan.daemon.network.names import look_up
@@ -128,7 +129,7 @@ def _bind(bound: Socket, address: str) -> None:
 
     The host `*` covers both IPv4 and IPv6.
     """
-    if host_of(address) not in dict(socket.if_nameindex()).values():
+    if host_of(address) not in interface_names():
         address = next(iter(look_up(address).addresses), address)
     if before := endpoint(bound):
         address = f"{address.rpartition(':')[0]}:{before.rpartition(':')[2]}"
