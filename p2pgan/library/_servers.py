@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import Any, Final
 
+from p2pgan._system.interfaces import interface_names
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network.names import is_loopback, look_up, name_in
 from p2pgan.mixing.algorithms import algorithm
@@ -60,7 +61,7 @@ def behind_router(address: str) -> str | None:
     """
     if dials_out(address):
         return "tcp://127.0.0.1:*"
-    if not machine_of(address) or name_in(address) in dict(socket.if_nameindex()).values():
+    if not machine_of(address) or name_in(address) in interface_names():
         return None
     numbers = [host_of(one) or "" for one in look_up(address).addresses]
     if not numbers or any(map(_is_own, numbers)):
