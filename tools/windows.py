@@ -33,7 +33,8 @@ from PIL import Image
 
 ROOT = Path(__file__).parents[1]
 PYTHON = "3.13"
-PATIENCE_S = 1800
+PATIENCE_S = 4 * 3600
+"""On a busy machine, wine is more than ten times slower than on an idle one."""
 
 SHORT = {"P2PGAN_SCORE__SCORER": "random", "P2PGAN_SCORE__SAMPLES": "16"}
 SHORT |= {"P2PGAN_SCORE__TIMES": "1", "P2PGAN_SCORE__FINAL_SAMPLES": "16", "P2PGAN_BATCH_SIZE": "2"}
