@@ -730,9 +730,20 @@ class Settings(TypedDict, total=False):
     masks: bool
     """Read a segmentation mask with each of your own images, and generate both (`--masks`)."""
     mask_labels: list[str] | tuple[str, ...]
-    """The values in the masks that are not background, one entry for each of up to 16 labels: a
-    number such as `2`, a color such as `#ff0000`, several that mean the same (`255|1`), or `any`.
-    Empty: a new run takes those of all sites."""
+    """The values in the masks that are labels, one entry for each of up to 16: a number such as
+    `2`, a color such as `#ff0000`, several that are joined (`255|1`), or `any`. Empty: a new run
+    takes all values of all sites but those of `mask_background` and `mask_void`."""
+    mask_background: list[str] | tuple[str, ...]
+    """The values in the masks that are background; generated masks have the first. `rest` stands
+    for all values that no setting names, so that `mask_labels` can choose some of many. Empty: 0,
+    or 255 if 0 is a label."""
+    mask_void: list[str] | tuple[str, ...]
+    """The values in the masks that mark pixels whose label is not known, such as `255`. These
+    pixels count in no loss and in no Dice, and generated masks have none."""
+    mask_shapes: Literal["auto", "learned", "drawn"]
+    """Where the shapes in generated masks come from. `auto`: a site draws those of a label as
+    ellipses or outlines if such draws are like its own masks, and learns all others. `learned`: all
+    are learned. `drawn`: roundish ones are drawn, without that comparison."""
     images: int | None
     """Total number of training images, chosen at random; `None`: all. With fewer images, the
     effects of long training appear sooner."""
@@ -770,7 +781,8 @@ class Settings(TypedDict, total=False):
     seed: int
     """The seed of all random numbers in the run."""
     device: str
-    """Where to train: `auto`, `cpu`, `cuda`, or a GPU by its number, such as `cuda:1`."""
+    """Where to train: `auto`, `cpu`, `mps` (Apple's GPU), `cuda`, or a card by its number, such as
+    `cuda:1`. `auto` takes a GPU that passes a check against the CPU."""
     keys: PathLike
     """A folder made by `p2pgan keys new`, with which daemons encrypt and authenticate, or `none`.
     `auto`: the run's `keys` folder if it exists; `p2pgan up` creates it."""
