@@ -462,6 +462,8 @@ def audit(
         print_json(document)
     else:
         lines = [document["verdict"], *map(printable, document["answers"]["reasons"])]
+        if document["outcome"] != "leak":
+            lines.append(printable(document["answers"]["power"]))
         typer.echo("\n".join([*lines, f"{out}, {out.with_suffix('.json')}"]))
     if document["outcome"] in _FAILING.get(fail_on or "", ()):
         raise typer.Exit(_EXIT_AUDIT_FAILED)

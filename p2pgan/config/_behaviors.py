@@ -42,6 +42,9 @@ class Behaviors:
     """Stray values in masks are labels, and masks that are mostly soft edges pass for images."""
     matched_layouts = _Since(9)
     """`mask_shapes=auto` means `drawn`."""
+    aligned_copies = _Since(9)
+    """The logged share of `copies` rests on plain distances in pixels, and misses altered copies.
+    A run does not warn when its samples near the training images."""
 
     confirmation = _Since(8)
     """A run does not confirm its result."""

@@ -4,6 +4,7 @@ import base64
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 from zipfile import BadZipFile, ZipFile
@@ -32,7 +33,7 @@ from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
 from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.record import schema
 from p2pgan.record.rundir import records_of, to_json
-from p2pgan.run.results._audit_answers import answers
+from p2pgan.run.results._audit_answers import answers, missed_text
 from p2pgan.run.results._audited_joint import JointAuditor, has_restarted
 from p2pgan.run.results._audited_masks import MaskAuditor
 from p2pgan.run.results._audited_sites import Subject, audited_sites
@@ -243,7 +244,7 @@ def _findings(
     if of_masks is not None:
         copies["masks"] = _copies_row(of_masks, "pixels", of_masks.copies()["pixels"])
         attacks += [_row(*one) for one in of_masks.attacks_on_samples()]
-    finds_planted, controls = auditor._finds_planted_copies(), attacks[0]["controls"]
+    planted, controls = auditor._copy_power(), attacks[0]["controls"]
     outcome, reason = "no leak found", None
     if any(one["many"] for one in copies.values()) or "leak" in [a["outcome"] for a in attacks]:
         outcome = "leak"
@@ -259,18 +260,19 @@ def _findings(
         )
         outcome = "inconclusive"
         reason = f"only {held_out} can be compared, and the checks need {CONTROLS_MIN}"
-    elif not finds_planted:
-        outcome = "inconclusive"
-        reason = "the search has missed planted noisy copies, as real images are nearly as alike"
-        if data.patients is None:
-            reason += "; if patients have several images, name them with `site.together`"
+    elif planted.missed:
+        outcome, reason = (
+            "inconclusive",
+            missed_text(planted, has_patients=data.patients is not None),
+        )
     return {
         "outcome": outcome,
         "reason": reason,
         "images": {"training": len(data.images), "held_out": len(data.test_images)},
         "quality": [*auditor.quality(classes)],
         "copies": copies,
-        "finds_planted": finds_planted,
+        "finds_planted": not planted.missed,
+        "power": {"copies": asdict(planted), "membership": asdict(auditor._membership_power())},
         "attacks": attacks,
     }
 

@@ -155,7 +155,11 @@ class Evaluation:
             for name in _ARRAYS
             if getattr(parts[0], name) is not None
         }
-        return replace(parts[0], **joined)
+        patients, first = [], 0
+        for part in parts:  # each site numbers its patients on its own
+            patients.append(first + part.patients_of(np.arange(len(part.images))))
+            first = int(patients[-1].max()) + 1
+        return replace(parts[0], **joined, patients=np.concatenate(patients), test_patients=None)
 
     @property
     def _owners(self) -> list[str]:

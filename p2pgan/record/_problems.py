@@ -73,6 +73,8 @@ KINDS: Final = {
     "young": Kind(0, 0, "the training was too short", "train for longer"),
     "lagging": Kind(0, 0, "the images of a site have had too few iterations"),
     "unknown_classes": Kind(0, 0, "the generator has not learned some classes"),
+    "nears_images": Kind(0, 0, "the samples of {} have begun to near the training images",
+        "train for less long or on more images, and run `p2pgan audit` before a release"),
     "note": Kind(0, 0, ""),
 }
 """All kinds by their code. The first kind that a run has, and whose status is not 0, gives its exit

@@ -439,6 +439,8 @@ class Scoring:
             lambda: _float_parts(data.images),
             torch.from_numpy(counts / counts.sum()),
             origins,
+            None if data.patients is None else torch.from_numpy(data.patients),
+            self.plan.config._has.aligned_copies,
         )
 
     @property

@@ -82,11 +82,15 @@ def outcome(population: str, size: int, share: float, change: str, seed: int, co
     if (are_copies := rng.random(count) < share).any():
         copied = data.images[rng.integers(size, size=are_copies.sum())]
         samples[are_copies] = changed(copied, change, rng)
+    return audited(data, samples, seed)["outcome"]
+
+
+def audited(data: Dataset, samples: np.ndarray, seed: int) -> dict:
+    """Returns the findings on a generator that hands out these samples."""
     sampler = SimpleNamespace(
         seed=seed, class_names=(), labelled=lambda _: [(None, to_float(samples))]
     )
-    auditor = Auditor(sampler, data, load_scorer("random"), count)
-    return _findings(auditor, data, ())["outcome"]
+    return _findings(Auditor(sampler, data, load_scorer("random"), len(samples)), data, ())
 
 
 def main(arguments: Sequence[str] | None = None) -> None:

@@ -6,17 +6,14 @@ Shape letters: K query images, M images that are searched.
 import math
 from typing import Final, Literal, NamedTuple
 
-import numpy as np
 import torch
 from torch import Tensor
-from torch.nn import functional
 
-from p2pgan.gan.scoring._copies import FALSE_ALARM, Search, chance_of
+from p2pgan.gan.scoring._copies import FALSE_ALARM, chance_of
+from p2pgan.gan.scoring._power import auc_deviation
+from p2pgan.gan.scoring._search import Search, in_parts, shrunk
 from p2pgan.gan.scoring.merit import recognition
-from p2pgan.pixels import ImagesU8, to_float
-
-_SIDE: Final = 32
-"""The largest side at which images are compared."""
+from p2pgan.pixels import ImagesU8
 
 CONTROLS_MIN: Final = 20
 """The fewest held-out patients with which an attack that fails says anything."""
@@ -44,22 +41,17 @@ class Estimate(NamedTuple):
 
 
 def thumbnails(images: ImagesU8) -> Tensor:
-    """Converts uint8 images to floats in [-1, 1], downscaled to at most `_SIDE` pixels per side."""
-    size = [min(side, _SIDE) for side in images.shape[2:]]
-    parts = np.split(images, range(500, len(images), 500))
-    pooled = (
-        functional.adaptive_avg_pool2d(torch.from_numpy(to_float(p)), (size[0], size[1]))
-        for p in parts
-    )
-    return torch.cat([*pooled])
+    """Converts uint8 images to floats in [-1, 1], downscaled to at most 32 pixels per side."""
+    return torch.cat([*map(shrunk, in_parts(images))])
 
 
 def pixel_distances(images_KCHW: Tensor, among_MCHW: Tensor) -> tuple[Tensor, Tensor]:
     """Finds the nearest image in `among_MCHW` for each of `images_KCHW`, allowing flips and shifts.
 
-    Returns the Euclidean distances, without the borders that a shift may change, and the indices.
+    Returns the Euclidean distances in gray, without the borders that a shift may change, and the
+    indices.
     """
-    found = Search(among_MCHW, torch.arange(len(among_MCHW))).matches(images_KCHW)
+    found = Search([among_MCHW]).matches([images_KCHW])
     return found.distances_K, found.places_K
 
 
@@ -89,15 +81,13 @@ class Attack(NamedTuple):
         (auc,) = recognition(
             members_K.contiguous(), torch.zeros(members, dtype=torch.int64), controls_M, 1
         )
-        spread = auc * (1 - auc) + (members - 1) * (auc / (2 - auc) - auc**2)
-        spread += (controls - 1) * (2 * auc**2 / (1 + auc) - auc**2)
-        half = _Z * math.sqrt(max(0, spread) / (members * controls))
+        half = _Z * auc_deviation(auc, members, controls)
         rank = int(FALSE_ALARMS * controls) + 1
         hits = int((members_K > controls_M.sort(descending=True).values[rank - 1]).sum())
         interval = Estimate(auc, max(0, auc - half), min(1, auc + half))
         chance = float(chance_of(members, rank, controls)[hits])
         if interval.low > _AUC_MIN:  # by Mann and Whitney's test
-            deviation = math.sqrt((members + controls + 1) / (12 * members * controls))
+            deviation = auc_deviation(0.5, members, controls)
             chance = min(chance, math.erfc((auc - 0.5) / deviation / math.sqrt(2)) / 2)
         return cls(interval, Estimate.of_share(hits, members), controls, min(1, chance * sites))
 

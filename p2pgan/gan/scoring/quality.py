@@ -19,19 +19,21 @@ from torch import Tensor
 
 from p2pgan._devices import beside_float64, in_float64
 from p2pgan.gan.scoring._margins import KnownReference, Origins, joined, margins
+from p2pgan.gan.scoring._search import Search, are_duplicates
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Reference, activations, scores_of
 
 # --------------------------------------------------------------------------------------------------
 # Detection of copied training images.
 #
-# Held-out images lie at some distance from their nearest training images. A generated image that is
-# closer than nearly all of them counts as a copy.
+# Held-out images come more or less near to a training image. A generated image that comes nearer
+# than nearly all of them counts as a copy. Nearness is the ratio of `_search.py`. Only the logs of
+# runs before revision 9 take the plain distance in pixels.
 #
 # Shape letters: K generated images, M test images.
 
 NEAR: Final = 0.01
-"""The quantile of the test images' distances below which a generated image counts as a copy."""
+"""The quantile of the test images' ratios below which a generated image counts as a copy."""
 
 TOO_MANY: Final = 0.05
 """The fraction of copies above which a generator counts as memorizing. See
@@ -64,7 +66,7 @@ class Copies:
     tests: int
     """The number of test images that set the threshold."""
     threshold: float = 0.0
-    """The distance below which an image is near."""
+    """The distance below which 1 % of those test images lie."""
 
     @classmethod
     def of(cls, generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
@@ -80,6 +82,14 @@ class Copies:
         threshold = float(held_out.quantile(NEAR))
         near = int((generated_K < threshold).sum())
         return cls(len(generated_K), near, training, len(held_out), threshold)
+
+    @staticmethod
+    def _by_ratios(generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
+        """Counts like `of`, but by the ratios of a `Search`, which are also its threshold."""
+        held_out = tests_M[~are_duplicates(tests_M)]
+        threshold = float(held_out.quantile(NEAR, interpolation="lower")) if len(held_out) else 0.0
+        near = int((generated_K < threshold).sum())
+        return Copies(len(generated_K), near, training, len(held_out), threshold)
 
     @property
     def are_many(self) -> bool:
@@ -322,6 +332,10 @@ class Yardstick:
     """The fraction of training images in each class, float64."""
     _origins: Origins | None = None
     """The labels and patients of the test images, without which an FID gets no margin."""
+    _patients_M: Tensor | None = None
+    """The patient of each training image, if they are known."""
+    _aligns: bool = True
+    """Whether copies are found by the search that aligns them, and not by plain distances."""
 
     def quality(
         self, images_KCHW: Tensor, *, probes_KCHW: Tensor | None = None, _classes: int = 0
@@ -343,7 +357,7 @@ class Yardstick:
         precision, recall = precision_recall(self._manifold(compared), features_KF[:compared])
         histogram_C = self._histogram(probabilities_KC)
         nearest_K = nearest_distances(probes_KCHW, self.training(), self.scorer.device)
-        copies = Copies.of(nearest_K, self._nearest_M, training=0)
+        copies = self._copies(probes_KCHW, nearest_K)
         margin = self._origins and joined(*margins(self._reference, [features_KF], _classes))
         return Quality(
             samples=len(images_KCHW),
@@ -381,9 +395,22 @@ class Yardstick:
             return Reference.of(self._features_MF)
         return KnownReference.with_origins(self._features_MF, self._origins)
 
+    def _copies(self, images_KCHW: Tensor, nearest_K: Tensor) -> Copies:
+        if not self._aligns:
+            return Copies.of(nearest_K, self._nearest_M, training=0)
+        return Copies._by_ratios(self._search.matches([images_KCHW]).ratios_K, self._ratios_M, 0)
+
+    @cached_property
+    def _search(self) -> Search:
+        return Search(self.training(), self._patients_M)
+
+    @cached_property
+    def _ratios_M(self) -> Tensor:
+        return self._search.matches([self.test_MCHW[:NEAREST_MAX]]).ratios_K
+
     @cached_property
     def _nearest_M(self) -> Tensor:
-        """The distances of test images to the nearest training image, which define a copy."""
+        """The distances of test images to the nearest training image."""
         return nearest_distances(self.test_MCHW[:NEAREST_MAX], self.training(), self.scorer.device)
 
     @property

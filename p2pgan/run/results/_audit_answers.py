@@ -1,9 +1,11 @@
 """Words the answer with which each section of an audit opens."""
 
+import math
 from collections.abc import Mapping
 from statistics import fmean
 from typing import Any
 
+from p2pgan.gan.scoring._power import AUC_WANTED, CopyPower
 from p2pgan.text.wording import count_text, names_text
 
 Row = Mapping[str, Any]
@@ -29,8 +31,37 @@ def answers(document: Row) -> dict[str, Any]:
         "worth": _worth(document["worth_by_site"]),
         "copies": copies,
         "membership": membership,
+        "power": _power(sites),
         "left": _left(document),
     }
+
+
+def missed_text(planted: CopyPower, *, has_patients: bool) -> str:
+    """Returns why a search that has missed planted copies cannot clear a site, and what would."""
+    text = f"the search has missed planted copies ({', '.join(planted.missed)})"
+    if planted.more_patients:
+        more = count_text(planted.more_patients, f"more {'patient' if has_patients else 'image'}")
+        return f"{text}; about {more} would decide"
+    text += ", as real images are nearly as alike"
+    if not has_patients:
+        text += "; if patients have several images, name them with `site.together`"
+    return text
+
+
+def _power(sites: list[Row]) -> str:
+    """Returns what the checks could not have seen, each at the site where it is weakest."""
+    share = max(max(site["power"]["copies"]["least_leak"].values()) for site in sites)
+    copies = f"altered copies in under {math.ceil(1000 * share) / 10:g} % of the samples"
+    if share == 1:
+        copies = "any number of altered copies"
+    weakest = max(sites, key=lambda site: site["power"]["membership"]["auc"])
+    power = weakest["power"]["membership"]
+    attack = f"an attack with an AUC under {power['auc']:.2f}" if power["auc"] < 1 else "any attack"
+    text = f"The audit could have missed {copies}, and {attack}."
+    kinds = {"training": power["more_training"], "held-out": power["more_held_out"]}
+    if more := " and ".join(f"{count} more {kind}" for kind, count in kinds.items() if count):
+        text += f" To see an AUC of {AUC_WANTED}, `{weakest['name']}` needs {more} patients."
+    return text
 
 
 def _names(sites: list[Row]) -> str:
@@ -84,7 +115,7 @@ def _copies(sites: list[Row]) -> str:
         return f"The audit cannot tell for {_names(alike)}: samples may be near only by chance."
     if weak := [site for site in sites if not site["finds_planted"]]:
         return f"The audit cannot tell for {_names(weak)}: the search has missed planted copies."
-    return "No copies were found, although the search finds a leak of one sample in a hundred."
+    return "No copies were found, although the search finds planted ones under each alteration."
 
 
 def _membership(sites: list[Row], of_weights: list[Row]) -> str:

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
+from itertools import chain
 from typing import Any, Final
 
 import numpy as np
@@ -22,16 +23,16 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring import merit
+from p2pgan.gan.scoring._alignment import centers
+from p2pgan.gan.scoring._alterations import ALTERATIONS, altered
 from p2pgan.gan.scoring._copies import (
     FALSE_ALARM,
     FoundCopies,
-    Matches,
-    Search,
-    are_blank,
-    are_duplicates,
     chance_of_preference,
     feature_ratios,
 )
+from p2pgan.gan.scoring._power import CopyPower, MembershipPower
+from p2pgan.gan.scoring._search import Matches, Search, are_blank, are_duplicates, in_parts
 from p2pgan.gan.scoring.leaks import Attack, Estimate, thumbnails
 from p2pgan.gan.scoring.quality import Manifold, precision_recall
 from p2pgan.gan.scoring.scorer import Scorer
@@ -59,8 +60,8 @@ _COPY_MAX: Final = 0.7
 
 _CLASS_MIN: Final = 5
 _PLANTED_COPIES, _PLANTED_SHARE, _PLANTED_NOISE = 0.01, 0.2, 12
-"""The planted leaks that test the checks: the share of the samples that are copies, for the search
-for copies and for the attacks, and the standard deviation of the noise on those copies."""
+"""The planted leaks that test the checks: the copies of each alteration for the search, and the
+noisy copies for the attacks, both as shares of the samples, and the deviation of that noise."""
 
 _PLANTED_MAX, _PLANTING_STEPS, _PLANTING_S = 16, 400, 20.0
 """Limits of the leak planted in a discriminator: its images, training steps and seconds."""
@@ -91,7 +92,7 @@ class Auditor:
             self.samples = np.concatenate([self.samples, others])
         self._patients = torch.from_numpy(data.patients_of(np.arange(len(data.images))))
         self._training = thumbnails(data.images)
-        self._search = Search(self._training, self._patients)
+        self._search = Search(in_parts(data.images), self._patients)
         firsts = one_of_each(self._patients.numpy(), rng)
         described = max(200, _DESCRIBED // sites)
         rest = rng.permutation(np.setdiff1d(np.arange(len(data.images)), firsts))
@@ -195,11 +196,11 @@ class Auditor:
     @cached_property
     def _matches(self) -> dict[str, Matches]:
         """The search results of the samples, and of real images among the other patients."""
-        firsts, tests = self._firsts, thumbnails(self._data.test_images[self._tests])
+        search, data, firsts = self._search, self._data, self._firsts
         return {
-            "samples": self._search.matches(thumbnails(self.samples)),
-            "training": self._search.matches(self._training[firsts], self._patients[firsts]),
-            "tests": self._search.matches(tests),
+            "samples": search.matches(in_parts(self.samples)),
+            "training": search.matches(in_parts(data.images[firsts]), self._patients[firsts]),
+            "tests": search.matches(in_parts(data.test_images[self._tests])),
         }
 
     @property
@@ -268,8 +269,8 @@ class Auditor:
             patients_M, others = self._patients[self._described], held_out[self._shown][are_new]
         both_M = torch.cat([patients_M, patients_M.max() + 1 + torch.from_numpy(others)])
         if space == "pixels":
-            both = torch.cat([self._training, thumbnails(self._data.test_images[are_new])])
-            found = Search(both, both_M).matches(thumbnails(self.samples))
+            both = chain(in_parts(self._data.images), in_parts(self._data.test_images[are_new]))
+            found = Search(both, both_M).matches(in_parts(self.samples))
             ratios_K, places_K = found.ratios_K, found.places_K
         else:
             samples_KF, training_MF, tests_MF = self._features.values()
@@ -279,35 +280,40 @@ class Auditor:
         chance = chance_of_preference(places_K[ratios_K < threshold], both_M, len(patients_M))
         return chance < FALSE_ALARM / self._sites
 
-    def _finds_planted_copies(self) -> bool:
-        """Whether the search finds a small leak of noisy, flipped and shifted training images.
-
-        A quarter of the planted copies must each prove the leak, or their number must prove it
-        alone. With less, a real leak of that size could slip through.
-        """
-        if not len(self._telling):
-            return False
-        planted = self._leaked(max(4, round(_PLANTED_COPIES * self._count)))
-        planted[::2] = planted[::2, ..., ::-1]
-        if min(planted.shape[2:]) >= 8:
-            planted[::3] = np.roll(planted[::3], 1, 2)
-        ratios_K = self._search.matches(thumbnails(planted)).ratios_K
+    def _copy_power(self) -> CopyPower:
+        """Plants training images under each alteration, to learn which leaks the search finds."""
+        count = max(4, round(_PLANTED_COPIES * self._count))
+        planted = [altered(self._telling(count), [name], self._rng) for name in ALTERATIONS]
+        ratios_K = self._search.matches(in_parts(np.concatenate(planted))).ratios_K
+        by_name = dict(zip(ALTERATIONS, ratios_K.split(count), strict=True))
         rule = self._judged(self._matches["samples"].ratios_K)
-        exact, near = ((ratios_K < one).sum() for one in (rule.exact_threshold, rule.threshold))
-        return bool(4 * exact >= len(planted) or near > 2 * rule.limit)
+        return CopyPower.of(by_name, rule, FALSE_ALARM / self._sites)
 
-    @cached_property
-    def _telling(self) -> Labels:
-        """The indices of all training images that are not nearly blank."""
-        parts = torch.split(self._training, 1000)
-        return np.flatnonzero(~torch.cat([are_blank(self._search.centers(x)) for x in parts]))
+    def _membership_power(self) -> MembershipPower:
+        """Returns what the attacks on samples can see with the patients that they compare."""
+        members, controls = (int(are_used.sum()) for _, are_used in self._attacked)
+        return MembershipPower.of(members, controls, FALSE_ALARM / self._sites)
+
+    def _telling(self, count: int) -> ImagesU8:
+        """Draws `count` of the training images, without the nearly blank ones if possible."""
+        among = np.flatnonzero(~self._search.are_blank_M)
+        return self._data.images[
+            self._rng.choice(among if len(among) else len(self._patients), count)
+        ]
 
     def _leaked(self, count: int) -> ImagesU8:
         """Returns noisy copies of `count` images, which are drawn from all training images."""
-        among = self._telling if len(self._telling) else np.arange(len(self._training))
-        images = self._data.images[self._rng.choice(among, count)]
+        images = self._telling(count)
         noisy = images + self._rng.normal(0, _PLANTED_NOISE, images.shape)
         return np.asarray(noisy.clip(0, 255).round(), np.uint8)
+
+    @cached_property
+    def _attacked(self) -> tuple[tuple[Tensor, Tensor], tuple[Tensor, Tensor]]:
+        """The training and the held-out images of the attacks, with masks of those that count."""
+        members = self._training[self._firsts[: min(_LOOKED_UP, len(self._described))]]
+        tests = thumbnails(self._data.test_images[self._tests])
+        is_member, is_control = (~are_blank(centers(x).flatten(1)) for x in (members, tests))
+        return (members, is_member), (tests, is_control & self._are_distinct[1])
 
     def attacks_on_samples(self) -> Iterator[tuple[str, Attack, Attack]]:
         """Runs membership-inference attacks that use the distance to the nearest generated image.
@@ -315,10 +321,7 @@ class Auditor:
         Yields a name, the attack's result, and a control result. For the control, noisy training
         images are added to the generated ones, to show whether the attack can detect a leak.
         """
-        members = self._training[self._firsts[: min(_LOOKED_UP, len(self._described))]]
-        tests = thumbnails(self._data.test_images[self._tests])
-        is_member = ~are_blank(self._search.centers(members))
-        is_control = ~are_blank(self._search.centers(tests)) & self._are_distinct[1]
+        (members, is_member), (tests, is_control) = self._attacked
         leaked = self._leaked(math.ceil(_PLANTED_SHARE * self._count))
 
         def attacks(inside: Tensor, outside: Tensor, samples: Tensor, planted: Tensor) -> Attacks:

@@ -1,6 +1,6 @@
 """Compares saved generators with the real images on this machine, for utility and copies."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import numpy as np
@@ -10,7 +10,8 @@ from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.sampler import Sampler
-from p2pgan.gan.scoring.quality import NEAREST_MAX, Copies, nearest_neighbors
+from p2pgan.gan.scoring._search import Matches, Search, are_duplicates, in_parts
+from p2pgan.gan.scoring.quality import NEAR, NEAREST_MAX, Copies, nearest_neighbors
 from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
 from p2pgan.pixels import Floats, ImagesU8, to_float, to_uint8
 from p2pgan.seeds import EVERYONE, stream
@@ -109,16 +110,26 @@ class NearestImages:
     distances: torch.Tensor
     places: Labels
     """Indices into the training images."""
+    _aligned: Matches | None = None
+    """What the search for copies has found. Without it, the plain distances stand in."""
+
+    @property
+    def _ranked(self) -> tuple[torch.Tensor, Labels]:
+        """How far each image is from being a copy, and of which training image."""
+        if self._aligned is None:
+            return self.distances, self.places
+        return self._aligned.ratios_K, self._aligned.places_K.numpy()
 
     def closest(self, training: ImagesU8) -> tuple[Floats, Floats]:
         """Returns the images that are nearest to a training image, and those training images.
 
         There are at most `SHOWN` pairs, closest first, and no training image appears twice.
         """
-        order = self.distances.argsort(stable=True).numpy()
-        firsts = np.unique(self.places[order], return_index=True)[1]
+        values, places = self._ranked
+        order = values.argsort(stable=True).numpy()
+        firsts = np.unique(places[order], return_index=True)[1]
         shown = order[np.sort(firsts)[:SHOWN]]
-        return self.images[shown], to_float(training[self.places[shown]])
+        return self.images[shown], to_float(training[places[shown]])
 
 
 @dataclass(frozen=True, eq=False)
@@ -130,14 +141,23 @@ class Memorisation:
     training: ImagesU8
 
     @property
+    def _judged(self) -> Copies:
+        judge = Copies.of if self.tests._aligned is None else Copies._by_ratios
+        return judge(self.generated._ranked[0], self.tests._ranked[0], len(self.training))
+
+    @property
     def copies(self) -> Copies:
-        return Copies.of(self.generated.distances, self.tests.distances, len(self.training))
+        """The counts. Their `threshold` is a plain distance, which compares with `distances`."""
+        if self.tests._aligned is None:
+            return self._judged
+        distances = self.tests.distances[~are_duplicates(self.tests._aligned.ratios_K)]
+        return replace(self._judged, threshold=float(distances.quantile(NEAR)))
 
     @property
     def copied(self) -> int:
         """The number of training images that have a near copy among the samples."""
-        is_near = (self.generated.distances < self.copies.threshold).numpy()
-        return len(np.unique(self.generated.places[is_near]))
+        values, places = self.generated._ranked
+        return len(np.unique(places[(values < self._judged.threshold).numpy()]))
 
 
 def memorisation(
@@ -156,12 +176,16 @@ def memorisation(
     training, pixels = data.images, data.images[0].size
     usual = min(NEAREST_MAX, max(COMPARED_MIN, PRODUCTS_MAX // (2 * pixels * len(training))))
 
+    patients_M = torch.from_numpy(data.patients_of(np.arange(len(training))))
+    search = Search(in_parts(training), patients_M)
+
     def neighbors(images: Floats) -> NearestImages:
         at_once = max(1, VALUES_AT_ONCE // max(pixels, len(images)))
         parts = np.split(training, range(at_once, len(training), at_once))
         floats = (torch.from_numpy(to_float(part)) for part in parts)
         distances, places = nearest_neighbors(torch.from_numpy(images), floats, device)
-        return NearestImages(images, distances, places.numpy())
+        aligned = search.matches([torch.from_numpy(images)])
+        return NearestImages(images, distances, places.numpy(), aligned)
 
     count = count or usual
     images = np.concatenate([part for _, part in sampler.labelled({None: count})])

@@ -1,0 +1,65 @@
+"""Warns at the end of a run if its samples have begun to near their training images."""
+
+from collections.abc import Mapping
+from typing import Final
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.data.datasets import OWN
+from p2pgan.gan.scoring._search import Search, in_parts
+from p2pgan.gan.scoring.quality import Copies
+from p2pgan.record.schema import Problem
+from p2pgan.run.experiment import Experiment
+from p2pgan.seeds import EVERYONE, stream
+
+GENERATORS_MAX: Final = 3
+"""The most different generators of a simulation that are examined."""
+
+_SAMPLES, _REAL = 200, 200
+"""The samples of each generator, and the real images that show how near chance comes."""
+
+_ITERATIONS_MIN, _PASSES_MIN = 200, 30
+"""A run is examined only if it is this long, and has shown each image of a node this often."""
+
+
+def may_near(plan: Experiment, iterations: int) -> bool:
+    """Whether a run can have learned images by heart, so that a search is worth its time."""
+    config = plan.config
+    if not config._has.aligned_copies or plan.model.objective or config.privacy.is_on:
+        return False
+    sizes = [len(shard) for shard in plan.shards.values() if len(shard)]
+    if not sizes:
+        return False
+    has_repeated = iterations * config.batch_size >= _PASSES_MIN * min(sizes)
+    return config.start_from is not None or (has_repeated and iterations >= _ITERATIONS_MIN)
+
+
+def nearing(plan: Experiment, generators: Mapping[str, Tensor]) -> list[Problem]:
+    """Returns a problem if too many samples of any of these nodes' generators count as copies.
+
+    A site often has few held-out images, so training images stand in for the missing ones. Each is
+    compared with the other patients only.
+    """
+    data, rng = plan.dataset, stream(plan.config.seed, EVERYONE, "audit")
+    patients_M = data.patients_of(np.arange(len(data.images)))
+    search = Search(in_parts(data.images), torch.from_numpy(patients_M))
+    tests = data.test_images[rng.permutation(len(data.test_images))[:_REAL]]
+    others = rng.permutation(len(data.images))[: _REAL - len(tests)]
+    of_others = search.matches(in_parts(data.images[others]), torch.from_numpy(patients_M[others]))
+    real_N = torch.cat([search.matches(in_parts(tests)).ratios_K, of_others.ratios_K])
+    shares = {}
+    for node, vector_P in generators.items():
+        own_P = plan.for_site(vector_P, node) if data.name == OWN else vector_P
+        images_KCHW = plan.scoring.part_of_all(own_P, node, _SAMPLES)
+        if images_KCHW.isfinite().all():
+            copies = Copies._by_ratios(search.matches([images_KCHW]).ratios_K, real_N, 0)
+            shares |= {node: copies.near / copies.images} if copies.are_many else {}
+    if not shares:
+        return []
+    text = (
+        f"the samples have begun to near the training images: {max(shares.values()):.0%} of them "
+        "count as copies"
+    )
+    return [Problem(code="nears_images", nodes=[*shares], text=text)]
