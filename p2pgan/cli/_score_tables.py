@@ -160,8 +160,8 @@ def _copies(document: Mapping[str, Any]) -> None:
     print_table(
         ["images", f"median distance to the nearest of {copies['training']:,} training images"],
         [["generated", f"{copies['median']:.3f}"], ["held out", f"{copies['tests_median']:.3f}"]],
-        f"once aligned, {copies['near']:,} of {copies['images']:,} generated images are nearer to "
-        f"a training image than 99 % of {copies['tests']:,} held-out ones are",
+        f"aligned, {copies['near']:,} of {copies['images']:,} generated images are nearer to one "
+        f"than 99 % of {copies['tests']:,} held-out ones are",
         f"training images with such a neighbor: {copies['copied']:,}",
         COPIES_WARNING if copies["many"] else "too few to show that images were memorized",
     )

@@ -408,8 +408,7 @@ def test_each_figure_on_copies_stands_in_its_place(capsys):
         "images median distance to the nearest of 80 training images",
         "generated 0.200",
         "held out 0.300",
-        "once aligned, 7 of 90 generated images are nearer to a training image than 99 % of 20 "
-        "held-out ones are",
+        "aligned, 7 of 90 generated images are nearer to one than 99 % of 20 held-out ones are",
         "training images with such a neighbor: 5",
     ]
 

@@ -11,6 +11,7 @@ from p2pgan.cli import results
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.training import SiteConfig
 from p2pgan.gan.scoring._copies import FoundCopies
+from p2pgan.gan.scoring._power import CopyPower, MembershipPower
 from p2pgan.gan.scoring.leaks import Attack, Estimate
 from p2pgan.library import audit
 from p2pgan.record import schema
@@ -51,7 +52,10 @@ def findings(
         ],
         _are_barely_near=lambda threshold: is_far,
         _prefers_training=lambda space, threshold: prefers and (space, threshold) == (near, 0.8),
-        _finds_planted_copies=lambda: finds,
+        _copy_power=lambda: CopyPower(
+            {"blur": float(finds)}, {"blur": 0.012 if finds else 1}, more.get("lacking")
+        ),
+        _membership_power=lambda: MembershipPower.of(100, controls, 0.002),
         quality=lambda names: [],
     )
     return {"name": more.get("name", "a"), **audit._findings(auditor, DATA, ())}
@@ -72,6 +76,7 @@ def findings(
         ({"near": "features", "prefers": False}, UNSURE, "by chance"),
         ({"controls": 19}, UNSURE, "only 19 held-out images"),
         ({"finds": False}, UNSURE, "site.together"),
+        ({"finds": False, "lacking": 80}, UNSURE, "(blur); about 80 more images would decide"),
     ],
     ids=str,
 )
@@ -103,6 +108,9 @@ def answers(*sites, discriminator=None, **more):
         ({"near": "features"}, None, "copies", "Yes, the generator copies training images of `b`."),
         ({"near": "pixels", "is_far": True}, None, "copies", "for `b`: samples may be near"),
         ({"finds": False}, None, "copies", "for `b`: the search has missed"),
+        ({}, None, "power", "altered copies in under 1.2 % of the samples"),
+        ({"finds": False}, None, "power", "any number of altered copies"),
+        ({"controls": 10}, None, "power", "`b` needs 1 more training and 91 more held-out"),
         ({}, CLEAR, "membership", "each finds a planted leak"),
         ({"recognizes": "features"}, None, "membership", "recognizes training images of `b`"),
         ({"has_strong_attacks": False}, LEAK, "membership", "Yes, an attack on the discriminator"),

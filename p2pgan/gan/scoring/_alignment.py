@@ -18,7 +18,7 @@ from torch.nn import functional
 
 _BORDER_MAX: Final = 3
 
-_STAGES: Final = ((1, 2, 1.0), (5, 3, 4.0))
+_STAGES: Final = ((1, 2, 1.0), (5, 3, 5.0))
 """For each stage of an alignment: the degree of the polynomial that moves the pixels, the steps,
 and the factor on the error. A warp makes any two images more alike, so it must gain that factor."""
 

@@ -97,8 +97,8 @@ def are_duplicates(ratios_N: Tensor) -> Tensor:
     if not len(ratios_N):
         return ratios_N < 0
     quarter, half = ratios_N.quantile(torch.tensor([0.25, 0.5]).to(ratios_N)).tolist()
-    # Shares grow as a power of the ratio. Chance puts 0.01 images below the bound.
-    bound = quarter * (0.04 / len(ratios_N)) ** math.log2(half / quarter)
+    # Shares grow as a power of the ratio. Chance puts half an image below the bound.
+    bound = quarter * min(1, 2 / len(ratios_N)) ** math.log2(half / quarter)
     return ratios_N.lt(min(bound, _DUPLICATE_MAX))
 
 

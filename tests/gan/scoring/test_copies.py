@@ -1,6 +1,5 @@
-"""The search for copies, and the rates at which an audit errs."""
+"""The rates at which an audit errs."""
 
-import itertools
 from types import SimpleNamespace
 
 import numpy as np
@@ -11,32 +10,16 @@ from scipy import stats
 from p2pgan.data.datasets import Dataset
 from p2pgan.gan.scoring._copies import (
     FoundCopies,
-    Search,
     chance_of,
     chance_of_preference,
     feature_ratios,
 )
-from p2pgan.gan.scoring.leaks import Attack, thumbnails
+from p2pgan.gan.scoring.leaks import Attack
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.library.audit import _findings
 from p2pgan.pixels import to_float
 from p2pgan.run.results.audit import Auditor
 from tools.studies.audit import CHANGES, outcome, patterns
-
-
-def test_the_search_agrees_with_a_plain_loop_over_flips_shifts_and_patients():
-    rng = np.random.default_rng(0)
-    training = thumbnails(patterns(rng.standard_normal((60, 25))))
-    queries, patients = thumbnails(patterns(rng.standard_normal((5, 25)))), torch.arange(60) // 3
-    own = torch.arange(5)
-    found = Search(training, patients).matches(queries, own)
-    for query, patient, distance in zip(queries, own, found.distances_K, strict=True):
-        others = training[patients != patient, :, 2:14, 2:14]
-        least = min(
-            (query.flip(axes)[:, y : y + 12, x : x + 12] - others).flatten(1).norm(dim=1).min()
-            for axes, y, x in itertools.product([(), (1,), (2,), (1, 2)], range(5), range(5))
-        )
-        assert float(distance) == pytest.approx(float(least), rel=0.01)
 
 
 def test_the_chance_of_extreme_values_is_beta_binomial():

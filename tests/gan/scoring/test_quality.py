@@ -66,8 +66,16 @@ def test_training_images_are_copies(yardstick: Yardstick, train: Tensor) -> None
         copies,
         nearest=yardstick.quality(yardstick.test_MCHW).nearest,
         nearest_samples=197,
-        copies=2 / 197,
+        copies=1 / 197,
     )
+
+
+def test_only_a_stored_run_s_yardstick_misses_faded_copies(
+    yardstick: Yardstick, train: Tensor
+) -> None:
+    faded = 0.5 * train[:50] + 0.3
+    assert yardstick.quality(faded).copies == 1
+    assert dataclasses.replace(yardstick, _aligns=False).quality(faded).copies == 0
 
 
 def test_the_scorer_is_less_sure_of_blends(yardstick: Yardstick, train: Tensor) -> None:

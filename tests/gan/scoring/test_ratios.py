@@ -7,15 +7,8 @@ import pytest
 import torch
 from scipy import stats
 
-from p2pgan.gan.scoring import _copies
-from p2pgan.gan.scoring._copies import (
-    FoundCopies,
-    Search,
-    are_blank,
-    are_duplicates,
-    chance_of_preference,
-    feature_ratios,
-)
+from p2pgan.gan.scoring._copies import FoundCopies, chance_of_preference, feature_ratios
+from p2pgan.gan.scoring._search import Search, are_blank, are_duplicates
 from p2pgan.gan.scoring.leaks import thumbnails
 from tools.studies.audit import patterns
 
@@ -26,7 +19,8 @@ def images(count, seed=0):
 
 @pytest.mark.parametrize("sign", [1, -1], ids=["bright", "dark"])
 @pytest.mark.parametrize(
-    ("pixels", "levels", "is_blank"), [(2, 100, True), (4, 9, False), (40, 7, True)]
+    ("pixels", "levels", "is_blank"),
+    [(2, 100, True), (4, 9, False), (40, 7, False), (40, 0.4, True)],
 )
 def test_an_image_is_blank_if_few_pixels_clearly_differ_from_its_background(
     sign, pixels, levels, is_blank
@@ -54,64 +48,54 @@ def test_features_prove_no_copy_among_too_few_patients_or_among_equal_ones():
     assert feature_ratios(equal, equal, torch.arange(4)).tolist() == [1] * 4
 
 
-def test_a_ratio_of_pixels_divides_by_the_fourth_nearest_patient_or_by_the_contrast():
-    training, patients = images(16), torch.arange(16) // 2
-    training[0] *= 0.3  # a uniform image is nearer to this one than the fourth patient is
-    queries = training[:6] + 0.1 * images(6, seed=1)
-    found = Search(training, patients).matches(queries)
-    centers, limits = training[..., 2:14, 2:14], set()
-    moves = [*itertools.product([(), (1,), (2,), (1, 2)], range(5), range(5))]
-    for place, query in enumerate(queries):
-        moved = [query.flip(axes)[:, y : y + 12, x : x + 12] for axes, y, x in moves]
-        distances = torch.cdist(centers.flatten(1), torch.stack(moved).flatten(1)).amin(1)
-        nearest = distances.view(8, 2).amin(1).sort().values
-        contrast = (centers[place] - centers[place].mean()).norm()
-        limits.add(bool(contrast < nearest[3]))
-        expected = nearest[0] / min(nearest[3], contrast)
-        assert float(found.ratios_K[place]) == pytest.approx(float(expected), rel=0.01)
-    assert (found.places_K.tolist(), limits) == ([*range(6)], {False, True})
+def test_a_ratio_of_pixels_divides_by_the_fourth_nearest_patient(monkeypatch):
+    errors = torch.tensor([0.3, 0.02, 0.04, 0.8, 0.5, 0.6, 0.9, 0.7])
+    search = Search([images(8)], torch.tensor([1, 0, 0, 2, 3, 3, 4, 5]))
+    monkeypatch.setattr("p2pgan.gan.scoring._search.aligned_errors", lambda *_: errors[None])
+    places = torch.arange(8)[None]
+    monkeypatch.setattr(search, "_candidates", lambda *_: (places, 0 * places, places >= 0))
+    found = search.matches([images(1)])
+    assert (found.places_K.item(), found.ratios_K.item()) == (1, pytest.approx((0.02 / 0.7) ** 0.5))
 
 
 def test_neither_a_blank_copy_nor_a_uniform_sample_counts_as_a_copy():
     training = images(12)
     training[0] = -1
     training[0, 0, 8, 8] = 1
-    search = Search(training, torch.arange(12))
-    blank, real = search.matches(training[:2]).ratios_K.tolist()
+    search = Search([training])
+    blank, real = search.matches([training[:2]]).ratios_K.tolist()
     assert (blank, real < 0.01) == (1, True)
     uniform = torch.linspace(-1, 1, 5).view(5, 1, 1, 1).expand(5, 1, 16, 16)
-    assert Search(training[1:], torch.arange(11)).matches(uniform).ratios_K.tolist() == [1] * 5
+    assert Search([training[1:]]).matches([uniform]).ratios_K.tolist() == [1] * 5
 
 
 def test_an_image_is_not_matched_with_its_own_patient_even_among_few_patients():
     training, patients = images(10), torch.arange(10) // 2
-    found = Search(training, patients).matches(training, patients)
+    found = Search([training], patients).matches([training], patients)
     assert (patients[found.places_K] != patients).all()
-    alone = Search(training, torch.zeros(10).long()).matches(training, torch.zeros(10).long())
+    alone = Search([training], torch.zeros(10).long()).matches([training], torch.zeros(10).long())
     assert alone.distances_K.isinf().all()
 
 
 def test_a_patient_counts_once_however_few_patients_there_are():
     training = images(6)
-    found = Search(training, torch.arange(6) // 3).matches(training + 0.1 * images(6, seed=1))
+    found = Search([training], torch.arange(6) // 3).matches([training + 0.1 * images(6, seed=1)])
     assert found.ratios_K.max() < 0.3
 
 
-@pytest.mark.parametrize("pairs_max", [10**9, 0], ids=["all shifts", "every other shift"])
-def test_every_flip_and_shift_of_a_copy_is_found_in_small_and_large_sites(monkeypatch, pairs_max):
-    monkeypatch.setattr(_copies, "_PAIRS_MAX", pairs_max)
+def test_every_flip_and_shift_of_a_copy_is_found():
     training = torch.nn.functional.interpolate(images(40), 32, mode="bilinear")
     moves = itertools.product([(), (1,), (2,), (1, 2)], [(3, -3), (-3, 0), (0, 1), (-2, 3)])
     copies = [training[n].roll(by, (1, 2)).flip(axes) for n, (axes, by) in enumerate(moves)]
-    found = Search(training, torch.arange(40)).matches(torch.stack(copies))
+    found = Search([training]).matches([torch.stack(copies)])
     assert found.places_K.tolist() == [*range(16)]
     assert found.distances_K.max() < 1e-3
 
 
-def test_a_duplicate_has_a_ratio_that_chance_gives_to_one_site_in_a_hundred():
-    """The share of ratios below `r` is `r ** 2`, so that the bound is `(0.01 / 1000) ** 0.5`."""
+def test_a_duplicate_has_a_ratio_that_chance_gives_to_half_an_image_of_a_site():
+    """The share of ratios below `r` is `r ** 2`, so that the bound is `(0.5 / 1000) ** 0.5`."""
     ratios = torch.linspace(0.001, 1, 1000).double().sqrt()
-    ratios[:2] = torch.tensor([0.9, 1.1]) * (0.01 / 1000) ** 0.5
+    ratios[:2] = torch.tensor([0.9, 1.1]) * (0.5 / 1000) ** 0.5
     assert are_duplicates(ratios).nonzero().tolist() == [[0]]
     assert are_duplicates(ratios[:0]).tolist() == []
 

@@ -10,7 +10,8 @@ import torch
 from p2pgan.data.datasets import Dataset
 from p2pgan.gan.models import model
 from p2pgan.gan.sampler import Sampler
-from p2pgan.gan.scoring._copies import FoundCopies, Matches
+from p2pgan.gan.scoring._alterations import ALTERATIONS
+from p2pgan.gan.scoring._search import Matches
 from p2pgan.gan.scoring.leaks import Attack, Estimate
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.pixels import to_float
@@ -113,36 +114,17 @@ def test_near_samples_are_too_far_for_copies_if_most_of_them_are(near, expected)
     assert Auditor._are_barely_near(checked, 0.8) == expected
 
 
-@pytest.mark.parametrize(
-    ("exact", "near", "limit", "expected"),
-    [(2, 2, 9, True), (1, 1, 9, False), (0, 7, 3, True), (0, 6, 3, False)],
-)
-def test_a_search_is_strong_enough_if_a_quarter_of_the_planted_copies_or_their_number_suffice(
-    exact, near, limit, expected
-):
-    checked, searched = auditor(), []
-    assert checked._finds_planted_copies()
-    ratios = torch.tensor([0.05] * exact + [0.4] * (near - exact) + [0.9] * (8 - near))
-    counts = {"images": 800, "near": 0, "training": 60, "tests": 100}
-    rule = FoundCopies(**counts, threshold=0.5, limit=limit, exact_threshold=0.1)
-
-    def matches(planted):
-        searched.append(planted)
-        return Matches(0, 0, ratios)
-
-    checked._count, checked._judged, checked._search.matches = 800, lambda _: rule, matches
-    checked._leaked = lambda count: TRAINING[:count].copy()
-    assert checked._finds_planted_copies() == expected
-    flipped, shifted = TRAINING[2, ..., ::-1], np.roll(TRAINING[3], 1, 1)
-    assert len(searched[0]) == 8
-    np.testing.assert_allclose(
-        searched[0][1:4], to_float(np.stack([TRAINING[1], flipped, shifted]))
-    )
+def test_the_control_plants_each_alteration_and_notices_a_search_that_misses_one(monkeypatch):
+    power = auditor()._copy_power()
+    assert ([*power.found], power.found["contrast"]) == ([*ALTERATIONS], 1)
+    assert "contrast" not in power.missed
+    monkeypatch.setitem(ALTERATIONS, "contrast", lambda x, rng: x.transpose(2, 3))
+    assert "contrast" in auditor()._copy_power().missed
 
 
 def test_planted_copies_are_noisy_and_never_of_blank_images():
     images = np.zeros_like(TRAINING)
-    assert not auditor(images=images)._finds_planted_copies()
+    assert auditor(images=images)._copy_power().missed == [*ALTERATIONS]
     images[5] = TRAINING[5] // 2 + 64
     noise = auditor(images=images)._leaked(20).astype(float) - images[5]
     assert (noise.mean(), noise.std()) == pytest.approx((0, 12), abs=1)
