@@ -26,7 +26,7 @@ _SMOOTHING, _DAMPING, _STIFFNESS = 0.8, 1.25, 4e-5
 """The blur under which images are aligned, the factor that shortens a step, and the penalty on a
 movement, which grows with its degree."""
 
-_FINE_SIDE: Final = 16
+_FINE_SIDE: Final = 12
 """With fewer compared pixels along a side, noise cannot be told from detail, and a warp would turn
 one image into another."""
 

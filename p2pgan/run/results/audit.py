@@ -282,7 +282,7 @@ class Auditor:
 
     def _copy_power(self) -> CopyPower:
         """Plants training images under each alteration, to learn which leaks the search finds."""
-        count = max(4, round(_PLANTED_COPIES * self._count))
+        count = max(8, round(_PLANTED_COPIES * self._count))
         planted = [altered(self._telling(count), [name], self._rng) for name in ALTERATIONS]
         ratios_K = self._search.matches(in_parts(np.concatenate(planted))).ratios_K
         by_name = dict(zip(ALTERATIONS, ratios_K.split(count), strict=True))

@@ -60,7 +60,8 @@ def test_copies_are_counted_and_each_is_shown_once(data, monkeypatch):
     found = memorisation(copier(data), data, 50, CPU)
     assert (found.copies.near, found.copied, found.copies.are_many) == (50, 5, True)
     for shown in found.generated.closest(data.images):
-        np.testing.assert_array_equal(shown, to_float(data.images[::60]))
+        assert sorted(shown.tolist()) == sorted(to_float(data.images[::60]).tolist())
+    np.testing.assert_array_equal(*found.generated.closest(data.images))
     training = to_float(data.images)
     naive = [np.sqrt(((training - each) ** 2).sum((1, 2, 3))).min() for each in found.tests.images]
     np.testing.assert_allclose(found.tests.distances, naive, atol=1e-4)

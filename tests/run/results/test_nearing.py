@@ -58,7 +58,7 @@ def test_only_a_run_that_has_repeated_its_images_is_searched(
 @pytest.mark.slow
 @pytest.mark.parametrize("clock", ["lockstep", "virtual"])
 def test_a_run_that_learns_a_few_digits_by_heart_warns_and_still_succeeds(clock):
-    settings = {"nodes": 2, "images": 20, "score": {"samples": 20, "times": 1}}
+    settings = {"nodes": 2, "images": 32, "score": {"samples": 20, "times": 1}}
     with pytest.warns(UserWarning, match="begun to near"):
         run = p2pgan.simulate(iterations=500, clock=clock, progress=False, **settings)
     assert run.summary["outcome"]["status"] == 0
