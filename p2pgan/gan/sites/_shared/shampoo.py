@@ -49,7 +49,7 @@ def step_all(
     number: int,
 ) -> None:
     """Lets optimizers of any kinds take the step `number`, each with its gradient and rate."""
-    for kind in dict.fromkeys(map(type, optimizers)):
+    for kind in dict.fromkeys(type(one) for one in optimizers):
         places = [place for place, one in enumerate(optimizers) if type(one) is kind]
         group = [optimizers[place] for place in places]
         kind.step_together(
