@@ -15,6 +15,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, TypeVar
 
+from p2pgan._system.folders import entries_of
 from p2pgan._system.replacing import replace_file
 from p2pgan.errors import P2PGanError
 
@@ -181,7 +182,7 @@ def _move_up(part: Path) -> None:
     """Moves the entries of the folder `part` into its parent, which must hold nothing else."""
     if not part.is_dir():
         raise OSError(errno.EISDIR, os.strerror(errno.EISDIR))
-    if any(entry != part for entry in part.parent.iterdir()):
+    if entries_of(part.parent):
         raise OSError(errno.ENOTEMPTY, os.strerror(errno.ENOTEMPTY))
     for entry in [*part.iterdir()]:
         replace_file(entry, part.parent / entry.name)

@@ -592,6 +592,7 @@ def test_the_reading_path_is_short_and_needs_no_optional_feature() -> None:
     path = re.findall(r"(?m)^\| \d+ \| `(.*?)`", page)
     assert 0 < len(path) <= 20
     commands = {one.inside for one in sources() if one.part in ("cli", "library")}
+    commands.add("run/defaults.py")  # only they import it
     default_model = {one.inside for one in sources() if one.inside.startswith(FAMILIES["joint"])}
     assert set(path) <= {source.inside for source in core()} | commands | default_model
 

@@ -14,7 +14,9 @@ from typing import Final, Literal
 
 LOCK_FILE: Final = ".lock"
 
-_UNSUPPORTED: Final = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP)
+_HELD: Final = (errno.EAGAIN, errno.EACCES, errno.EDEADLK)
+"""The errors that say that another process has a lock. File systems without locks have many."""
+
 _AGAIN_S: Final = 0.01
 
 _LOCKED_BYTE: Final = 1 << 40
@@ -47,7 +49,7 @@ def take(descriptor: int, how: Literal["alone", "shared"] = "alone") -> bool:
     try:
         _lock(descriptor, how)
     except OSError as error:
-        if error.errno in _UNSUPPORTED:
+        if error.errno not in _HELD:
             raise
         return False
     return True

@@ -153,7 +153,7 @@ def main() -> None:
     limit_threads(os.environ)
     os.environ.update(rejoined(os.environ))
     encode_any_text(os.environ)
-    if sys.stderr is sys.__stderr__ and _takes_bytes(sys.stderr):
+    if sys.stderr is sys.__stderr__ and sys.stderr and _takes_bytes(sys.stderr):
         raw, encoding = _Remarks(2, "w", closefd=False), sys.stderr.encoding
         sys.stderr = io.TextIOWrapper(raw, encoding, "backslashreplace", write_through=True)
     try:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2pgan._system.folders import entries_of
 from p2pgan.cli._paths import images_path
 from p2pgan.cli.completion import values_of
 from p2pgan.cli.options import ForceOption, JsonOption
@@ -239,7 +240,7 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
         check_file(out, out.suffix, "--out", force=force)
     elif out.exists() and not out.is_dir():
         raise ConfigError(message="`--out` should be a folder, but is a file", at=str(out))
-    elif out.is_dir() and any(out.iterdir()) and not force:
+    elif out.is_dir() and entries_of(out) and not force:
         raise ConfigError(
             message="the folder is not empty",
             at=str(out),

@@ -8,6 +8,7 @@ from typing import Any, Protocol
 
 from msgspec.structs import replace
 
+from p2pgan._system.folders import entries_of
 from p2pgan.comparison._design import Design, in_run
 from p2pgan.comparison._usefulness import add_usefulness
 from p2pgan.comparison.cluster.options import Cluster
@@ -235,7 +236,7 @@ def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
                 at = str(directory.compare_toml)
                 raise unknown_name(RecordError, "an algorithm", name, ALGORITHMS, at)
         return manifest
-    if path.exists() and (not path.is_dir() or any(p.name != LOCK for p in path.iterdir())):
+    if path.exists() and (not path.is_dir() or any(p.name != LOCK for p in entries_of(path))):
         raise RecordError(
             message="this path exists, and is neither a comparison nor an empty folder",
             at=str(path),

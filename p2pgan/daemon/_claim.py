@@ -1,5 +1,6 @@
 """Makes the folder of a new run, which several daemons on one machine may do at once."""
 
+from p2pgan._system.folders import entries_of
 from p2pgan.errors import RecordError
 from p2pgan.record._earlier import EARLIER
 from p2pgan.record.rundir import RunDirectory
@@ -24,7 +25,7 @@ def _is_in_the_making(directory: RunDirectory) -> bool:
         return True
     first = directory.overlay_json.name
     try:
-        names = {path.name for path in directory.path.iterdir()}
+        names = {path.name for path in entries_of(directory.path)}
     except OSError:
         return False
     return all(name == first or name.endswith(".part") for name in names)

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pgan._system import locks
+from p2pgan._system.folders import entries_of
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.daemon import joining
 from p2pgan.daemon.network.client import conversation
@@ -142,7 +143,7 @@ class Mirror:
         run are never changed.
         """
         path = self._directory.path
-        if path.exists() and not (path / MARK).is_file() and any(path.iterdir()):
+        if path.exists() and not (path / MARK).is_file() and entries_of(path):
             raise RecordError(
                 message="cannot copy the logs into this folder: it already holds other files",
                 at=str(path),

@@ -9,6 +9,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from p2pgan import optional
+from p2pgan._system.folders import entries_of
 from p2pgan.config._told_form import told_form
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
@@ -294,7 +295,7 @@ def _run_there(sources: Sources, options: NodeOptions) -> RunDirectory | None:
     """
     if options.out is not None or options.run is not None:
         directory = RunDirectory(options.out or Path("runs") / str(options.run))
-        if directory.path.is_dir() and not any(directory.path.iterdir()):
+        if directory.path.is_dir() and not entries_of(directory.path):
             message, hint = "cannot resume: the node had not begun", "start it without `--resume`"
             raise RecordError(message=message, at=str(directory), hint=hint)
         return directory if directory.run_toml.is_file() else None

@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 import tomli_w
 
+from p2pgan._system.folders import entries_of
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._windows import COMMON_READING
 from p2pgan.config.run import RunConfig
@@ -626,7 +627,7 @@ def _common(members: Members) -> dict[str, Any]:
 
 
 def _check_free(path: Path) -> None:
-    if path.exists() and (not path.is_dir() or any(path.iterdir())):
+    if path.exists() and (not path.is_dir() or entries_of(path)):
         hint = "choose a new or empty folder, or continue an existing study with `p2pgan study run`"
         raise RecordError(
             message="this path exists and is not an empty folder", at=str(path), hint=hint

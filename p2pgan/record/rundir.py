@@ -27,6 +27,7 @@ from typing import Any, Self
 import msgspec
 
 from p2pgan import optional
+from p2pgan._system.folders import entries_of
 from p2pgan.config.scorers import worded
 from p2pgan.config.toml import RUN_TABLE, read_tables
 from p2pgan.errors import RecordError
@@ -291,7 +292,7 @@ def write_text_atomic(path: Path, text: str) -> None:
 
 
 def _make_empty(path: Path) -> Path:
-    if path.exists() and (not path.is_dir() or any(path.iterdir())):
+    if path.exists() and (not path.is_dir() or entries_of(path)):
         problem = "the folder is not empty" if path.is_dir() else "the path is a file"
         hint = "choose another folder with `--out`"
         if RunDirectory(path).run_toml.is_file():

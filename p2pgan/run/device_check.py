@@ -22,6 +22,7 @@ from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.hardware import has_bfloat16, products_in
 from p2pgan.gan.latents import images
 from p2pgan.gan.models import model
+from p2pgan.gan.players import Adam
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.run._placement import Placement, found, without_gpu
 from p2pgan.run.defaults import with_settings
@@ -52,6 +53,10 @@ _STEP_ERROR_MAX: Final = 0.3
 
 _ERROR_MAX: Final = 2e-3
 """The relative error allowed in one pass in float32, whose rounding is a hundredth of that."""
+
+_ROUNDED_ERROR_MAX, _ROUNDED_STEP_ERROR_MAX = 0.02, 0.9
+"""The same for a product and for a few steps in bfloat16. Its rounding can turn the steps a long
+way, so they need only lead in the same general direction."""
 
 
 class Trial(NamedTuple):
@@ -143,7 +148,7 @@ def fault_of(device: torch.device, config: RunConfig) -> str:
         P2PGanError: if that run fails on the CPU too, as without pretrained weights.
     """
     kind, name = model_kind(config.model), config.model or _GENERAL_MODEL
-    if kind.is_site_model:
+    if kind.side and not kind.traits.is_private:
         side, slots = max(min(kind.side, _SIDE_MAX), kind.traits.side_min), min(kind.slots, 1)
         name = dataclasses.replace(kind, side=side, slots=slots, mask_labels=0).name
     elif kind.traits.is_private or is_own(name) or model(name).objective is not None:
@@ -157,6 +162,7 @@ def _fault(device: torch.device, name: str, precision: str) -> str:
     cohort, change = _steps(plan)
     trained_P = cohort.vectors["G"][0].clone()
     passes = {"a merge": _merged, "a sample": _sampled, "a score": _features}
+    passes["a step of Adam"] = _adam_step
     wanted = {part: compute(plan, trained_P) for part, compute in passes.items()}
     part = "a training step"
     try:
@@ -164,10 +170,12 @@ def _fault(device: torch.device, name: str, precision: str) -> str:
         errors[part] = _error(_steps(there)[1], change), _STEP_ERROR_MAX
         for part, compute in passes.items():
             errors[part] = _error(compute(there, trained_P.to(device)), wanted[part]), _ERROR_MAX
-        part = f"a training step in {precision}"
         if precision == "bfloat16" and has_bfloat16(device):
+            part, exact = "a product in bfloat16", _products(plan.device, torch.float32)
+            errors[part] = _error(_products(device, torch.bfloat16), exact), _ROUNDED_ERROR_MAX
+            part = "a training step in bfloat16"
             rounded = _on(device, plan, {"train.precision": precision})
-            errors[part] = _error(_steps(rounded)[1], change), _STEP_ERROR_MAX
+            errors[part] = _error(_steps(rounded)[1], change), _ROUNDED_STEP_ERROR_MAX
     except Exception as error:  # noqa: BLE001 - the CPU has just done the same
         return f"{part} fails with {_described(error)}"
     for part, (size, most) in errors.items():
@@ -182,6 +190,24 @@ def _merged(plan: Experiment, trained_P: Tensor) -> Tensor:
     own_P = plan.first_vectors["G"].to(plan.device, copy=True)
     merge(own_P, [Incoming(trained_P, 1.0), Incoming(trained_P.flip(0), 2.0)])
     return own_P
+
+
+def _adam_step(plan: Experiment, trained_P: Tensor) -> Tensor:
+    """Returns Adam's change for a fixed gradient, since the training steps are taken without it."""
+    change_P, mean_P = torch.zeros_like(trained_P), trained_P.flip(0)
+    moments = [mean_P], [1 + mean_P.square()]
+    Adam(0.1, 0.5, 0.9).step([change_P], [trained_P.clone()], moments, [trained_P.new_full((), 3)])
+    return change_P
+
+
+def _products(device: torch.device, dtype: torch.dtype) -> Tensor:
+    """Returns a convolution and then a matrix product of fixed values."""
+    rng = np.random.default_rng(0)
+    maps, filters, matrix = (
+        to_device(rng.standard_normal(shape, np.float32), device).to(dtype)
+        for shape in ((4, 16, 8, 8), (16, 16, 3, 3), (6, 8))
+    )
+    return (torch.conv2d(maps, filters) @ matrix).float()
 
 
 def _sampled(plan: Experiment, trained_P: Tensor) -> Tensor:

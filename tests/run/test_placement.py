@@ -15,6 +15,7 @@ from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.hardware import products_in
+from p2pgan.gan.players import Adam
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.run import _placement, device_check
 from p2pgan.run._placement import placement_of, spread_lines
@@ -55,6 +56,7 @@ DEFECTS = {
     "products of zero": changing(torch.Tensor.zero_, PRODUCTS),
     "products that are NaN": changing(lambda values: values.fill_(torch.nan), PRODUCTS),
     "wrong merge": changing(lambda values: values.mul_(0.99), ["embedding_bag"]),
+    "no kernel for Adam": raising(NotImplementedError("not for this device"), ["_fused_adam_"]),
 }
 
 
@@ -68,6 +70,24 @@ def test_a_faulty_gpu_is_left_by_auto_and_refused_by_name(kind, name):
     assert plan.device.type == "cpu"
     assert plan._place.lines()[0].startswith(f"warning: the GPU {kind}:0 has failed")
     assert caught.value.at == f"--device {kind}"
+
+
+def test_the_rounding_of_bfloat16_is_well_within_its_limit():
+    cpu = torch.device("cpu")
+    rounded, exact = (device_check._products(cpu, one) for one in (torch.bfloat16, torch.float32))
+    assert 0 < device_check._error(rounded, exact) < device_check._ROUNDED_ERROR_MAX / 3
+
+
+def test_a_gpu_whose_adam_takes_wrong_steps_is_left(monkeypatch):
+    step = Adam.step
+
+    def wrong(adam, parameters, *rest):
+        step(adam, parameters, *rest)
+        parameters[0].mul_(1.1 if parameters[0].is_cuda else 1)
+
+    monkeypatch.setattr(Adam, "step", wrong)
+    with stand_in(is_checked=True):
+        assert "a step of Adam differs" in placement_of(config()).warning
 
 
 @pytest.mark.slow

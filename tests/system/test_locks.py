@@ -86,3 +86,13 @@ def test_a_file_system_without_locks_can_be_used(tmp_path, monkeypatch):
 
     monkeypatch.setattr(fcntl, "flock", flock)
     assert not is_refused(tmp_path)
+
+
+@pytest.mark.parametrize("code", [errno.EINVAL, errno.EBADF, 524])
+def test_no_other_error_of_a_file_system_passes_for_a_holder(tmp_path, monkeypatch, code):
+    def flock(descriptor, how):
+        raise OSError(code, "the file system has no such locks")
+
+    monkeypatch.setattr(fcntl, "flock", flock)
+    assert not is_refused(tmp_path)
+    assert not is_in_use(tmp_path)

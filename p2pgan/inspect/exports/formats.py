@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
+from p2pgan._system.folders import entries_of
 from p2pgan.errors import RecordError
 from p2pgan.files import made_whole
 from p2pgan.inspect.exports.tables import write_csv, write_parquet
@@ -29,7 +30,7 @@ def export(log: Log, format: str, out: Path) -> tuple[int, str]:
         RecordError: if `out` exists already, the log cannot be read, or the write fails.
         ConfigError: if the format needs an optional package that is missing.
     """
-    if out.exists() and not (out.is_dir() and not any(out.iterdir())):
+    if out.exists() and not (out.is_dir() and not entries_of(out)):
         raise RecordError(
             message="the output folder is not empty" if out.is_dir() else "the output file exists",
             at=str(out),

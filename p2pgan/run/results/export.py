@@ -14,6 +14,7 @@ import msgspec
 import numpy as np
 
 from p2pgan import __version__
+from p2pgan._system.folders import entries_of
 from p2pgan._system.limits import usable_cores
 from p2pgan.config._mask_labels import Meaning
 from p2pgan.config._sample_form import Units, units_of
@@ -136,7 +137,7 @@ def _place(out: Path) -> Iterator[Path]:
     If `out` is missing or empty, that is a temporary folder, whose files go to `out` on success.
     Otherwise it is `out` itself.
     """
-    if not out.exists() or not any(out.iterdir()):
+    if not out.exists() or not entries_of(out):
         with made_whole(out, RecordError, outlasts_power_cut=False) as folder:
             yield folder
         return

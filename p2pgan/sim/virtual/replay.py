@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from p2pgan._system.replacing import replace_file
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, as_replayed, config_from, read_settings
 from p2pgan.errors import ConfigError, RecordError
@@ -66,7 +67,7 @@ def _replace(directory: RunDirectory, new: Path) -> None:
     for path in sorted(files, key=lambda path: path.name == directory.summary.name):
         target = directory.path / path.relative_to(new)
         target.parent.mkdir(parents=True, exist_ok=True)
-        path.replace(target)
+        replace_file(path, target)
 
 
 OWN_TO_A_PLAY: Final = ("wall",)
