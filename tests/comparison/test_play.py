@@ -1,5 +1,6 @@
 """A grid is run once, gone on with, extended, and never mixed with another."""
 
+import errno
 import fcntl
 import json
 import re
@@ -286,7 +287,7 @@ def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.M
 
     def locking(descriptor: int, mode: int, size_bytes: int) -> None:
         if locked:
-            raise OSError
+            raise PermissionError(errno.EACCES, "Permission denied")
         locked.append(size_bytes)
 
     monkeypatch.setitem(sys.modules, "fcntl", None)

@@ -31,7 +31,7 @@ OF_DAEMONS = [row for row in ROWS if row not in OF_STUDIES]
 
 COUNTS, ROUNDED = (17, 20), (16, 2**4.25)
 MODELS = {"`parts-`": "parts-8-gray-x3", "`mixture-`": "mixture-8-gray-x3", "`mlp-`": "mlp-digits"}
-WORDS = {"G": "generator", "D": "discriminator", "masked": "masked update", "shares": "key shares"}
+WORDS = {"G": "generator", "D": "discriminator", "masked": "blinded update", "shares": "key shares"}
 
 
 def has_class_sizes(data):
