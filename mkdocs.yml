@@ -19,6 +19,7 @@ validation:
 nav:
   - README.md
   - guides/install.md
+  - limitations.md
   - glossary.md
   - Your own images:
       - guides/own-images.md
