@@ -35,6 +35,9 @@ from p2pgan.gan.scoring.scores import Reference, activations, scores_of
 NEAR: Final = 0.01
 """The quantile of the test images' ratios below which a generated image counts as a copy."""
 
+_RATIO_MAX: Final = 0.8
+"""No image with a higher ratio is a copy (Lowe 2004), whatever a few test images suggest."""
+
 TOO_MANY: Final = 0.05
 """The fraction of copies above which a generator counts as memorizing. See
 `docs/results/attacks.md` for the fractions of small and large training sets."""
@@ -88,6 +91,7 @@ class Copies:
         """Counts like `of`, but by the ratios of a `Search`, which are also its threshold."""
         held_out = tests_M[~are_duplicates(tests_M)]
         threshold = float(held_out.quantile(NEAR, interpolation="lower")) if len(held_out) else 0.0
+        threshold = min(threshold, _RATIO_MAX)
         near = int((generated_K < threshold).sum())
         return Copies(len(generated_K), near, training, len(held_out), threshold)
 
