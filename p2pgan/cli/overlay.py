@@ -294,10 +294,10 @@ def _put_out(
 def _start_command(group: "Overlay", out: Path) -> str:
     from p2pgan.overlay._group import settings_in
 
-    start = f"p2pgan node start --overlay {shell_word(out.name)}"
+    file, more = shell_word(out.name), "" if group.public_keys else ", with its keys"
     if settings_in(group, group.name).get("dataset") == "own":
-        return f"`{start} --data PATH`"
-    return f"`{start}`" if group.public_keys else f"`{start}`, with its keys"
+        return f"`p2pgan node start --overlay {file} --data PATH`"
+    return f"`p2pgan node start --overlay {file}`{more}"
 
 
 def _format_of(out: Path | None, format: str | None) -> str:

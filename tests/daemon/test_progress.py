@@ -41,9 +41,9 @@ def test_a_wait_is_told_ever_more_rarely_until_it_changes():
 
 def test_a_wait_names_each_absent_node_and_what_is_known_of_it():
     meeting = Meeting("a", "abc", NO_IMAGES, ())
-    meeting.strangers.add("c")
+    meeting.strangers["c"] = 0
     assert waiting_lines(meeting, "bc", 600, {"b": "tcp://b:1: no answer"}) == [
         "waiting for `b` and `c` to start, for up to 10 min more",
         "  `b` at tcp://b:1: no answer",
-        "  `c` has other nodes, edges or settings; all need the same file",
+        "  `c` has other nodes, edges or settings; all need the same file and version",
     ]

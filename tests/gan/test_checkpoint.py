@@ -311,7 +311,7 @@ def test_a_folder_is_no_checkpoint(tmp_path: Path) -> None:
 
 def own_model(name: str, *outline: str):
     """Stands in for a user's model with these layers."""
-    about = {"name": name, "outline": outline, "place": "nets.py", "step": ""}
+    about = {"name": name, "outline": outline, "place": "nets.py", "step": "", "_settings": {}}
     return SimpleNamespace(**about, networks=DIGITS.networks, digest=lambda: name)
 
 

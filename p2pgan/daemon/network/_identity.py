@@ -1,6 +1,6 @@
 """Tells from its key pair which node of an overlay a machine is."""
 
-import tempfile
+import secrets
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
@@ -110,7 +110,8 @@ def retire(folder: Path, node: str) -> Path:
         message, hint = f"`{node}` has no key to replace", "name its folder with `--out`"
         raise ConfigError(message=message, at=str(folder), hint=hint)
     try:
-        kept = Path(tempfile.mkdtemp(dir=folder, prefix="replaced-"))
+        kept = folder / f"replaced-{secrets.token_hex(4)}"
+        kept.mkdir(mode=0o700)
         for path in filter(Path.exists, (folder / AUTHORIZED / f"{node}{PUBLIC}", secret)):
             path.replace(kept / path.name)
     except OSError as error:

@@ -145,6 +145,6 @@ def _open(message: str) -> DataError:
         message=message,
         at="mask_labels",
         hint="list the labels, with a bar between values that mean the same, as in `--set "
-        "'mask_labels=1|255,2'`, and add `--set mask_background=rest` to leave out all others; "
+        "'mask_labels=1|255,2'`, and set `mask_background` to `rest` to leave out all others; "
         "`mask_void` names values to ignore, and `--set mask_labels=any` makes all one label",
     )

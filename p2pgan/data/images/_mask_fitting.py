@@ -134,8 +134,8 @@ class MaskReader:
                 f"{names_text(self._meaning.labels, 16)} (`mask_labels`)",
                 at=at,
                 hint="correct the mask, or begin a new run or study whose `mask_labels` list the "
-                "values of all sites, as in `--set mask_labels=1,2,3`; `--set "
-                "mask_background=rest` makes all other values background, and `mask_void` names "
+                "values of all sites, as in `--set mask_labels=1,2,3`; `rest` as "
+                "`mask_background` makes all other values background, and `mask_void` names "
                 "values to ignore",
             )
         table = np.array([self._numbers.get(value, self._rest) for value in meant], np.uint8)

@@ -76,7 +76,7 @@ def test_slurm_gets_one_array_at_a_time():
 
 
 def test_local_jobs_share_the_cores_unless_their_number_is_given(monkeypatch):
-    monkeypatch.setattr(engines.torch, "get_num_threads", lambda: 8)
+    monkeypatch.setattr(engines, "cores", lambda: 8)
     local = engines.engine_of(Cluster("local"))
     assert [local.room(live, 4) for live in range(3)] == [1, 1, 0]
     assert local.room(0, 16) == 1
