@@ -13,10 +13,10 @@ OF_CLASSES: Final = ("classes", "train.conditional", "train.projection")
 OF_PATIENTS: Final = ("site.min_patients", "site.together")
 """How a site protects its patients. Each site keeps its own values."""
 
-_KEYS: Final = (
-    *(*OF_CLASSES, *COMMON_READING, *OF_PATIENTS),
-    *(*MASK_KEYS, "withdrawn_slots", "algorithm", "batch_size"),
-)
+COMMON_KEYS: Final = (*OF_CLASSES, *COMMON_READING, *MASK_KEYS)
+"""What all sites take from the checkpoint that they start from."""
+
+_KEYS: Final = (*COMMON_KEYS, *OF_PATIENTS, "withdrawn_slots", "algorithm", "batch_size")
 
 
 def carried_settings(config: RunConfig) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from p2pgan import optional
 from p2pgan._system.folders import entries_of
+from p2pgan.config._inherited import COMMON_KEYS
 from p2pgan.config._told_form import told_form
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
@@ -278,9 +279,12 @@ def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str])
     """Returns the default name of a run, derived only from the settings that the user gave.
 
     The keys in `best`, which got tuned defaults, are reset to their values in `plain` first. Nodes
-    that chose different defaults thus arrive at the same name.
+    that chose different defaults thus arrive at the same name. Nor does it matter whether a user
+    repeats what the checkpoint of `--from` brings along.
     """
     values = {key: value_of(plain, key) for key in best}
+    if experiment.config.start_from and plain._has.inherited_settings:
+        values |= {key: value_of(RunConfig(), key) for key in COMMON_KEYS}
     if "model" in best:
         values["batch_size"] = plain.batch_size or model(plain.model or "").batch_size
     config = with_settings(experiment.config, values)

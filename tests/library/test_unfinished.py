@@ -67,6 +67,7 @@ def test_samples_the_module_and_the_export_give_the_same_warnings(run, tmp_path,
     assert said[0] == said[1] == said[2]
 
 
+@pytest.mark.full_size
 def test_a_class_that_was_not_learned_is_refused_everywhere(run, tmp_path):
     opened = p2pgan.open(run.directory.path)
     for ask in (opened.sample, opened.interpolate):

@@ -11,6 +11,8 @@ import p2pgan
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.sites._joint.replay import Attendance
+from p2pgan.library.node_options import NodeOptions, Role
+from p2pgan.library.node_plan import plan_node
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config
 from p2pgan.run._start_file import StartFile
@@ -90,3 +92,13 @@ def test_a_neighbor_gets_neither_a_local_discriminator_nor_the_sites_own_limit(r
         assert {*handed.networks.vectors} == {*nets}
         assert torch.equal(handed.networks.generator, own.networks.generator)
         assert "site.min_patients" not in about_of(root / "handed").settings
+
+
+def test_repeating_what_a_checkpoint_brings_along_does_not_rename_a_daemons_run(root, tmp_path):
+    def name(out, *settings):
+        given = {"start_from": str(root / "sent"), "data": str(root / "a"), "nodes": 1}
+        place = "0", Role.auto, "tcp://127.0.0.1:*", None, None, tmp_path / out
+        sources = Sources(given, None, ["score.scorer=random", *settings])
+        return plan_node(sources, NodeOptions(*place, False, None, False), None, print)[0].run
+
+    assert name("plain") == name("repeated", "train.conditional=true", "site.aspect=4:3")

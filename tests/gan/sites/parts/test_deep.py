@@ -39,6 +39,7 @@ def test_a_wrong_name_is_answered_with_the_pattern(name):
 
 
 @pytest.mark.usefixtures("pretrained")
+@pytest.mark.full_size
 def test_the_deep_step_has_its_losses(alike, monkeypatch):
     """Any change to the recipe changes these, and needs a model name of its own."""
     monkeypatch.setattr(parts_site, "WARM_UP", 0)

@@ -114,6 +114,7 @@ def test_every_loss_moves_the_generator(sites, monkeypatch, has_twins):
 
 
 @pytest.mark.usefixtures("no_warm_up")
+@pytest.mark.full_size
 def test_the_step_has_its_losses(sites):
     """Any change to the recipe changes these, and needs a revision and a model name of its own."""
     plan = plan_of(sites, train__precision="float32")
