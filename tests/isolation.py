@@ -23,6 +23,7 @@ from p2pgan.gan.scoring import _hub
 from p2pgan.mixing.algorithms import OWN_ALGORITHMS
 from p2pgan.mixing.robust import OWN_RULES
 from p2pgan.run.own_code import loading
+from p2pgan.text._advice import REWORDING
 
 TABLES = (
     os.environ,
@@ -56,6 +57,7 @@ SETTINGS = (
     (torch.get_num_threads, torch.set_num_threads),
     (torch.get_default_dtype, torch.set_default_dtype),
     (torch.is_grad_enabled, torch.set_grad_enabled),
+    (REWORDING.get, REWORDING.set),
 )
 """How to read and how to write each setting of the process."""
 
