@@ -20,7 +20,7 @@ MOVED: Final = {
     "cli.grid_progress": "library.grid_progress",
     "cli.lines": "cli.terminal",
     "cli.members": "cli.dashboard",
-    "cli.node": "cli._asking",
+    "cli.node": "cli._asking cli.options",
     "cli.paths": "cli.options",
     "cli.topology": "cli.overlay",
     "codec": "config.exchange",

@@ -248,7 +248,7 @@ class RunHistory:
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
         iterations = max((scores.iterations for scores in last.values()), default=0)
-        is_early = is_young(self.settings, iterations) and not has_diverged
+        is_early = is_young(self.settings, iterations)
         is_noise = is_early and verdict.trend(course) == "worse"
         if is_noise and trend == "worse":
             trend, tone, title = "unknown", "", verdict.VERDICTS["unknown"][0]
@@ -269,7 +269,11 @@ class RunHistory:
         if tone in ("warn", "bad") or (is_noise and standing != "running"):
             shards = self.shards()[1].values()
             advice = verdict.remedy(
-                [] if is_early else course, self.settings, shards, bool(self.hostile)
+                [] if is_noise else course,
+                self.settings,
+                shards,
+                bool(self.hostile),
+                _is_young=is_early,
             )
         return RunVerdict(
             standing=standing,

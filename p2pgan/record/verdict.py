@@ -202,7 +202,12 @@ def judged(
 
 
 def remedy(
-    fids: Sequence[float], settings: Mapping[str, Any], shards: Iterable[Shard], has_attackers: bool
+    fids: Sequence[float],
+    settings: Mapping[str, Any],
+    shards: Iterable[Shard],
+    has_attackers: bool,
+    *,
+    _is_young: bool = False,
 ) -> str:
     """Returns one line of advice for a run that trained badly, based on the most likely cause."""
     tendency, robust = trend(fids), settings.get("robust")
@@ -217,10 +222,12 @@ def remedy(
     if can_swap and settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
         return SWAP_HINT
     length = "--minutes" if settings.get("minutes") else "--iterations"
-    if tendency == "unknown" or _has_lately_gained(fids):
+    if tendency == "unknown" or (tendency == "learning" if _is_young else _has_lately_gained(fids)):
         return f"train longer, with more `{length}`"
     if settings.get("defaults") == "plain":
         return "the default settings do better than `defaults=plain`"
+    if _is_young:  # its scores cannot show yet what more training would gain
+        return f"try more `{length}`, another `--model` or another `train.learning_rate`"
     return (
         "the last third of the training has gained nothing, so try more images, another `--model` "
         "or another `train.learning_rate`"

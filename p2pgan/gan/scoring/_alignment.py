@@ -140,7 +140,8 @@ def _centered(images_KHW: Tensor) -> Tensor:
 
 
 def _unit(vectors_KD: Tensor) -> Tensor:
-    return vectors_KD * (1 / vectors_KD.norm(dim=-1, keepdim=True).clamp(min=1e-4))
+    lengths_K1: Tensor = vectors_KD.norm(dim=-1, keepdim=True)
+    return vectors_KD * (1 / lengths_K1.clamp(min=1e-4))
 
 
 class _Movement:
@@ -170,7 +171,7 @@ class _Movement:
         shown_KJD = _unit(_centered(blurred(shown_KJHW, _SMOOTHING)).flatten(2))
         pulls_KJP = (self._tones_KTD[:, :1] - shown_KJD) @ self._changes_KPD.mT
         terms_KJP = functional.pad(terms_KJ2P.flatten(2), (0, self._tones_KTD.shape[1]))
-        steps_KJP = (pulls_KJP - self._penalties_P * terms_KJP) @ self._inverse_KPP
+        steps_KJP: Tensor = (pulls_KJP - self._penalties_P * terms_KJP) @ self._inverse_KPP
         return terms_KJ2P + steps_KJP.view_as(terms_KJ2P).nan_to_num(0, 0, 0)
 
 

@@ -154,7 +154,7 @@ class _Poses:
             for side in (height, width)
         )
         poses = [(z * sx, z * sy, x, y) for z in zooms for sy, y in steps for sx, x in steps]
-        self.scales_V2, self.moves_V2 = torch.tensor(poses).split(2, 1)
+        self.scales_V2, self.moves_V2 = torch.split(torch.tensor(poses), 2, 1)
         is_even = (self.moves_V2 % 2 == 0).all(1) | (border < 2)
         self.are_coarse_V = is_even & (self.scales_V2[:, 0].abs() == 1)
         """The poses that are tried with all training images."""
@@ -168,7 +168,7 @@ class _Poses:
         """Returns the descriptions `(K, V, F)` in all poses."""
         products = self._rows @ images_KHW[:, None] @ self._columns.mT
         down, across = map(len, self._unmoved)
-        products = products.unflatten(3, (-1, across)).unflatten(2, (-1, down))
+        products = torch.unflatten(torch.unflatten(products, 3, (-1, across)), 2, (-1, down))
         return products.transpose(3, 4).reshape(len(images_KHW), -1, down * across)
 
 
@@ -199,12 +199,12 @@ class Search:
         self._training_MHW = training_MHW = _grays(training)
         count, height, width = training_MHW.shape
         self._patients_M = torch.arange(count) if patients_M is None else patients_M
-        known, self._numbers_M = self._patients_M.unique(return_inverse=True)
+        known, self._numbers_M = torch.unique(self._patients_M, return_inverse=True)
         self._patient_count = len(known)
         self._poses = poses = _Poses(height, width)
         self._axes_FA = _axes(poses, training_MHW[:: -(-count // 200)].float())
         described, blank = [], []
-        for part in training_MHW.split(1000):
+        for part in torch.split(training_MHW, 1000):
             described.append(self._along_axes(poses.unmoved(part.float())))
             blank.append(are_blank(centers(part.float()).flatten(1)))
         self._described_MA = torch.cat(described)
@@ -223,7 +223,7 @@ class Search:
         step = _QUERIES_AT_ONCE * SIDE // max(8, *queries_KHW.shape[1:])
         found = [
             self._matches(queries_KHW[part].float(), None if own_K is None else own_K[part])
-            for part in torch.arange(len(queries_KHW)).split(step)
+            for part in torch.split(torch.arange(len(queries_KHW)), step)
         ]
         return Matches(*map(torch.cat, zip(*found, strict=True)))
 

@@ -32,7 +32,7 @@ def may_near(plan: Experiment, iterations: int) -> bool:
     sizes = [len(shard) for shard in plan.shards.values() if len(shard)]
     if not sizes:
         return False
-    has_repeated = iterations * config.batch_size >= _PASSES_MIN * min(sizes)
+    has_repeated = iterations * (config.batch_size or 1) >= _PASSES_MIN * min(sizes)
     return config.start_from is not None or (has_repeated and iterations >= _ITERATIONS_MIN)
 
 
@@ -49,7 +49,7 @@ def nearing(plan: Experiment, generators: Mapping[str, Tensor]) -> list[Problem]
     others = rng.permutation(len(data.images))[: _REAL - len(tests)]
     of_others = search.matches(in_parts(data.images[others]), torch.from_numpy(patients_M[others]))
     real_N = torch.cat([search.matches(in_parts(tests)).ratios_K, of_others.ratios_K])
-    shares = {}
+    shares: dict[str, float] = {}
     for node, vector_P in generators.items():
         own_P = plan.for_site(vector_P, node) if data.name == OWN else vector_P
         images_KCHW = plan.scoring.part_of_all(own_P, node, _SAMPLES)

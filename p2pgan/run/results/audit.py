@@ -285,7 +285,7 @@ class Auditor:
         count = max(8, round(_PLANTED_COPIES * self._count))
         planted = [altered(self._telling(count), [name], self._rng) for name in ALTERATIONS]
         ratios_K = self._search.matches(in_parts(np.concatenate(planted))).ratios_K
-        by_name = dict(zip(ALTERATIONS, ratios_K.split(count), strict=True))
+        by_name = dict(zip(ALTERATIONS, torch.split(ratios_K, count), strict=True))
         rule = self._judged(self._matches["samples"].ratios_K)
         return CopyPower.of(by_name, rule, FALSE_ALARM / self._sites)
 
@@ -297,9 +297,9 @@ class Auditor:
     def _telling(self, count: int) -> ImagesU8:
         """Draws `count` of the training images, without the nearly blank ones if possible."""
         among = np.flatnonzero(~self._search.are_blank_M)
-        return self._data.images[
-            self._rng.choice(among if len(among) else len(self._patients), count)
-        ]
+        places = self._rng.choice(among if len(among) else len(self._patients), count)
+        images: ImagesU8 = self._data.images[places]
+        return images
 
     def _leaked(self, count: int) -> ImagesU8:
         """Returns noisy copies of `count` images, which are drawn from all training images."""

@@ -64,7 +64,7 @@ class Simulation(ABC):
     """Rounds of the last step. The log continues their numbers from `round`."""
     last_step: LastStep | None = None
     """The result of the last step, once it is over."""
-    _apart: tuple[str, ...] = ()
+    _apart: tuple[str, ...] = field(default=(), init=False)
     """The honest nodes that the last step has left without a majority."""
     iterations: int = 0
     """Iterations of each node so far."""
