@@ -170,6 +170,7 @@ def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path, monkeypatch)
         assert all(map(torch.equal, one, other))
 
 
+@pytest.mark.full_size
 def test_every_node_makes_each_sites_background_exactly(tmp_path):
     rng = np.random.default_rng(0)
     for site, gray in (("a", 60), ("b", 180)):
