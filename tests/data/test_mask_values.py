@@ -54,7 +54,7 @@ def test_each_value_gets_the_meaning_that_the_settings_give_it(seed):
     masks, said = numbered(values[places], **meaning, background=(ground, "rest"))
     assert np.array_equal(masks, np.array([1, 1, 2, VOID, *[0] * 26])[places])
     assert not said
-    with pytest.raises(DataError, match="mask_background=rest"):
+    with pytest.raises(DataError, match="`rest`"):
         numbered(values[places], **meaning, background=(ground,))
     written = Meaning(**meaning, background=("rest",)).written_values()
     assert len({*written}) == 3
