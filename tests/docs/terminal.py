@@ -99,6 +99,7 @@ def follow(guide):
                     continue
                 if not command.startswith(tuple(NOT_RUN)):
                     printed[command] = terminal.run(command)
+                    shown = terminal.with_free_ports(shown)
                     assert not shown or printed[command] == shown, printed[command]
             wait_for_mixing(Path(), terminal.jobs)
         assert not terminal.jobs, "the guide leaves daemons running"
@@ -115,7 +116,7 @@ class Terminal(ExitStack):
     def run(self, command):
         hosts = re.findall(r"(?<=://)[^:/ ]+|\d+(?:\.\d+){3}", command)
         assert set(hosts) <= {"127.0.0.1"}, f"needs another machine: {command}"
-        command = self._with_free_ports(command)
+        command = self.with_free_ports(command)
         with patch.dict(os.environ, VARIABLES if _begins_a_run(command) else {}):
             if command.endswith(" &"):
                 return self.jobs.append(self._start(command.removesuffix(" &")))
@@ -140,7 +141,7 @@ class Terminal(ExitStack):
     def _start(self, command):
         return self.enter_context(Forked("-m", *shlex.split(command)))
 
-    def _with_free_ports(self, command):
+    def with_free_ports(self, command):
         with ExitStack() as probes:
 
             def free(address):
