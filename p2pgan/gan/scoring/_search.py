@@ -51,6 +51,9 @@ that is several times among the training images from hiding its copies."""
 _LEVEL: Final = 2 / 255
 """One gray level, in images from -1 to 1."""
 
+_DOT_SHARE: Final = 0.01
+"""The share of an image's pixels that are clipped at each end of its gray levels."""
+
 _DUPLICATE_MAX: Final = 0.25
 """The largest ratio of a real image that can count as a duplicate."""
 
@@ -75,7 +78,19 @@ def shrunk(images_KCHW: Tensor) -> Tensor:
 
 def _grays(parts: Iterable[Tensor]) -> Tensor:
     """Returns the small gray images that are compared. Half precision saves memory."""
-    return torch.cat([shrunk(part.cpu().mean(1, keepdim=True))[:, 0].half() for part in parts])
+    grays = (shrunk(part.cpu().mean(1, keepdim=True))[:, 0] for part in parts)
+    return torch.cat([_without_dots(gray_KHW).half() for gray_KHW in grays])
+
+
+def _without_dots(images_KHW: Tensor) -> Tensor:
+    """Clips each image's few most extreme pixels.
+
+    One bright dot would outweigh a faint texture, and make any two images with a dot alike.
+    """
+    pixels_KD = images_KHW.flatten(1)
+    count = 1 + int(_DOT_SHARE * pixels_KD.shape[1])
+    low_K, high_K = (pixels_KD.topk(count, largest=side).values[:, -1] for side in (False, True))
+    return images_KHW.clamp(low_K[:, None, None], high_K[:, None, None])
 
 
 def are_blank(images_KD: Tensor) -> Tensor:

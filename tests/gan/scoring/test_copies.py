@@ -108,8 +108,9 @@ def test_a_few_copies_never_pass_and_an_honest_generator_is_not_condemned(popula
         found = outcome(population, size, 0.02, change, seed, count=400)
         assert found == "leak" or (change == "noisy" and found == "inconclusive"), change
     honest = outcome(population, 200, 0, "exact", 0, count=400)
-    # Ten held-out patients are too few, and bright dots on noise resemble each other by chance.
-    assert honest == ("no leak found" if population == "patterns" else "inconclusive")
+    # Ten held-out patients are too few, and noise can hide a copy of a nearly blank image.
+    allowed = {"patterns": ["no leak found"], "slices": ["inconclusive"]}
+    assert honest in allowed.get(population, ["no leak found", "inconclusive"])
 
 
 @pytest.mark.slow

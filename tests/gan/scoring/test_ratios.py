@@ -69,6 +69,18 @@ def test_neither_a_blank_copy_nor_a_uniform_sample_counts_as_a_copy():
     assert Search([training[1:]]).matches([uniform]).ratios_K.tolist() == [1] * 5
 
 
+@pytest.mark.parametrize("levels", [3, 20])
+@pytest.mark.parametrize("seed", range(4))
+def test_a_bright_dot_neither_makes_faint_textures_alike_nor_hides_their_copies(seed, levels):
+    rng = np.random.default_rng(seed)
+    pixels = rng.integers(0, levels, (60, 1, 16, 16), np.uint8)
+    pixels[range(60), 0, *rng.integers(16, size=(2, 60))] = 255
+    training, others = thumbnails(pixels).split([12, 48])
+    search = Search([training])
+    assert search.matches([others]).ratios_K.min() > 0.5
+    assert search.matches([training]).ratios_K.max() < 0.05
+
+
 def test_an_image_is_not_matched_with_its_own_patient_even_among_few_patients():
     training, patients = images(10), torch.arange(10) // 2
     found = Search([training], patients).matches([training], patients)

@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.sites._joint.conditioning import _objects, mask_columns
+from p2pgan.gan.sites._joint.conditioning import mask_columns
+from p2pgan.gan.sites._joint.layouts import described as described_mask
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._joint.rare_labels import RareLabels
@@ -64,7 +65,9 @@ def test_a_label_changes_only_its_columns_of_a_description(labels):
     generator, shown = JointGenerator(1, 16, 0, labels), np.tri(16, k=-3, dtype=int)
     for label, columns in enumerate(mask_columns(generator)):
         kinds = {label: "compact" if labels == 1 else "scattered"}
-        full, empty = (_objects(generator, shown * number, kinds) for number in (label + 1, 0))
+        full, empty = (
+            described_mask(generator, shown * number, kinds) for number in (label + 1, 0)
+        )
         first = generator.described - 1 - len(full)
         assert {*(first + np.flatnonzero(full != empty))} <= {*columns}
         assert (full[columns[0] - first], empty[columns[0] - first]) == (1, -1)
