@@ -40,10 +40,19 @@ def placement_of(config: RunConfig) -> Placement:
     device = found(config.device)
     if device == _CPU:
         return Placement(_CPU, "`device` is `cpu`" if config.device == "cpu" else _why_unused())
-    if fault := optional.device_check.fault_of(device, config):
-        hint = f"`p2pgan doctor --device {device}` tells more"
-        return without_gpu(config, f"the GPU {device} has failed its check: {fault}", hint)
-    return Placement(device)
+    if not (fault := optional.device_check.fault_of(device, config)):
+        return Placement(device)
+    problem = f"the GPU {device} has failed its check: {fault}"
+    for card in _cards(config, device):
+        if not optional.device_check.fault_of(card, config):
+            return Placement(card, warning=problem)
+    return without_gpu(config, problem, f"`p2pgan doctor --device {device}` tells more")
+
+
+def _cards(config: RunConfig, device: torch.device) -> list[torch.device]:
+    """Returns the cards that a run on `device` may choose from: none, if it has named one."""
+    count = torch.cuda.device_count() if device.type == "cuda" and ":" not in config.device else 0
+    return [torch.device("cuda", number) for number in range(count)]
 
 
 def is_tried_for_room(config: RunConfig, device: torch.device) -> bool:
@@ -73,15 +82,13 @@ def spread(config: RunConfig, first: Placement, processes: int) -> list[Placemen
     `first` is that of the whole run. A card that fails its check is among them, as the CPU with a
     warning.
     """
-    if first.device.type != "cuda" or ":" in config.device:
-        return [first]
-    placements = []
-    for number in range(min(processes, torch.cuda.device_count())):
-        card = torch.device("cuda", number)
-        fault = optional.device_check.fault_of(card, config)
-        warning = f"the GPU {card} has failed its check, and is left out: {fault}"
-        placements.append(Placement(_CPU, warning=warning) if fault else Placement(card))
-    return placements
+    placements: list[Placement] = []
+    for card in _cards(config, first.device):
+        if sum(not one.warning for one in placements) < processes:
+            fault = optional.device_check.fault_of(card, config)
+            warning = f"the GPU {card} has failed its check, and is left out: {fault}"
+            placements.append(Placement(_CPU, warning=warning) if fault else Placement(card))
+    return placements or [first]
 
 
 def spread_lines(placements: list[Placement]) -> list[str]:

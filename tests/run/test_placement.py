@@ -161,7 +161,12 @@ def test_an_unused_nvidia_card_is_explained(monkeypatch, has_cuda, words):
 
 @pytest.mark.parametrize(
     ("device", "broken", "cards"),
-    [("auto", None, "01201"), ("cuda", 1, "02020"), ("cuda:1", None, "11111")],
+    [
+        ("auto", None, "01201"),
+        ("auto", 0, "12121"),
+        ("cuda", 1, "02020"),
+        ("cuda:1", None, "11111"),
+    ],
 )
 def test_up_spreads_its_nodes_over_the_sound_cards(tmp_path, monkeypatch, device, broken, cards):
     with stand_in(cards=3), monkeypatch.context() as patch:
