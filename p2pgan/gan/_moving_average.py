@@ -1,6 +1,12 @@
 """The moving average of a generator's weights, from which samples are made."""
 
+from typing import Final
+
 from torch import Tensor
+
+CARRIED_MAX: Final = 640
+"""The most earlier iterations that a continued average counts. It then covers about 70, so that it
+takes up a new site about as fast as the networks learn it."""
 
 
 def decay_of(ema: float, total: int, added: float = 1) -> float:

@@ -65,6 +65,8 @@ class Inputs:
     """Each node's random streams for differential privacy, which `Memory` does not save."""
     task: Task | None = None
     """The training step. `None` selects the default for a GAN or a single network."""
+    averaged: int = 0
+    """The iterations that the generator's moving average stands for at the start."""
 
 
 class RowViews(NamedTuple):
@@ -234,6 +236,7 @@ class Cohort:
                 ema[net],
                 is_corrected=config.tracking,
                 proximal=config.proximal,
+                followed=inputs.averaged if ema[net] else 0,
             )
 
         make = (

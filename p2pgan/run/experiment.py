@@ -23,6 +23,7 @@ from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
 from p2pgan.errors import CheckpointError
+from p2pgan.gan._moving_average import CARRIED_MAX
 from p2pgan.gan._old_classifiers import before_revision_5, for_unit_range
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
@@ -230,6 +231,15 @@ class Experiment(RunPlan):
             )
         return vectors
 
+    @cached_property
+    def _averaged(self) -> int:
+        """The iterations of earlier editions that the generator's moving average goes on from."""
+        is_continued = self.config.edition and history_of(self.overlay).continues
+        if not (is_continued and self.model.sites and self.given_vectors):
+            return 0
+        _, iterations = self.model.family.youngest(self.given_vectors["G"])
+        return round(min(iterations, CARRIED_MAX))
+
     def _carried_slots(self) -> tuple[list[int], list[int]]:
         """Returns the slots of a group's sites that go on, and of former ones that are kept."""
         history, table = history_of(self.overlay), self.size_table
@@ -306,6 +316,7 @@ class Experiment(RunPlan):
             stores=self._stores(nodes),
             private=batches.streams if isinstance(batches, PrivateBatches) else (),
             task=self._task(nodes),
+            averaged=self._averaged,
         )
 
     def _task(self, nodes: Sequence[str]) -> Task | None:

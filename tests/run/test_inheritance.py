@@ -3,7 +3,9 @@
 import shutil
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
+import msgspec
 import pytest
 import torch
 
@@ -67,6 +69,19 @@ def test_old_classes_keep_their_labels_and_a_new_one_gets_the_next(root, start, 
 def test_what_cannot_change_is_refused_in_those_words(root, setting, what):
     with pytest.raises(ConfigError, match=f"a trained generator cannot change {what}"):
         continued(root, "sent", setting)
+
+
+@pytest.mark.parametrize(("edition", "most", "total"), [("", 640, 1), ("2", 640, 5), ("2", 2, 3)])
+def test_a_next_edition_goes_on_with_the_moving_average(root, monkeypatch, edition, most, total):
+    plan, history = continued(root, "run"), SimpleNamespace(continues=True, kept=())
+    plan = replace(plan, config=msgspec.structs.replace(plan.config, edition=edition))
+    monkeypatch.setattr("p2pgan.run.experiment.history_of", lambda _: history)
+    monkeypatch.setattr("p2pgan.run.experiment.CARRIED_MAX", most)
+    cohort, trained = plan.cohort(["0"]), slice(plan.model.generator.parameters)
+    cohort.train(1)
+    first, last = plan.first_vectors["G"][trained], cohort.vectors["G"][0, trained]
+    expected = last.lerp(first, total / (total + 9))
+    torch.testing.assert_close(cohort.scored[0, trained], expected, atol=1e-6, rtol=0)
 
 
 def test_a_former_site_is_rehearsed_at_once_and_a_staying_one_keeps_its_clock(root, monkeypatch):

@@ -226,7 +226,8 @@ class ModelWork(CoordinatorWork):
         """Updates the generator's moving average, if one is kept, after some `iterations`."""
         if ema := self._experiment.config.train.ema:
             trained, generator_P = self._networks["G"].parameters, self._vector("G")
-            follow_round(self._mean_P, generator_P, trained, ema, iterations, self._iterations)
+            total = self._experiment._averaged + self._iterations
+            follow_round(self._mean_P, generator_P, trained, ema, iterations, total)
 
     def score(self) -> NodeScores:
         return self._score_model({"G": self._mean_P, "D": self._vector("D")}, self._iterations)
