@@ -106,15 +106,26 @@ def are_blank(images_KD: Tensor) -> Tensor:
 def are_duplicates(ratios_N: Tensor) -> Tensor:
     """Returns a mask of the real images that are duplicates of another patient's training image.
 
-    Their ratios are far below what the bulk of the ratios explains. A few of them would otherwise
-    pass for chance, and hide all copies.
+    Their ratios are far below what the other ratios explain. They would otherwise pass for chance,
+    and hide all copies. Duplicates also distort the bound, so it is fitted again without them.
     """
-    if not len(ratios_N):
-        return ratios_N < 0
-    quarter, half = ratios_N.quantile(torch.tensor([0.25, 0.5]).to(ratios_N)).tolist()
-    # Shares grow as a power of the ratio. Chance puts half an image below the bound.
-    bound = quarter * min(1, 2 / len(ratios_N)) ** math.log2(half / quarter)
-    return ratios_N.lt(min(bound, _DUPLICATE_MAX))
+    found_N = torch.zeros_like(ratios_N, dtype=torch.bool)
+    while len(others := ratios_N[~found_N]):
+        # The lower quartile itself may be a duplicate.
+        bound = max(_chance_bound(others, *shares) for shares in ((0.25, 0.5), (0.5, 0.75)))
+        if not (others < min(bound, _DUPLICATE_MAX)).any():
+            break
+        found_N = ratios_N < min(bound, _DUPLICATE_MAX)
+    return found_N
+
+
+def _chance_bound(ratios_N: Tensor, few: float, more: float) -> float:
+    """Returns the ratio below which chance puts half an image.
+
+    The share of images grows as a power of the ratio, which is fitted at two shares.
+    """
+    low, high = ratios_N.quantile(torch.tensor([few, more]).to(ratios_N)).tolist()
+    return float(low * min(1, 0.5 / len(ratios_N) / few) ** math.log(high / low, more / few))
 
 
 def nearest_patients(distances_KM: Tensor, patients_KM: Tensor) -> Tensor:

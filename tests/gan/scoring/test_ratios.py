@@ -112,6 +112,22 @@ def test_a_duplicate_has_a_ratio_that_chance_gives_to_half_an_image_of_a_site():
     assert are_duplicates(ratios[:0]).tolist() == []
 
 
+@pytest.mark.parametrize("share", [0, 0.05, 0.25, 0.45])
+@pytest.mark.parametrize("seed", range(5))
+def test_duplicates_are_told_from_chance_even_if_they_are_many(seed, share):
+    rng = np.random.default_rng(seed)
+    is_duplicate = rng.random(300) < share
+    by_chance = rng.beta(1, 3, 300) ** (1 / 20)  # the nearest of four neighbors, in 20 dimensions
+    ratios = np.where(is_duplicate, rng.uniform(0.01, 0.2, 300), by_chance)
+    assert are_duplicates(torch.from_numpy(ratios)).tolist() == is_duplicate.tolist()
+
+
+@pytest.mark.parametrize("dimensions", [1, 2, 4])
+def test_few_dimensions_bring_images_near_without_making_them_duplicates(dimensions):
+    ratios = np.random.default_rng(0).beta(1, 3, (100, 300)) ** (1 / dimensions)
+    assert np.mean([are_duplicates(one).sum() for one in torch.from_numpy(ratios)]) < 1
+
+
 def test_an_image_that_is_only_similar_is_no_duplicate_however_unlike_the_others_are():
     ratios = torch.cat([torch.tensor([0.2, 0.3]), torch.linspace(0.95, 1, 98)])
     assert are_duplicates(ratios).nonzero().tolist() == [[0]]
