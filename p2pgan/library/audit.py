@@ -241,18 +241,25 @@ def _findings(
     """
     copies = {space: _copies_row(auditor, space, one) for space, one in auditor.copies().items()}
     attacks = [_row(*one) for one in auditor.attacks_on_samples()]
+    planted, controls = auditor._copy_power(), attacks[0]["controls"]
+    power = {
+        "copies": asdict(planted),
+        "membership": asdict(auditor._membership_power()),
+        "has_patients": data.patients is not None,
+        "blank_images": int(auditor._search.are_blank_M.sum()),
+    }
     if of_masks is not None:
+        power["missed_in_masks"] = of_masks._copy_power().missed
         copies["masks"] = _copies_row(of_masks, "pixels", of_masks.copies()["pixels"])
         attacks += [_row(*one) for one in of_masks.attacks_on_samples()]
-    planted, controls = auditor._copy_power(), attacks[0]["controls"]
     outcome, reason = "no leak found", None
     if any(one["many"] for one in copies.values()) or "leak" in [a["outcome"] for a in attacks]:
         outcome = "leak"
     elif any(one["is_doubtful"] for one in copies.values()):
         outcome = "inconclusive"
         reason = (
-            "many samples are near training images, but smooth or repetitive samples can come as "
-            "near by chance; more held-out images would help to tell"
+            "some samples are near training images, but simple, smooth or repetitive ones can come "
+            "as near by chance; look at the closest pairs, and add held-out images"
         )
     elif controls < CONTROLS_MIN:
         held_out = count_text(
@@ -272,7 +279,7 @@ def _findings(
         "quality": [*auditor.quality(classes)],
         "copies": copies,
         "finds_planted": not planted.missed,
-        "power": {"copies": asdict(planted), "membership": asdict(auditor._membership_power())},
+        "power": power,
         "attacks": attacks,
     }
 
@@ -296,9 +303,12 @@ def _with_statistics(findings: Row, auditor: JointAuditor) -> Row:
 
 def _copies_row(auditor: Auditor, space: str, found: FoundCopies) -> Row:
     is_doubtful = False
-    if found.are_many and not found.exact:
-        is_far = space == "pixels" and auditor._are_barely_near(found.threshold)
-        is_doubtful = is_far or not auditor._prefers_training(space, found.threshold)
+    if found.are_many and not (found.exact and auditor._has_clear_copies(found.exact_threshold)):
+        is_doubtful = (
+            found.near <= found.limit
+            or (space == "pixels" and auditor._are_barely_near(found.threshold))
+            or not auditor._prefers_training(space, found.threshold)
+        )
     return {
         "samples": found.images,
         "compared": found.training,

@@ -158,7 +158,7 @@ def write_arrays(run: Run, sampler: Sampler, wanted: Shares, out: Path) -> None:
 
 
 COPIES_WARNING: Final = (
-    "warning: the generator reproduces training images, unless its images are merely blurred or "
+    "warning: the generator reproduces training images, unless its images are merely simple or "
     "repetitive; run `p2pgan audit` before you pass it on, because a holder can see any copies"
 )
 

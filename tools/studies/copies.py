@@ -7,7 +7,7 @@
 Each data set is a built-in one, or a `.npz` file of `images`. It is cut at random into training
 images, held-out images that set the threshold as in `score --copies`, and honest images. Copies of
 training images get each alteration, and each two together. A copy is found if it counts as near,
-and is matched with its own image.
+and is matched with its own image or a duplicate of that.
 """
 
 import argparse
@@ -39,7 +39,7 @@ IN_PLACE = ("contrast", "blur", "noise")
 KEPT_MIN = 0.5
 """A copy is left out if its detail shares less than this of its variance with that of its image."""
 
-SHOWN = 24
+SHOWN, AUDITED = 24, 2000
 
 
 def images_of(name: str) -> np.ndarray:
@@ -68,6 +68,8 @@ def measure(name: str, options: argparse.Namespace) -> None:
     search = Search(in_parts(training))
     of_tests, of_honest = (search.matches(in_parts(one)) for one in (tests, honest))
     rule = Copies._by_ratios(of_honest.ratios_K, of_tests.ratios_K, len(training))
+    of_training = search.matches(in_parts(training), torch.arange(len(training)))
+    twins = of_training.places_K.where(are_duplicates(of_training.ratios_K), -1).numpy()
     shares, pairs, left_out = {}, {True: [], False: []}, 0
     for change in CHANGES:
         places = rng.integers(len(training), size=options.copies)
@@ -75,7 +77,8 @@ def measure(name: str, options: argparse.Namespace) -> None:
         left_out += options.copies - len(places)
         copies = altered(training[places], change, rng)
         found = search.matches(in_parts(copies))
-        are_found = (found.ratios_K < rule.threshold).numpy() & (found.places_K.numpy() == places)
+        is_own = (found.places_K.numpy() == places) | (found.places_K.numpy() == twins[places])
+        are_found = (found.ratios_K < rule.threshold).numpy() & is_own
         shares[" + ".join(change)] = are_found
         for copy, place, is_found in zip(copies, places, are_found, strict=True):
             pairs[bool(is_found)].append((copy, training[place]))
@@ -100,8 +103,15 @@ def measure(name: str, options: argparse.Namespace) -> None:
 
 
 def audits(name: str, options: argparse.Namespace) -> None:
-    """Prints the verdicts on honest generators, and on those with one altered copy in 20."""
-    images, outcomes = images_of(name), {"honest": Counter(), "copying": Counter()}
+    """Prints the verdicts on honest generators, and on those with one altered copy in 20.
+
+    The set's own duplicates are removed, since a generator that hands one out is not honest.
+    """
+    images, outcomes = images_of(name)[:AUDITED], {"honest": Counter(), "copying": Counter()}
+    found = Search(in_parts(images)).matches(in_parts(images), torch.arange(len(images)))
+    are_twins = are_duplicates(found.ratios_K).numpy()
+    print(f"{Path(name).name}: {are_twins.sum()} of {len(images)} images are duplicates")
+    images = images[~are_twins]
     for seed, change in zip(range(options.audits), itertools.cycle(ALTERATIONS), strict=False):
         rng = np.random.default_rng([options.seed, seed])
         order = rng.permutation(len(images))[:900]

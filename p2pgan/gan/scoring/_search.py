@@ -7,7 +7,7 @@ nearest of them, divided by that to the fourth nearest patient (after Lowe 2004,
 patients, and has a ratio near 1.
 
 Shape letters: K queries, M training images, H W image, D pixels, Z zooms, V poses, F frequencies,
-A axes of a description, J candidates, N real images that are no copies.
+A axes of a description, S sketch, J candidates, N real images that are no copies.
 """
 
 import math
@@ -44,9 +44,12 @@ _SHORTLISTED, _ALIGNED, _SLICES = 64, 8, 4
 """The training images that are tried in every pose, those of them that are aligned, and how many
 of the very nearest may belong to one patient."""
 
-_ERROR_MIN, _SCALE_MIN = 1e-7, 0.01
-"""The least unexplained share of detail, and the least one that divides. The latter keeps an image
-that is several times among the training images from hiding its copies."""
+_ERROR_MIN: Final = 1e-7
+"""The least unexplained share of detail."""
+
+_SKETCHED, _SAME_MAX = 24, 0.05
+"""The random directions along which training images are tested for being the same, and the largest
+distance between such images, as a share of their contrast."""
 
 _LEVEL: Final = 2 / 255
 """One gray level, in images from -1 to 1."""
@@ -54,7 +57,7 @@ _LEVEL: Final = 2 / 255
 _DOT_SHARE: Final = 0.01
 """The share of an image's pixels that are clipped at each end of its gray levels."""
 
-_DUPLICATE_MAX: Final = 0.25
+DUPLICATE_MAX: Final = 0.25
 """The largest ratio of a real image that can count as a duplicate."""
 
 _VALUES_AT_ONCE, _QUERIES_AT_ONCE = 2**21, 24
@@ -113,9 +116,9 @@ def are_duplicates(ratios_N: Tensor) -> Tensor:
     while len(others := ratios_N[~found_N]):
         # The lower quartile itself may be a duplicate.
         bound = max(_chance_bound(others, *shares) for shares in ((0.25, 0.5), (0.5, 0.75)))
-        if not (others < min(bound, _DUPLICATE_MAX)).any():
+        if not (others < min(bound, DUPLICATE_MAX)).any():
             break
-        found_N = ratios_N < min(bound, _DUPLICATE_MAX)
+        found_N = ratios_N < min(bound, DUPLICATE_MAX)
     return found_N
 
 
@@ -214,6 +217,21 @@ def _axes(poses: _Poses, images_MHW: Tensor) -> Tensor:
     return functional.pad(axes_FA, (0, 0, 1, 0))  # the brightness is left out
 
 
+def _sketches(images_MD: Tensor) -> Tensor:
+    """Returns short rows that lie about as far apart as the images do. The last is the contrast."""
+    generator = torch.Generator().manual_seed(0)
+    directions_DS = torch.randn(images_MD.shape[1], _SKETCHED, generator=generator)
+    contrasts_M1 = (images_MD - images_MD.mean(1, keepdim=True)).norm(dim=1, keepdim=True)
+    return torch.cat([images_MD @ directions_DS / math.sqrt(_SKETCHED), contrasts_M1], 1)
+
+
+def _are_repeated(sketches_KJS: Tensor) -> Tensor:
+    """Returns a mask `(K, J)` of the candidates that are the same image as an earlier one."""
+    offsets_KJS = sketches_KJS - sketches_KJS[:, :1]  # small numbers round less
+    are_same_KJJ = torch.cdist(offsets_KJS, offsets_KJS) < _SAME_MAX * sketches_KJS[..., -1:]
+    return are_same_KJJ.tril(-1).any(2)
+
+
 class Search:
     """Holds training images, and finds those that other images resemble most.
 
@@ -229,13 +247,14 @@ class Search:
         self._patient_count = len(known)
         self._poses = poses = _Poses(height, width)
         self._axes_FA = _axes(poses, training_MHW[:: -(-count // 200)].float())
-        described, blank = [], []
+        described, sketches, blank = [], [], []
         for part in torch.split(training_MHW, 1000):
             described.append(self._along_axes(poses.unmoved(part.float())))
+            sketches.append(_sketches(part.float().flatten(1)))
             blank.append(are_blank(centers(part.float()).flatten(1)))
-        self._described_MA = torch.cat(described)
+        self._described_MA, self._sketches_MS = torch.cat(described), torch.cat(sketches)
         self.are_blank_M = torch.cat(blank)
-        """A mask of the training images whose copies do not count."""
+        """A mask of the training images of which only unaltered copies count."""
 
     def _along_axes(self, described_KF: Tensor) -> Tensor:
         return functional.normalize(described_KF @ self._axes_FA, dim=-1)
@@ -261,16 +280,14 @@ class Search:
         errors_KJ = errors_KJ.where(are_others_KJ, math.inf)
         best = torch.arange(len(errors_KJ))[:, None], errors_KJ.argmin(1, keepdim=True)
         nearest_KJ = nearest_patients(errors_KJ, self._patients_M[places_KJ]).clamp(_ERROR_MIN, 1)
-        ratios_K = (nearest_KJ[:, 0] / nearest_KJ[:, -1].clamp(min=_SCALE_MIN)).sqrt()
+        ratios_K = (nearest_KJ[:, 0] / nearest_KJ[:, -1]).sqrt()
         places_K = places_KJ[best][:, 0]
         shown_K1HW = moved(candidates_KJHW[best], scales_KJ2[best], moves_KJ2[best][..., None])
         distances_K = (shown_K1HW[:, 0] - centers(queries_KHW)).flatten(1).norm(dim=1)
         distances_K = distances_K.where(are_others_KJ.any(1), math.inf)
-        return (
-            distances_K.double(),
-            places_K,
-            ratios_K.where(~self.are_blank_M[places_K], 1).double(),
-        )
+        are_changed_K = (queries_KHW - self._training_MHW[places_K]).abs().amax((1, 2)) > _LEVEL
+        ratios_K[self.are_blank_M[places_K] & are_changed_K] = 1
+        return distances_K.double(), places_K, ratios_K.double()
 
     def _candidates(
         self, queries_KHW: Tensor, own_K: Tensor | None
@@ -285,7 +302,9 @@ class Search:
             likeness_KM, self._numbers_M, _SHORTLISTED, _SHORTLISTED // 2
         )
         likeness_KJV = self._described_MA[places_KJ] @ posed_KVA.mT
-        likeness_KJ = likeness_KJV.amax(2).where(rough_KJ.isfinite(), -math.inf)
+        # An image that is there several times would otherwise hide its copies.
+        are_new_KJ = rough_KJ.isfinite() & ~_are_repeated(self._sketches_MS[places_KJ])
+        likeness_KJ = likeness_KJV.amax(2).where(are_new_KJ, -math.inf)
         fine_KJ, order_KJ = self._best(likeness_KJ, self._numbers_M[places_KJ], _ALIGNED, _SLICES)
         rows_K1 = torch.arange(len(queries_KHW))[:, None]
         poses_KJ = likeness_KJV[rows_K1, order_KJ].argmax(2)

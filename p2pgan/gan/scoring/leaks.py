@@ -1,6 +1,6 @@
 """Measures what a generator leaks: copies of training images, and membership in the training set.
 
-Shape letters: K query images, M images that are searched.
+Shape letters: K query images, M images that are searched, V flips and shifts, D pixels.
 """
 
 import math
@@ -9,9 +9,10 @@ from typing import Final, Literal, NamedTuple
 import torch
 from torch import Tensor
 
+from p2pgan.gan.scoring._alignment import centers
 from p2pgan.gan.scoring._copies import FALSE_ALARM, chance_of
 from p2pgan.gan.scoring._power import auc_deviation
-from p2pgan.gan.scoring._search import Search, in_parts, shrunk
+from p2pgan.gan.scoring._search import in_parts, shrunk
 from p2pgan.gan.scoring.merit import recognition
 from p2pgan.pixels import ImagesU8
 
@@ -48,11 +49,18 @@ def thumbnails(images: ImagesU8) -> Tensor:
 def pixel_distances(images_KCHW: Tensor, among_MCHW: Tensor) -> tuple[Tensor, Tensor]:
     """Finds the nearest image in `among_MCHW` for each of `images_KCHW`, allowing flips and shifts.
 
-    Returns the Euclidean distances in gray, without the borders that a shift may change, and the
-    indices.
+    Returns the Euclidean distances, without the borders that a shift may change, and the indices.
     """
-    found = Search([among_MCHW]).matches([images_KCHW])
-    return found.distances_K, found.places_K
+    among_MD, (height, width) = centers(among_MCHW).flatten(1), centers(among_MCHW).shape[2:]
+    distances_K, places_K = [], []
+    for image_CHW in images_KCHW:
+        flips = torch.stack([image_CHW.flip(axes) for axes in ((), (1,), (2,), (1, 2))])
+        shown_VD = flips.unfold(2, height, 1).unfold(3, width, 1).movedim(1, 3).flatten(3)
+        shown_VD = shown_VD.flatten(0, 2)
+        place = torch.cdist(shown_VD, among_MD).amin(0).argmin()
+        distances_K.append(float((shown_VD - among_MD[place]).norm(dim=1).min()))
+        places_K.append(int(place))
+    return torch.tensor(distances_K, dtype=torch.float64), torch.tensor(places_K, dtype=torch.long)
 
 
 class Attack(NamedTuple):

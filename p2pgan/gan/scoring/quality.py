@@ -63,13 +63,15 @@ class Copies:
     images: int
     """Number of generated images."""
     near: int
-    """The number of generated images closer to a training image than 99 % of test images are."""
+    """The number of generated images closer to a training image than 99 % of test images are.
+
+    Except in `of`, that is judged by the ratios of the search for copies."""
     training: int
     """The number of training images that were searched."""
     tests: int
     """The number of test images that set the threshold."""
     threshold: float = 0.0
-    """The distance below which 1 % of those test images lie."""
+    """The distance below which 1 % of those test images lie. Only in `of` does it decide `near`."""
 
     @classmethod
     def of(cls, generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":

@@ -41,7 +41,7 @@ def missed_text(planted: CopyPower, *, has_patients: bool) -> str:
     text = f"the search has missed planted copies ({', '.join(planted.missed)})"
     if planted.more_patients:
         more = count_text(planted.more_patients, f"more {'patient' if has_patients else 'image'}")
-        return f"{text}; about {more} would decide"
+        return f"{text}; it takes at least {more} to decide"
     text += ", as real images are nearly as alike"
     if not has_patients:
         text += "; if patients have several images, name them with `site.together`"
@@ -58,9 +58,14 @@ def _power(sites: list[Row]) -> str:
     power = weakest["power"]["membership"]
     attack = f"an attack with an AUC under {power['auc']:.2f}" if power["auc"] < 1 else "any attack"
     text = f"The audit could have missed {copies}, and {attack}."
+    unit = "patients" if weakest["power"]["has_patients"] else "images"
     kinds = {"training": power["more_training"], "held-out": power["more_held_out"]}
     if more := " and ".join(f"{count} more {kind}" for kind, count in kinds.items() if count):
-        text += f" To see an AUC of {AUC_WANTED}, `{weakest['name']}` needs {more} patients."
+        text += f" To see an AUC of {AUC_WANTED}, `{weakest['name']}` needs {more} {unit}."
+    if blank := sum(site["power"]["blank_images"] for site in sites):
+        text += f" It ignores altered copies of {count_text(blank, 'nearly blank image')}."
+    if missed := {name for site in sites for name in site["power"].get("missed_in_masks", ())}:
+        text += f" Among the masks, it has missed planted copies ({', '.join(sorted(missed))})."
     return text
 
 
@@ -115,7 +120,7 @@ def _copies(sites: list[Row]) -> str:
         return f"The audit cannot tell for {_names(alike)}: samples may be near only by chance."
     if weak := [site for site in sites if not site["finds_planted"]]:
         return f"The audit cannot tell for {_names(weak)}: the search has missed planted copies."
-    return "No copies were found, although the search finds planted ones under each alteration."
+    return "No copies were found, although the search finds planted images under each alteration."
 
 
 def _membership(sites: list[Row], of_weights: list[Row]) -> str:

@@ -9,6 +9,7 @@ from torch import Tensor
 
 from p2pgan.data.datasets import OWN
 from p2pgan.gan.scoring._search import Search, in_parts
+from p2pgan.gan.scoring.leaks import CONTROLS_MIN
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.record.schema import Problem
 from p2pgan.run.experiment import Experiment
@@ -48,7 +49,10 @@ def nearing(plan: Experiment, generators: Mapping[str, Tensor]) -> list[Problem]
     tests = data.test_images[rng.permutation(len(data.test_images))[:_REAL]]
     others = rng.permutation(len(data.images))[: _REAL - len(tests)]
     of_others = search.matches(in_parts(data.images[others]), torch.from_numpy(patients_M[others]))
-    real_N = torch.cat([search.matches(in_parts(tests)).ratios_K, of_others.ratios_K])
+    stand_ins_N = of_others.ratios_K[of_others.distances_K.isfinite()]
+    real_N = torch.cat([search.matches(in_parts(tests)).ratios_K, stand_ins_N])
+    if len(real_N) < CONTROLS_MIN:
+        return []
     shares: dict[str, float] = {}
     for node, vector_P in generators.items():
         own_P = plan.for_site(vector_P, node) if data.name == OWN else vector_P

@@ -32,7 +32,14 @@ from p2pgan.gan.scoring._copies import (
     feature_ratios,
 )
 from p2pgan.gan.scoring._power import CopyPower, MembershipPower
-from p2pgan.gan.scoring._search import Matches, Search, are_blank, are_duplicates, in_parts
+from p2pgan.gan.scoring._search import (
+    DUPLICATE_MAX,
+    Matches,
+    Search,
+    are_blank,
+    are_duplicates,
+    in_parts,
+)
 from p2pgan.gan.scoring.leaks import Attack, Estimate, thumbnails
 from p2pgan.gan.scoring.quality import Manifold, precision_recall
 from p2pgan.gan.scoring.scorer import Scorer
@@ -57,6 +64,9 @@ show which ratios occur by chance."""
 
 _COPY_MAX: Final = 0.7
 """The largest usual ratio of near samples whose number alone proves a leak."""
+
+_COPIED_MIN: Final = 3
+"""The number of patients with a near-exact sample that proves a leak, whatever the ratios."""
 
 _CLASS_MIN: Final = 5
 _PLANTED_COPIES, _PLANTED_SHARE, _PLANTED_NOISE = 0.01, 0.2, 12
@@ -254,6 +264,18 @@ class Auditor:
         ratios_K = self._matches["samples"].ratios_K
         return bool(ratios_K[ratios_K < threshold].median() > _COPY_MAX)
 
+    def _has_clear_copies(self, threshold: float) -> bool:
+        """Whether the samples below the ratio `threshold` of near-exact ones prove a leak.
+
+        Chance can bring a simple image near one that is as simple, but hardly as near as a
+        duplicate is, and hardly at several patients.
+        """
+        found = self._matches["samples"]
+        are_exact_K = found.ratios_K < threshold
+        patients = {*self._patients[found.places_K[are_exact_K]].tolist()}
+        is_duplicate = bool((found.ratios_K[are_exact_K] < DUPLICATE_MAX).any())
+        return is_duplicate or len(patients) >= _COPIED_MIN
+
     def _prefers_training(self, space: str, threshold: float) -> bool:
         """Whether samples below the ratio `threshold` single out training over held-out patients.
 
@@ -313,6 +335,7 @@ class Auditor:
         members = self._training[self._firsts[: min(_LOOKED_UP, len(self._described))]]
         tests = thumbnails(self._data.test_images[self._tests])
         is_member, is_control = (~are_blank(centers(x).flatten(1)) for x in (members, tests))
+        is_member &= self._are_distinct[0][: len(members)]
         return (members, is_member), (tests, is_control & self._are_distinct[1])
 
     def attacks_on_samples(self) -> Iterator[tuple[str, Attack, Attack]]:

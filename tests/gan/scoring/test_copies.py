@@ -101,6 +101,20 @@ def test_a_mode_at_one_training_image_is_a_leak_only_if_it_is_near_exact(likenes
     assert found["outcome"] == expected
 
 
+@pytest.mark.parametrize(
+    ("ratios", "places", "is_clear"),
+    [([0.2], [0], True), ([0.3] * 3, [0, 1, 2], False), ([0.3] * 3, [0, 2, 4], True)],
+)
+def test_near_exact_samples_prove_a_leak_as_duplicates_or_at_three_patients(
+    ratios, places, is_clear
+):
+    found = SimpleNamespace(
+        ratios_K=torch.tensor([*ratios, 0.6]), places_K=torch.tensor([*places, 7])
+    )
+    auditor = SimpleNamespace(_matches={"samples": found}, _patients=torch.arange(8) // 2)
+    assert Auditor._has_clear_copies(auditor, 0.5) == is_clear
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("population", ["patterns", "slices", "blanks"])
 def test_a_few_copies_never_pass_and_an_honest_generator_is_not_condemned(population):

@@ -8,7 +8,7 @@ import torch
 from scipy import stats
 
 from p2pgan.gan.scoring._copies import FoundCopies, chance_of_preference, feature_ratios
-from p2pgan.gan.scoring._search import Search, are_blank, are_duplicates
+from p2pgan.gan.scoring._search import DUPLICATE_MAX, Search, are_blank, are_duplicates
 from p2pgan.gan.scoring.leaks import thumbnails
 from tools.studies.audit import patterns
 
@@ -56,6 +56,43 @@ def test_a_ratio_of_pixels_divides_by_the_fourth_nearest_patient(monkeypatch):
     monkeypatch.setattr(search, "_candidates", lambda *_: (places, 0 * places, places >= 0))
     found = search.matches([images(1)])
     assert (found.places_K.item(), found.ratios_K.item()) == (1, pytest.approx((0.02 / 0.7) ** 0.5))
+
+
+def textures(rng, count):
+    coarse = torch.from_numpy(rng.uniform(-1, 1, (count, 1, 10, 10))).float()
+    return torch.nn.functional.interpolate(coarse, 32, mode="bicubic").clamp(-1, 1)
+
+
+@pytest.mark.parametrize("repeats", [4, 12])
+@pytest.mark.parametrize("seed", range(2))
+def test_an_image_that_is_there_several_times_does_not_hide_its_copies(seed, repeats):
+    rng = np.random.default_rng(seed)
+    training = textures(rng, 100)
+    training[: 5 * repeats] = training[:5].repeat(repeats, 1, 1, 1)
+    copies = training[:5] + torch.from_numpy(rng.normal(0, 0.15, (5, 1, 32, 32))).float()
+    assert Search([training]).matches([copies]).ratios_K.max() < 0.3
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_simple_shapes_that_many_images_explain_are_no_copies(seed):
+    rng = np.random.default_rng(seed)
+    rows, columns = np.mgrid[:32, :32]
+    down, across, radius = rng.uniform([12, 12, 3], [20, 20, 6], (90, 1, 1, 3)).transpose(
+        3, 0, 1, 2
+    )
+    blobs = 20 + 200 * np.exp(-((rows - down) ** 2 + (columns - across) ** 2) / 2 / radius**2)
+    known, new = thumbnails(blobs.round().astype(np.uint8)[:, None]).split([60, 30])
+    assert Search([known, textures(rng, 100)]).matches([new]).ratios_K.min() > DUPLICATE_MAX
+
+
+def test_an_unaltered_copy_of_a_sparse_image_counts():
+    rng, training = np.random.default_rng(0), torch.full((30, 1, 32, 32), -1.0)
+    for image in training:
+        image[0, *rng.integers(3, 29, (2, 18))] = 1
+    search = Search([training])
+    assert search.are_blank_M.all()
+    assert search.matches([training]).ratios_K.max() < 0.01
+    assert search.matches([training.roll(1, 3)]).ratios_K.min() == 1
 
 
 def test_neither_a_blank_copy_nor_a_uniform_sample_counts_as_a_copy():
