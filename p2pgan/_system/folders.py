@@ -3,8 +3,11 @@
 from pathlib import Path
 from typing import Final
 
-_LEFT_THERE: Final = ("lost+found", ".new.*.part")
-"""What every new ext4 volume has, and the hidden folder from which `made_whole` fills another."""
+from p2pgan._system.locks import LOCK_FILE
+
+_LEFT_THERE: Final = ("lost+found", ".new.*.part", LOCK_FILE)
+"""What every new ext4 volume has, the hidden folder from which `made_whole` fills another, and a
+lock, which counts only while it is held."""
 
 
 def entries_of(folder: Path) -> list[Path]:

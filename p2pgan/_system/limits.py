@@ -63,15 +63,18 @@ def free_memory(root: Path = CGROUPS) -> int | None:
     amounts = []
     with suppress(OSError, ValueError):
         amounts.append(1024 * _entry(_MEMORY, "MemAvailable:"))
-    for controller, limit, used in (
-        ("", "memory.max", "anon"),
-        ("memory", "memory.limit_in_bytes", "total_rss"),
+    for controller, limit, used, shared in (
+        ("", "memory.max", "anon", "shmem"),
+        ("", "memory.high", "anon", "shmem"),
+        ("memory", "memory.limit_in_bytes", "total_rss", "total_shmem"),
     ):
         for folder in _cgroups(root, controller):
             with suppress(OSError, ValueError):
-                most = int(_text(folder / limit))
-                amounts.append(most)
-                amounts.append(max(0, most - _entry(folder / "memory.stat", used)))
+                left = int(_text(folder / limit))
+                amounts.append(left)
+                for entry in (used, shared):
+                    left -= _entry(folder / "memory.stat", entry)
+                    amounts.append(max(0, left))
     return min(amounts, default=None)
 
 

@@ -16,6 +16,7 @@ from p2pgan.config.scorers import (
     samples_of,
     titles_of,
 )
+from p2pgan.gan.scoring.quality import TOO_MANY
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import quality_head
 from p2pgan.library.generators import COPIES_WARNING
@@ -163,8 +164,16 @@ def _copies(document: Mapping[str, Any]) -> None:
         f"aligned, {copies['near']:,} of {copies['images']:,} generated images are nearer to one "
         f"than 99 % of {copies['tests']:,} held-out ones are",
         f"training images with such a neighbor: {copies['copied']:,}",
-        COPIES_WARNING if copies["many"] else "too few to show that images were memorized",
+        _finding(copies),
     )
+
+
+def _finding(copies: Mapping[str, Any]) -> str:
+    if copies["many"]:
+        return COPIES_WARNING
+    if copies["near"] > TOO_MANY * copies["images"]:
+        return f"too few test images ({copies['tests']}) to tell whether these are copies"
+    return "too few to show that images were memorized"
 
 
 def _statistics(spreads: Mapping[str, Any], names: Sequence[str]) -> list[tuple[str, Any]]:

@@ -173,7 +173,10 @@ def main() -> None:
         sys.stderr.close()
         sys.exit(EXIT_FAILED)
     except OSError as error:
-        if error.errno != errno.ENOSPC or error.filename is not None:
+        if error.filename is not None:
+            say(f"p2pgan: cannot use this path: {error.strerror} - at {error.filename!r}")
+            sys.exit(EXIT_FAILED)
+        if error.errno != errno.ENOSPC:
             raise
         say(f"p2pgan: cannot write the output: {error.strerror} - at stdout")
         # Flushing the buffer at exit would fail again, with a traceback.

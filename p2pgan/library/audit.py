@@ -7,7 +7,6 @@ from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
-from zipfile import BadZipFile, ZipFile
 
 import msgspec
 import numpy as np
@@ -27,6 +26,7 @@ from p2pgan.gan.scoring._copies import FoundCopies
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.inspect.report.page import filled
+from p2pgan.library._changed_images import CHANGED, have_changed
 from p2pgan.library.evaluation import Evaluation
 from p2pgan.library.paths import data_dir
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
@@ -43,7 +43,6 @@ from p2pgan.run.results.audit import Auditor, Row, attack_on_discriminator
 from p2pgan.run.results.export import digest_of, privacy_of
 from p2pgan.run.results.saved import Run
 from p2pgan.run.scoring import spread_out
-from p2pgan.sim.lockstep import snapshot
 from p2pgan.study.folder import StudyFolder
 from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
@@ -74,8 +73,6 @@ _RECOGNIZED: Final = 6
 
 _GENERATED: Final = "Generated images"
 _REAL: Final = "The closest samples, above their nearest REAL training images"
-
-_CHANGED: Final = "the images have changed since the training, so a copy of a removed one is missed"
 
 _RESTARTED: Final = (
     "a site has started afresh or changed its images during the training; the weights keep what "
@@ -116,11 +113,11 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
             sites[place] = _with_statistics(sites[place], auditor)
             if judge_P is not None:
                 of_heads.append(_row(_DISCRIMINATOR, *auditor.attack_on_heads(judge_P)))
-    if _have_changed(run, subject):
-        run.say(f"warning: {_CHANGED}")
+    if subject.plan is not None and have_changed(run, subject.plan):
+        run.say(f"warning: {CHANGED}")
         for site in sites:
             if site["outcome"] != "leak":
-                site |= {"outcome": "inconclusive", "reason": _CHANGED}
+                site |= {"outcome": "inconclusive", "reason": CHANGED}
     worst, of_weights = min(sites, key=_severity), sorted(of_heads, key=_severity)[:1]
     if has_sent and not of_weights:
         of_weights.append(_of_discriminator(evaluation, node))
@@ -170,16 +167,6 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     write_atomic(out.with_suffix(".json"), to_json(document).encode(), RecordError)
     _store(run, node, verdict)
     return document
-
-
-def _have_changed(run: Run, subject: Subject) -> bool:
-    """Whether the images differ from those of the training. Only lockstep runs record them."""
-    if subject.plan is not None:
-        with suppress(OSError, BadZipFile, KeyError, msgspec.DecodeError):
-            with ZipFile(run.directory.state) as archive:
-                head = msgspec.json.decode(archive.read("head"), type=snapshot.Head)
-            return head.data != snapshot.data_digest(subject.plan)
-    return False
 
 
 def _severity(row: Row) -> int:

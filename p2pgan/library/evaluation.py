@@ -20,6 +20,7 @@ from p2pgan.gan._stretching import stretched
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.pictures import png, rows_figure
+from p2pgan.library._changed_images import warn_if_changed
 from p2pgan.library.generators import Choice, check_conditional
 from p2pgan.library.paths import data_dir
 from p2pgan.record.scores import score_statistics
@@ -117,6 +118,8 @@ class Evaluation:
                 hint="give a worker's training images, such as `--data ./scans`",
             )
         measured = memorisation(self._sampler, self._real, self.samples, self._device)
+        if self.data is None:
+            warn_if_changed(self.run, self.choice.nodes[0], self.run.say)
         if picture is not None:
             _write_picture(measured, picture, self.run.config.site.aspect)
             self.run.say(f"{picture} shows real images: share it only as you would share them")

@@ -26,6 +26,7 @@ from p2pgan.gan.sampler import Sampler, Shares
 from p2pgan.gan.scoring.quality import TOO_MANY, Copies
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.pictures import tiles
+from p2pgan.library._changed_images import warn_if_changed
 from p2pgan.library._unfinished import warn_if_unfinished
 from p2pgan.library.paths import check_free, data_dir
 from p2pgan.pixels import Floats, to_uint8
@@ -241,6 +242,8 @@ def _compared(run: Run, node: str, data: Path | None, say: Say) -> Copies | None
             raise
         say(f"not compared with training images: {error}")
         return None
+    if data is None:
+        warn_if_changed(run, node, say)
     copies = memorisation(sampler, images, None, torch.device("cpu")).copies
     say(
         f"compared with {copies.training:,} training images: {copies.near} of {copies.images} "

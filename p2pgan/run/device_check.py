@@ -15,6 +15,7 @@ from torch import Tensor
 from p2pgan._devices import to_device
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import config_from
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.memory import hold
 from p2pgan.errors import P2PGanError
@@ -79,6 +80,7 @@ def trials(device: str, *, has_pretrained: bool = True) -> Iterator[Trial]:
     Raises:
         ConfigError: if there is no such device, or the pretrained weights are missing.
     """
+    config_from({"device": device}, at="--device")  # it refuses what names no device
     for name, precision in _TRIALS:
         if model(name).kind.is_pretrained and not has_pretrained:
             continue
@@ -123,17 +125,21 @@ def _on(device: torch.device, plan: Experiment, more: Mapping[str, object] = {})
 
 
 def _steps(plan: Experiment) -> tuple[Cohort, Tensor]:
-    """Trains a few steps, and returns the node and the change in its generator."""
+    """Trains a few steps, and returns the nodes and the change in their generators."""
     cohort, family = plan.cohort(plan.nodes), plan.model.family
     family.skip_warm_up(cohort)  # it would leave the discriminator out
     # A new generator may make one image of all latents, and rounding then decides its first step.
     count = plan.model.generator.parameters
     shaken_P = np.random.default_rng(0).normal(0, _SHAKE, count).astype(np.float32)
-    cohort.vectors["G"][0, :count] += to_device(shaken_P, plan.device)
-    before = family.probe(cohort.vectors["G"][0])
+    cohort.vectors["G"][:, :count] += to_device(shaken_P, plan.device)
+
+    def probed() -> Tensor:
+        return torch.cat([*map(family.probe, cohort.vectors["G"])])
+
+    before = probed()
     for _ in range(_STEPS):  # a generator may be a moving average that is updated only now and then
         cohort.train(_STEPS)
-        if (change := family.probe(cohort.vectors["G"][0]) - before).any():
+        if (change := probed() - before).any():
             break
     return cohort, change
 
@@ -158,7 +164,9 @@ def fault_of(device: torch.device, config: RunConfig) -> str:
 
 @cache
 def _fault(device: torch.device, name: str, precision: str) -> str:
-    plan = _plan(name, _IMAGES, {"batch_size": _BATCH})
+    # A GPU trains several nodes of an ordinary GAN in one batch, with other kernels than for one.
+    nodes = {} if model(name).sites else {"algorithm": "standalone", "nodes": 2}
+    plan = _plan(name, _IMAGES, {"batch_size": _BATCH, **nodes})
     cohort, change = _steps(plan)
     trained_P = cohort.vectors["G"][0].clone()
     passes = {"a merge": _merged, "a sample": _sampled, "a score": _features}

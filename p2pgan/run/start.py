@@ -24,6 +24,7 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.record.schema import FaultInjected, RunStarted, Shard
+from p2pgan.record.writer import exclusive
 from p2pgan.run._guarantee import recorded
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
@@ -48,14 +49,25 @@ def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> 
     name = f"{config.algorithm}-{design.data_name}-n{config.nodes}-s{config.seed}"
     start = start_of(design)
     directory = RunDirectory.create(out, name=name)
-    if start is not None:
-        save(directory.start, start, design.model)
+    with exclusive(directory.path):
+        RunDirectory.create(directory.path, name=name)  # another job may have filled it just now
+        if start is not None:
+            save(directory.start, start, design.model)
+        _describe(design, overlay, directory, about)
+    return directory
+
+
+def _describe(
+    design: RunPlan, overlay: Overlay, directory: RunDirectory, more: dict[str, Any]
+) -> None:
+    """Writes a new run's configuration, overlay and privacy guarantee."""
+    config = design.config
     about = {
         "name": directory.path.name,
         "versions": versions(),
         "commit": commit() or "",
         "threads": design.threads,  # it determines the blocks, and so the rounding
-        **about,
+        **more,
     }
     if design.model.fingerprint:
         about["fingerprint"] = design.model.fingerprint
@@ -66,7 +78,6 @@ def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> 
     overlay_files.write(overlay, directory.overlay_json)
     if isinstance(design, Experiment):
         recorded(design, None, directory)
-    return directory
 
 
 def start_of(plan: RunPlan) -> Checkpoint | None:

@@ -2,6 +2,7 @@
 
 import json
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -50,6 +51,8 @@ def findings(
             (space, attack(succeeds=space == recognizes, controls=controls), planted)
             for space in spaces
         ],
+        _search=SimpleNamespace(are_blank_M=np.arange(32) < more.get("blank", 0)),
+        _has_clear_copies=lambda threshold: more.get("is_clear", True),
         _are_barely_near=lambda threshold: is_far,
         _prefers_training=lambda space, threshold: prefers and (space, threshold) == (near, 0.8),
         _copy_power=lambda: CopyPower(
@@ -67,6 +70,7 @@ def findings(
         ({}, CLEAR, None),
         ({"has_strong_attacks": False}, CLEAR, None),
         ({"exact": 1, "is_far": True, "prefers": False}, LEAK, None),
+        ({"exact": 1, "is_clear": False}, UNSURE, "look at the closest pairs"),
         ({"near": "pixels"}, LEAK, None),
         ({"near": "features", "is_far": True}, LEAK, None),
         ({"recognizes": "pixels", "finds": False}, LEAK, None),
@@ -76,7 +80,7 @@ def findings(
         ({"near": "features", "prefers": False}, UNSURE, "by chance"),
         ({"controls": 19}, UNSURE, "only 19 held-out images"),
         ({"finds": False}, UNSURE, "site.together"),
-        ({"finds": False, "lacking": 80}, UNSURE, "(blur); about 80 more images would decide"),
+        ({"finds": False, "lacking": 80}, UNSURE, "(blur); it takes at least 80 more images to decide"),
     ],
     ids=str,
 )
@@ -188,9 +192,11 @@ def audited(run, monkeypatch, tmp_path):
         pictures = {audit._GENERATED: IMAGES, audit._REAL: IMAGES}
         rows = [findings(**one) for one in sites]
         given = {
-            "audited_sites": Subject(data=DATA, sites=[], classes=(), is_complete=is_complete),
+            "audited_sites": Subject(
+                data=DATA, sites=[], classes=(), is_complete=is_complete, plan=Mock()
+            ),
             "_checked": (rows, pictures),
-            "_have_changed": have_changed,
+            "have_changed": have_changed,
             "_what_left": [{"to": "1", "what": audit._IN_WORDS[sent]}],
             "_of_discriminator": {"outcome": weights},
             "_worth": (None, []),

@@ -15,12 +15,14 @@ import p2pgan
 from p2pgan.data.images.cache import remember
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.library import evaluation
+from p2pgan.library._changed_images import warn_if_changed
 from p2pgan.library.generators import Choice
 from p2pgan.record.rundir import to_json
 from p2pgan.run.results.saved import Run
 from tests.cli.results import complaint, output
 from tests.cli.saved_runs import CLASSES, initial, save_run
 from tests.library.given import QUICK
+from tests.sites import write_sites
 
 pytestmark = pytest.mark.slow
 
@@ -98,3 +100,16 @@ def test_a_check_for_copies_keeps_generated_and_held_out_distances_apart(tmp_pat
     assert found == {"nodes": ["1"], "copied": 4, "many": True, "median": 2, "tests_median": 7}
     assert stubs.training_images.call_args.args[1:3] == ("1", Path("scans"))
     stubs.memorisation.assert_called_once_with(ANY, stubs.training_images(), 9, ANY)
+
+
+@pytest.mark.filterwarnings("ignore:.*training was too short")
+@pytest.mark.usefixtures("pretrained")
+def test_a_count_of_copies_warns_if_training_images_have_been_removed(tmp_path, capsys):
+    sites = write_sites(tmp_path, {"a": (1, 3)})
+    settings = {"size": 8, "iterations": 2, "score": {"scorer": "random", "times": 1}}
+    run = p2pgan.train(sites / "a", out=tmp_path / "run", progress=False, **settings)
+    for is_removed in (False, True):
+        if is_removed:
+            min(sites.glob("a/*/*.png")).unlink()
+        warn_if_changed(Run.open(run.path), "0", print)
+        assert ("have changed" in capsys.readouterr().out) == is_removed

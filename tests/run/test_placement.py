@@ -55,6 +55,7 @@ DEFECTS = {
     "products off by 2 %": changing(lambda values: values.mul_(1.02), PRODUCTS),
     "products of zero": changing(torch.Tensor.zero_, PRODUCTS),
     "products that are NaN": changing(lambda values: values.fill_(torch.nan), PRODUCTS),
+    "wrong beyond the first node": changing(lambda values: values[1:].zero_(), ["baddbmm", "bmm"]),
     "wrong merge": changing(lambda values: values.mul_(0.99), ["embedding_bag"]),
     "no kernel for Adam": raising(NotImplementedError("not for this device"), ["_fused_adam_"]),
 }

@@ -26,12 +26,14 @@ def test_free_memory_is_the_least_of_the_machine_and_all_cgroups(
         folder.mkdir(exist_ok=True)
         most, used = int(rng.choice([0, 4000, 9000])), int(rng.integers(5000))
         if version == 2:
-            (folder / "memory.max").write_text(f"{most or 'max'}\n")
-            (folder / "memory.stat").write_text(f"anon_thp 7\nanon {used}\nfile 999\n")
+            (folder / f"memory.{rng.choice(['max', 'high'])}").write_text(f"{most or 'max'}\n")
+            (folder / "memory.stat").write_text(f"anon_thp 7\nanon {used}\nfile 999\nshmem 50\n")
         else:
             (folder / "memory.limit_in_bytes").write_text(f"{most or 2**63 - 4096}\n")
-            (folder / "memory.stat").write_text(f"total_cache 999\ntotal_rss {used}\n")
-        amounts += [max(0, most - used)] if most else []
+            (folder / "memory.stat").write_text(
+                f"total_cache 999\ntotal_rss {used}\ntotal_shmem 50\n"
+            )
+        amounts += [max(0, most - used - 50)] if most else []
     assert limits.free_memory(tmp_path) == min(amounts)
 
 

@@ -60,6 +60,10 @@ _DOT_SHARE: Final = 0.01
 DUPLICATE_MAX: Final = 0.25
 """The largest ratio of a real image that can count as a duplicate."""
 
+_GAP: Final = 4
+"""If so many times more ratios lie below `DUPLICATE_MAX` than just above, all are duplicates.
+Chance gives at most twice as many."""
+
 _VALUES_AT_ONCE, _QUERIES_AT_ONCE = 2**21, 24
 """The pixels that are converted at a time, and the queries of `SIDE` that fit the cache."""
 
@@ -112,7 +116,11 @@ def are_duplicates(ratios_N: Tensor) -> Tensor:
     Their ratios are far below what the other ratios explain. They would otherwise pass for chance,
     and hide all copies. Duplicates also distort the bound, so it is fitted again without them.
     """
-    found_N = torch.zeros_like(ratios_N, dtype=torch.bool)
+    are_low_N = ratios_N < DUPLICATE_MAX
+    are_just_above_N = (ratios_N < 2 * DUPLICATE_MAX) & ~are_low_N
+    if are_low_N.sum() > _GAP * (1 + are_just_above_N.sum()):
+        return are_low_N
+    found_N = torch.zeros_like(are_low_N)
     while len(others := ratios_N[~found_N]):
         # The lower quartile itself may be a duplicate.
         bound = max(_chance_bound(others, *shares) for shares in ((0.25, 0.5), (0.5, 0.75)))

@@ -19,7 +19,7 @@ from torch import Tensor
 
 from p2pgan._devices import beside_float64, in_float64
 from p2pgan.gan.scoring._margins import KnownReference, Origins, joined, margins
-from p2pgan.gan.scoring._search import Search, are_duplicates
+from p2pgan.gan.scoring._search import DUPLICATE_MAX, Search, are_duplicates
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Reference, activations, scores_of
 
@@ -92,8 +92,9 @@ class Copies:
     def _by_ratios(generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
         """Counts like `of`, but by the ratios of a `Search`, which are also its threshold."""
         held_out = tests_M[~are_duplicates(tests_M)]
-        threshold = float(held_out.quantile(NEAR, interpolation="lower")) if len(held_out) else 0.0
-        threshold = min(threshold, _RATIO_MAX)
+        threshold = DUPLICATE_MAX
+        if len(held_out):
+            threshold = min(float(held_out.quantile(NEAR, interpolation="lower")), _RATIO_MAX)
         near = int((generated_K < threshold).sum())
         return Copies(len(generated_K), near, training, len(held_out), threshold)
 

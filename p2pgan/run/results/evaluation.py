@@ -151,7 +151,8 @@ class Memorisation:
         if self.tests._aligned is None:
             return self._judged
         distances = self.tests.distances[~are_duplicates(self.tests._aligned.ratios_K)]
-        return replace(self._judged, threshold=float(distances.quantile(NEAR)))
+        threshold = float(distances.quantile(NEAR)) if len(distances) else 0.0
+        return replace(self._judged, threshold=threshold)
 
     @property
     def copied(self) -> int:
@@ -190,5 +191,7 @@ def memorisation(
     count = count or usual
     images = np.concatenate([part for _, part in sampler.labelled({None: count})])
     order = np.random.default_rng(abs(sampler.seed)).permutation(len(data.test_images))
+    if data.test_patients is not None:  # a patient's slices are no independent evidence
+        order = order[np.sort(np.unique(data.test_patients[order], return_index=True)[1])]
     tests = to_float(data.test_images[np.sort(order[: max(count, usual)])])
     return Memorisation(neighbors(images), neighbors(tests), training)

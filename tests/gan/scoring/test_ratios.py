@@ -149,7 +149,7 @@ def test_a_duplicate_has_a_ratio_that_chance_gives_to_half_an_image_of_a_site():
     assert are_duplicates(ratios[:0]).tolist() == []
 
 
-@pytest.mark.parametrize("share", [0, 0.05, 0.25, 0.45])
+@pytest.mark.parametrize("share", [0, 0.05, 0.25, 0.45, 0.7, 1])
 @pytest.mark.parametrize("seed", range(5))
 def test_duplicates_are_told_from_chance_even_if_they_are_many(seed, share):
     rng = np.random.default_rng(seed)

@@ -48,6 +48,16 @@ def test_classes_have_the_shares_of_the_real_ones(data):
     np.testing.assert_array_equal(images[2:], data.images[data.labels == 2][:6])
 
 
+def test_the_slices_of_a_held_out_patient_count_once(data):
+    sliced = replace(data, test_patients=np.arange(len(data.test_images)) % 2)
+    assert memorisation(copier(data), sliced, 50, CPU).copies.tests == 2
+
+
+def test_copies_count_although_every_test_image_is_a_flipped_training_image(data):
+    flipped = replace(data, test_images=data.images[:100, ..., ::-1].copy())
+    assert memorisation(copier(data), flipped, 50, CPU).copies.are_many
+
+
 def test_nothing_to_tell_apart(data):
     with pytest.raises(DataError, match=r"one class.*at --data"):
         utility(copier(data), replace(data, labels=0 * data.labels), None, CPU)

@@ -33,6 +33,16 @@ def test_only_the_generator_whose_samples_are_faded_copies_is_named(tests):
     assert any(f"{share}%" in problem.text for share in range(15, 19))
 
 
+def test_the_images_of_one_patient_cannot_stand_in_for_held_out_ones():
+    labels = np.zeros(200, int)
+    plan = SimpleNamespace(
+        dataset=Dataset("digits", TRAINING, labels, TESTS[:0], labels[:0], 1, patients=labels),
+        config=SimpleNamespace(seed=0),
+        scoring=SimpleNamespace(part_of_all=lambda *_: torch.from_numpy(to_float(NEW))),
+    )
+    assert nearing(plan, {"0": None}) == []
+
+
 @pytest.mark.parametrize(
     ("iterations", "images", "settings", "expected"),
     [

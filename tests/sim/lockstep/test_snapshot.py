@@ -10,6 +10,7 @@ from p2pgan.library.resuming import resumed
 from p2pgan.library.sources import Sources
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.start import begin
 from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.parallel import workers
@@ -134,6 +135,21 @@ def test_a_damaged_or_missing_state_is_refused_and_the_log_stays(tmp_path):
 def test_a_running_simulation_is_refused(tmp_path, simulated):
     with pytest.raises(RecordError, match="already running"):
         simulated(on_round=lambda _: resume(tmp_path))
+
+
+def test_a_job_that_loses_the_race_for_a_folder_writes_nothing(tmp_path, simulated, monkeypatch):
+    create, written = RunDirectory.create, {}
+
+    def overtaken(path, **naming):
+        directory = create(path, **naming)
+        monkeypatch.setattr(RunDirectory, "create", create)
+        written["first"] = simulated(name=".").directory.run_toml.read_text()
+        return directory
+
+    monkeypatch.setattr(RunDirectory, "create", overtaken)
+    with pytest.raises(RecordError, match="not empty"):
+        begin(plan := small_plan("seed=2"), tmp_path, plan.overlay)
+    assert RunDirectory(tmp_path).run_toml.read_text() == written["first"]
 
 
 @pytest.fixture
