@@ -80,7 +80,11 @@ def findings(
         ({"near": "features", "prefers": False}, UNSURE, "by chance"),
         ({"controls": 19}, UNSURE, "only 19 held-out images"),
         ({"finds": False}, UNSURE, "site.together"),
-        ({"finds": False, "lacking": 80}, UNSURE, "(blur); it takes at least 80 more images to decide"),
+        (
+            {"finds": False, "lacking": 80},
+            UNSURE,
+            "(blur); it takes at least 80 more images to decide",
+        ),
     ],
     ids=str,
 )
