@@ -175,6 +175,11 @@ def test_a_restart_that_meets_nobody_changes_nothing(name, dataset, reason):
     assert after == before
 
 
+def test_a_restart_that_is_aborted_does_not_count_as_finished():
+    story = [*WHOLE, confirmed(*"abc"), stop(), START]
+    assert outcome_of([*story, stop("aborted")]) != outcome_of([*story, stop()])
+
+
 def test_an_extension_that_is_stopped_at_once_is_interrupted():
     story = [*WHOLE, stop(iterations=40), START, stop("terminated", iterations=40)]
     assert outcome_of(story).state == "interrupted"

@@ -213,6 +213,11 @@ def test_a_slow_link_is_not_awaited_and_carries_changes_on_request():
     assert node.pairs.transfers.slowest_s == node.pace.transfer_s == 3.0
 
 
+def test_a_sparse_codec_sends_each_partner_its_own_changes_unasked():
+    node = Paired(encode=lambda peer, nets: peer.encode(), encoded_max=8, slow_transfer_s=None)
+    assert node.meet(1)[0].data == b"B"
+
+
 def with_links(transfers_s, **choices):
     """Returns a node that has met each neighbor once, in a transfer of so many seconds."""
     node = Paired(**choices)

@@ -10,6 +10,7 @@ from p2pgan.protocol.gossip._shares import (
     composition_of,
     credible_weight,
     is_listable,
+    lag_max,
     listed,
 )
 from p2pgan.protocol.instructions import SendVector
@@ -84,3 +85,10 @@ def test_listed_shares_count_only_among_members_and_sum_to_one():
     listing = (("B", 0.375), ("C", 0.125), ("D", 0.0), ("stranger", 0.5))
     assert composition_of(arrival_from("B", shares=listing), [*"ABCD"]) == {"B": 0.75, "C": 0.25}
     assert composition_of(arrival_from("B"), [*"ABCD"]) == {"B": 1.0}
+
+
+@pytest.mark.parametrize("behind", [30, 45, 59])
+def test_a_weight_tells_how_far_behind_its_networks_are(behind):
+    lead = 60 * ROUND
+    weight = Record(lead - behind * ROUND, lead, is_in_step=False).weight(lead)
+    assert lag_max(weight, lead) == pytest.approx(behind * ROUND)
