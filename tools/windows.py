@@ -236,11 +236,14 @@ def group(on: Machines, images: Path | None) -> None:
         address = node.until(r'--control "?(ipc://[^")]+)')[1]
         return on.windows("-m", "p2pgan", "node", action, "--control", address).finish()
 
-    first = on.commands(start("north"))
+    saving = start("north") + " --set daemon.checkpoint_every=1"
+    first = on.commands(saving)
     others = [on.linux(start(site), site) for site in SITES[1:]]
-    first.until(r"iteration \d+/")
+    while not (on.work / "run-north/nodes/north/checkpoint.safetensors").exists():
+        expect(first.popen.poll() is None, "a checkpoint")
+        time.sleep(0.1)
     first.kill()
-    first = on.commands(start("north") + " --resume")
+    first = on.commands(f"{saving} --resume")
     outputs = [node.finish() for node in (first, *others)]
     prints = {re.findall(r"\b[0-9a-f]{16}\b", output)[-1] for output in outputs}
     expect(len(prints) == 1, f"one fingerprint, and not {prints}")

@@ -207,7 +207,8 @@ def load(path: Path, model: Model | None) -> Checkpoint:
             stored = file.keys()
             names = [name for name in (*NETS, EMA) if name in stored]
             names += sorted(name for name in stored if name.startswith(KEPT))
-            tensors: dict[str, Tensor] = {name: file.get_tensor(name) for name in names}
+            # Without the copies, the file would stay mapped, and Windows could not replace it.
+            tensors: dict[str, Tensor] = {name: file.get_tensor(name).clone() for name in names}
             state = base64.b64decode(about.state, validate=True)
             digest = _digest(tensors, state)
     except (SafetensorError, OSError, TypeError, ValueError, RecursionError) as error:

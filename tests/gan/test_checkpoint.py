@@ -50,6 +50,15 @@ def test_what_is_saved_comes_back(path: Path) -> None:
     assert all(torch.equal(loaded.vectors[net], saved.vectors[net]) for net in NETS)
 
 
+@pytest.mark.skipif(not Path("/proc/self/maps").exists(), reason="only Linux lists mapped files")
+def test_a_loaded_checkpoint_does_not_keep_its_file_mapped(path: Path) -> None:
+    """Windows could not replace the file, so a resumed node would lose its further training."""
+    save(path, some_checkpoint(), DIGITS)
+    loaded = load(path, DIGITS)
+    assert loaded.vectors
+    assert str(path) not in Path("/proc/self/maps").read_text()
+
+
 def test_a_running_mean_is_the_generator_that_counts(path: Path) -> None:
     mean = torch.randn(DIGITS.generator.size)
     saved = dataclasses.replace(some_checkpoint(), ema=mean)
