@@ -38,6 +38,8 @@ class Behaviors:
     inherited_settings = _Since(9)
     """Checkpoints carry no settings. `--from` passes on neither the reading plan nor the limit on
     patients, adds no classes, and trains a `joint-` generator as it does a young one."""
+    mature_rounds = _Since(9)
+    """The timed rounds of a `joint-` model do not grow after its first 480 iterations."""
     tolerant_masks = _Since(9)
     """Stray values in masks are labels, and masks that are mostly soft edges pass for images."""
     matched_layouts = _Since(9)

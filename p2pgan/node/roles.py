@@ -317,6 +317,7 @@ def peer_settings(
         counts_shared_work=design.is_paired and config._has.shared_work,
         is_couple=len(overlay.nodes) == 2,
         is_guarded=design.is_guarded,
+        lengthens_rounds=design.model.kind.traits.is_paced and config._has.mature_rounds,
     )
 
 

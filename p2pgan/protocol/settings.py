@@ -485,6 +485,8 @@ class PeerSettings(NodeSettings):
     """Whether the run has two nodes, so that neither can be behind the work of a group."""
     is_guarded: bool = False
     """Whether merges pass the guard, and a partner that stays out of line is left out."""
+    lengthens_rounds: bool = False
+    """Whether timed rounds grow for a mature generator, so that transfers take little time."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)

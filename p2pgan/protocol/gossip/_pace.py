@@ -47,6 +47,9 @@ CATCH_UP_MAX: Final = 4
 _TRANSFERS_IN_ROUND: Final = 3
 """A round should train for so many times the transfer on the node's best link."""
 
+MATURE_MAX, _MATURE_TRANSFERS, _MATURE_FROM = 8, 12, 480
+"""What replaces these two numbers for a mature generator, and the iterations until it is one."""
+
 _FOR_A_NEIGHBOR_MAX: Final = 2
 """The longest round, in usual ones, that lets a slow neighbor make one iteration in it."""
 
@@ -63,8 +66,8 @@ _OVERTIME_ROUNDS, _OVERTIME_MAX_S = 2, 10.0
 class Pace:
     """Decides how long a node's rounds are, when it scores, and when its time is over."""
 
-    __slots__ = ("_measured", "_rounds", "_scores", "_settings", "_speeds", "_unscored",
-                 "is_regular", "is_scored", "iteration_s", "limit", "transfer_s",
+    __slots__ = ("_is_mature", "_measured", "_rounds", "_scores", "_settings", "_speeds",
+                 "_unscored", "is_regular", "is_scored", "iteration_s", "limit", "transfer_s",
                  "used_s")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
@@ -77,7 +80,7 @@ class Pace:
         """Whether the generator is scored after that round."""
         self.is_regular = not (self.limit.is_set and settings.pairing)
         """Whether all rounds have ended at multiples of `exchange_every`."""
-        self._rounds = 0
+        self._rounds, self._is_mature = 0, False
         self.iteration_s = 0.0
         """The recent time of an iteration; 0 until it is known."""
         self._measured = 0.0
@@ -99,9 +102,15 @@ class Pace:
         if self.limit.is_set and self.iteration_s:
             ratios = (one.iteration_s / (SLACK * self.iteration_s) for one in self._speeds.values())
             for_neighbors = [one for one in ratios if one <= _FOR_A_NEIGHBOR_MAX * usual]
-            for_link = _TRANSFERS_IN_ROUND * self.transfer_s / self.iteration_s
-            length = math.ceil(min(max(usual, for_link, *for_neighbors), CATCH_UP_MAX * usual))
+            transfers = _MATURE_TRANSFERS if self._is_mature else _TRANSFERS_IN_ROUND
+            for_link = transfers * self.transfer_s / self.iteration_s
+            length = math.ceil(min(max(usual, for_link, *for_neighbors), self._longest))
         return Speed(self._settings.identity.node, self._rounds, self.iteration_s, length)
+
+    @property
+    def _longest(self) -> int:
+        """The most iterations that a proposal may have."""
+        return (MATURE_MAX if self._is_mature else CATCH_UP_MAX) * self._settings.exchange_every
 
     @property
     def agreed(self) -> Speed:
@@ -201,8 +210,7 @@ class Pace:
         if speed is None or not self.limit.is_set or not self._is_valid(speed):
             return
         if speed.round >= self._speeds.get(speed.node, speed).round:
-            usual = self._settings.exchange_every
-            length = min(max(usual, speed.length), CATCH_UP_MAX * usual)
+            length = min(max(self._settings.exchange_every, speed.length), self._longest)
             self._speeds[speed.node] = replace(speed, length=length)
         if len(self._speeds) > _SPEEDS_KEPT:
             del self._speeds[max(self._speeds.values(), key=_round_s).node]
@@ -217,6 +225,7 @@ class Pace:
         usual, left = settings.exchange_every, settings.iterations - iterations
         is_behind = settings.pairing is not None and iterations < rounds * usual
         self.is_regular &= not is_behind
+        self._is_mature = settings.lengthens_rounds and iterations >= _MATURE_FROM
         if self.is_regular and self.limit.is_set:
             length = usual - iterations % usual
         elif self.is_regular:

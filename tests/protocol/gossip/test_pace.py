@@ -15,7 +15,7 @@ from tests.protocol.cores import Node
 PERIOD = 20
 
 
-def pace_of(node):
+def pace_of(node, **more):
     settings = PeerSettings(
         identity=Identity(node=str(node), run="run", architecture="same", boot="boot"),
         neighbors=(),
@@ -26,6 +26,7 @@ def pace_of(node):
         net_bytes={},
         draw=list,
         pairing=lambda overlay: None,
+        **more,
     )
     return Pace(settings)
 
@@ -111,6 +112,25 @@ def test_a_round_trains_three_times_as_long_as_a_transfer_takes():
     pace.trained(1, 1.0)
     pace.transfer_s = 10.0
     assert pace.length(1, 1) == 30
+
+
+@pytest.mark.parametrize(
+    ("lengthens", "iterations", "transfer_s", "length"),
+    [
+        (True, 479, 10, 30),
+        (True, 480, 10, 120),
+        (True, 480, 1, PERIOD),
+        (True, 480, 99, 8 * PERIOD),
+        (False, 480, 10, 30),
+    ],
+)
+def test_a_mature_generator_trains_twelve_times_as_long(lengthens, iterations, transfer_s, length):
+    pace = pace_of(0, lengthens_rounds=lengthens)
+    pace.trained(1, 1.0)
+    pace.transfer_s = transfer_s
+    assert pace.length(1, iterations) == length
+    pace.hear(Speed("1", 1, 1.0, length))
+    assert pace.length(1, iterations) == length
 
 
 def test_a_round_in_which_the_node_hung_counts_as_three_times_slower_at_most():

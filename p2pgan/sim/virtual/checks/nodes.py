@@ -12,7 +12,7 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.node.wire import CONTROL_QUEUE_MAX, HIGH_WATER_MARK, TALK_QUEUE_MAX
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.gossip._fresh_pairs import REPEAT_S
-from p2pgan.protocol.gossip._pace import CATCH_UP_MAX
+from p2pgan.protocol.gossip._pace import CATCH_UP_MAX, MATURE_MAX
 from p2pgan.protocol.gossip.last_step import PARTS_OF_WAIT
 from p2pgan.protocol.phases import Phase
 from p2pgan.record import schema
@@ -101,7 +101,8 @@ class BoundedWaits(Invariant):
             case Phase.GATHERING:
                 return daemon.wait_s
             case Phase.TRAINING:
-                rounds = CATCH_UP_MAX if design.is_paired else 1
+                most = MATURE_MAX if design.model.kind.traits.is_paced else CATCH_UP_MAX
+                rounds = most if design.is_paired else 1
                 return rounds * design.exchange_every * self.ground.world.iteration_s(node)
             case Phase.SWAPPING:
                 return REPEAT_S if design.is_paired else design.config.swap.wait_s

@@ -85,7 +85,7 @@ def test_a_large_site_clusters_and_judges_all_the_few_images_with_a_label(seed):
         values[:, -7] = np.where(masks.any((1, 2)), 1, -1)
         return torch.tensor(values).float()
 
-    site = replace(site, masks=masks, generator=generator, describe=describe)
+    site = replace(site, masks=masks, generator=generator, describe=describe, mask_shapes="drawn")
     shares = (site.clusters.means_GD[:, -7].numpy() + 1) / 2
     counts = np.round(shares * [*map(len, site.clusters.members)])
     assert counts[counts > 0].tolist() == [LEAST]
