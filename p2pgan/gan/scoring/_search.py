@@ -44,8 +44,9 @@ _SHORTLISTED, _ALIGNED, _SLICES = 64, 8, 4
 """The training images that are tried in every pose, those of them that are aligned, and how many
 of the very nearest may belong to one patient."""
 
-_ERROR_MIN: Final = 1e-7
-"""The least unexplained share of detail."""
+_ERROR_MIN, _SCALE_MIN = 1e-7, 0.01
+"""The least unexplained share of detail, and the least one that divides for an unaltered copy. That
+is a copy even if other training images are shifted or faded versions of the same."""
 
 _SKETCHED, _SAME_MAX = 24, 0.05
 """The random directions along which training images are tested for being the same, and the largest
@@ -225,12 +226,21 @@ def _axes(poses: _Poses, images_MHW: Tensor) -> Tensor:
     return functional.pad(axes_FA, (0, 0, 1, 0))  # the brightness is left out
 
 
-def _sketches(images_MD: Tensor) -> Tensor:
-    """Returns short rows that lie about as far apart as the images do. The last is the contrast."""
+def _sketches(images_MHW: Tensor) -> Tensor:
+    """Returns short rows that lie about as far apart as the images do, whatever their flips.
+
+    A flip changes only the sign of an image's product with a pattern that is even or odd along each
+    side. The last value is the contrast.
+    """
     generator = torch.Generator().manual_seed(0)
-    directions_DS = torch.randn(images_MD.shape[1], _SKETCHED, generator=generator)
+    patterns_SHW = torch.randn(_SKETCHED, *images_MHW.shape[1:], generator=generator)
+    for axis in (1, 2):
+        signs_S11 = (-1) ** (torch.arange(_SKETCHED) // axis)[:, None, None]
+        patterns_SHW = patterns_SHW + signs_S11 * patterns_SHW.flip(axis)
+    images_MD = images_MHW.flatten(1)
+    products_MS = images_MD @ patterns_SHW.flatten(1).T / (2 * math.sqrt(_SKETCHED))
     contrasts_M1 = (images_MD - images_MD.mean(1, keepdim=True)).norm(dim=1, keepdim=True)
-    return torch.cat([images_MD @ directions_DS / math.sqrt(_SKETCHED), contrasts_M1], 1)
+    return torch.cat([products_MS.abs(), contrasts_M1], 1)
 
 
 def _are_repeated(sketches_KJS: Tensor) -> Tensor:
@@ -258,7 +268,7 @@ class Search:
         described, sketches, blank = [], [], []
         for part in torch.split(training_MHW, 1000):
             described.append(self._along_axes(poses.unmoved(part.float())))
-            sketches.append(_sketches(part.float().flatten(1)))
+            sketches.append(_sketches(part.float()))
             blank.append(are_blank(centers(part.float()).flatten(1)))
         self._described_MA, self._sketches_MS = torch.cat(described), torch.cat(sketches)
         self.are_blank_M = torch.cat(blank)
@@ -288,12 +298,13 @@ class Search:
         errors_KJ = errors_KJ.where(are_others_KJ, math.inf)
         best = torch.arange(len(errors_KJ))[:, None], errors_KJ.argmin(1, keepdim=True)
         nearest_KJ = nearest_patients(errors_KJ, self._patients_M[places_KJ]).clamp(_ERROR_MIN, 1)
-        ratios_K = (nearest_KJ[:, 0] / nearest_KJ[:, -1]).sqrt()
         places_K = places_KJ[best][:, 0]
+        are_changed_K = (queries_KHW - self._training_MHW[places_K]).abs().amax((1, 2)) > _LEVEL
+        scales_K = nearest_KJ[:, -1].maximum(_SCALE_MIN * ~are_changed_K)
+        ratios_K = (nearest_KJ[:, 0] / scales_K).sqrt()
         shown_K1HW = moved(candidates_KJHW[best], scales_KJ2[best], moves_KJ2[best][..., None])
         distances_K = (shown_K1HW[:, 0] - centers(queries_KHW)).flatten(1).norm(dim=1)
         distances_K = distances_K.where(are_others_KJ.any(1), math.inf)
-        are_changed_K = (queries_KHW - self._training_MHW[places_K]).abs().amax((1, 2)) > _LEVEL
         ratios_K[self.are_blank_M[places_K] & are_changed_K] = 1
         return distances_K.double(), places_K, ratios_K.double()
 

@@ -69,8 +69,15 @@ def test_an_image_that_is_there_several_times_does_not_hide_its_copies(seed, rep
     rng = np.random.default_rng(seed)
     training = textures(rng, 100)
     training[: 5 * repeats] = training[:5].repeat(repeats, 1, 1, 1)
+    training[5:10], training[10:15] = training[:5].flip(2), training[:5].flip(3)
     copies = training[:5] + torch.from_numpy(rng.normal(0, 0.15, (5, 1, 32, 32))).float()
     assert Search([training]).matches([copies]).ratios_K.max() < 0.3
+
+
+def test_an_unaltered_copy_counts_among_faded_versions_of_its_image():
+    training = textures(np.random.default_rng(0), 40)
+    training[:5] = training[0] * torch.tensor([1, 0.85, 0.7, 0.55, 0.4]).view(5, 1, 1, 1)
+    assert Search([training]).matches([training[:5]]).ratios_K.max() < DUPLICATE_MAX
 
 
 @pytest.mark.parametrize("seed", range(3))
