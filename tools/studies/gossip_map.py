@@ -36,7 +36,7 @@ IMAGES = {"digits": 1600, "mnist": 60_000}
 """The training images of each data set. Cells that need more are left out."""
 
 RECIPE = (
-    "--nodes 16 64 --each 25 100 --ways gossip alone fl-gan --seeds 51 52 53 54 55",
+    "--nodes 64 --each 25 --ways gossip alone fl-gan --seeds 51 52 53",
     "--nodes 4 16 64 --each 25 100 400",
     "--nodes 16 --each 100 --shards by-class:3 --ways gossip alone fl-gan md-gan gossip-swap",
     "--nodes 4 --each 25 1000 --datasets mnist",
