@@ -236,7 +236,6 @@ class Cohort:
                 ema[net],
                 is_corrected=config.tracking,
                 proximal=config.proximal,
-                followed=inputs.averaged if ema[net] else 0,
             )
 
         make = (
@@ -246,6 +245,8 @@ class Cohort:
             nodes: make(self._game, player("G", nodes), player("D", nodes))
             for nodes in blocks(model, len(rows["G"]), machine)
         }
+        for block in self.blocks.values():
+            block.generator._count_as_followed(inputs.averaged if config.ema else 0)
         if config.augment:
             for nodes, block in self.blocks.items():
                 block.augmenter = Augmenter(len(nodes), self.scored.device)

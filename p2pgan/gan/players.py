@@ -213,7 +213,6 @@ class Player:
         *,
         is_corrected: bool = False,
         proximal: float = 0.0,
-        followed: int = 0,
     ) -> None:
         """Sets up the optimizer state for nodes that have not trained yet.
 
@@ -228,7 +227,6 @@ class Player:
             is_corrected: whether `correct` adds gradient-tracking corrections.
             proximal: how far `correct` pulls the weights back to those of the last exchange, 0 to
                 1.
-            followed: the iterations that the moving average stands for already.
         """
         self.network = network
         self._adam, self._ema = adam, ema
@@ -241,7 +239,7 @@ class Player:
             self._corrections = network.views(moments_NP.pop())[: network.trained]
             moments_NP.pop()
         self._views = network.views(vector_NP)
-        self._clocks = [StepCounts(torch.zeros((), device=rows_NE.device), followed)] * len(rows_NE)
+        self._clocks = [StepCounts(torch.zeros((), device=rows_NE.device))] * len(rows_NE)
         self._layers = [
             Placed(layer, list(slots), sum(i < network.trained for i in slots))
             for layer, slots in network.placed
@@ -364,8 +362,12 @@ class Player:
     def resume(self, steps: int) -> None:
         """Sets the counts of Adam steps and moving-average updates, to resume training."""
         self.steps = steps
+        self._count_as_followed(steps)
+
+    def _count_as_followed(self, iterations: int) -> None:
+        """Sets the iterations that the moving average stands for."""
         for clock in self._clocks:
-            clock.followed = steps
+            clock.followed = iterations
 
     def remembered(self, place: int) -> tuple[list[Tensor], StepCounts]:
         """Returns copies of the flat Adam moments and the step counts of the node in row `place`.

@@ -29,6 +29,7 @@ from p2pgan.gan.scoring._alignment import (
     slopes,
 )
 from p2pgan.pixels import ImagesU8, to_float
+from p2pgan.seeds import EVERYONE, stream
 
 SIDE: Final = 32
 """The largest side at which images are compared."""
@@ -232,8 +233,8 @@ def _sketches(images_MHW: Tensor) -> Tensor:
     A flip changes only the sign of an image's product with a pattern that is even or odd along each
     side. The last value is the contrast.
     """
-    generator = torch.Generator().manual_seed(0)
-    patterns_SHW = torch.randn(_SKETCHED, *images_MHW.shape[1:], generator=generator)
+    shape, rng = (_SKETCHED, *images_MHW.shape[1:]), stream(0, EVERYONE, "audit")
+    patterns_SHW = torch.from_numpy(rng.standard_normal(shape)).float()
     for axis in (1, 2):
         signs_S11 = (-1) ** (torch.arange(_SKETCHED) // axis)[:, None, None]
         patterns_SHW = patterns_SHW + signs_S11 * patterns_SHW.flip(axis)
