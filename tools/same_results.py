@@ -197,7 +197,9 @@ def cases() -> dict[str, Case]:
     for name in (*(f"lockstep: {each}" for each in resumed), "virtual: gossip"):
         every[f"{name}, resumed"] = every[name]._replace(is_resumed=True)
     for name in (f"lockstep: family {each}" for each in FAMILIES_RESTARTED):
-        every[f"{name}, from a checkpoint"] = every[name]._replace(is_restarted=True)
+        every[f"{name}, from a checkpoint"] = case = every[name]._replace(is_restarted=True)
+        older = case._replace(settings=case.settings | {"revision": 8})
+        every[f"{name}, from a checkpoint in revision 8"] = older
     return every
 
 
