@@ -375,3 +375,11 @@ def test_only_networks_that_travel_apart_get_a_second_draw_which_avoids_the_firs
 )
 def test_a_peer_with_partial_views_never_switches_to_sending_changes(setting, may_switch):
     assert (settings_with(f"algorithm=gossip {setting}").slow_transfer_s < 60) == may_switch
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_only_a_new_run_of_a_joint_model_lengthens_its_timed_rounds() -> None:
+    joint = "model=joint-8-gray score.scorer=random"
+    assert settings_with(joint).lengthens_rounds
+    assert not settings_with(f"{joint} revision=8").lengthens_rounds
+    assert not settings_with("").lengthens_rounds
