@@ -167,7 +167,7 @@ class Behaviors:
     secret_noise = _Since(3)
     """The seed draws the noise of a private simulation, even on your own images."""
     keyed_sums = _Since(3)
-    """The masks of a common sum do not rest on the nodes' listed public keys."""
+    """The blinding of a common sum does not rest on the nodes' listed public keys."""
     checked_defenses = _Since(3)
     """A robust rule with too few vectors to outvote one is accepted, as is `privacy.budget` without
     privacy."""

@@ -69,10 +69,10 @@ class FederatedConfig(Table, frozen=True, kw_only=True):
     """Step size η of the coordinator. With momentum β, the effective step size is `η/(1-β)`; above
     1, generators tend to collapse."""
     secure: bool = False
-    """Mask updates, so that the coordinator learns only their mean (Bonawitz et al. 2017). A round
+    """Blind updates, so that the coordinator learns only their mean (Bonawitz et al. 2017). A round
     then needs over two thirds of its workers."""
     secure_limit: Annotated[float, POSITIVE] = 256.0
-    """Largest absolute value that `fl.secure` can mask; larger values are clipped and logged. The
+    """Largest absolute value that `fl.secure` can blind; larger values are clipped and logged. The
     mean is exact to about 2⁻³¹ times this limit."""
     elastic: Annotated[float, BELOW_ONE, LATER] = 0.0
     """Fraction of its own weights that a worker keeps when it receives the coordinator's (β in

@@ -24,12 +24,12 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
     drain_s: Annotated[float, _WAIT] = 5.0
     """Seconds that a stopping node waits for its transfers to finish."""
     final_wait_s: Annotated[float, AMOUNT] = 60.0
-    """Seconds to wait for absent nodes before the averaging or vote that follows training
+    """Seconds to wait for absent nodes before the averaging or election that follows training
     (`final`); paired gossip waits only for those that it has met. Unless this is 0, a node also
     waits for connected nodes that are still training. A finished node that relays others' traffic
     stays up for the same time."""
     final_round_s: Annotated[float, POSITIVE] = 0.5
-    """Seconds between the rounds of the averaging or vote that follows training (`final`)."""
+    """Seconds between the rounds of the averaging or election that follows training (`final`)."""
     chunk_bytes: Annotated[int, between(1024, 524_288)] = 262_144
     """Size in bytes of the chunks in which weights are sent. Lower it on slow links, where large
     chunks delay heartbeats until the connection is dropped."""

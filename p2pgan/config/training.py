@@ -332,7 +332,7 @@ class ScoreConfig(Table, frozen=True, kw_only=True):
     final_nodes: Annotated[int, SOME] = 10
     """Maximum number of nodes whose final quality is measured, evenly spaced among all nodes."""
     shared: bool = True
-    """Also compute an FID against the test images of all nodes. For that, nodes add up masked
+    """Also compute an FID against the test images of all nodes. For that, nodes add up blinded
     feature statistics, and no images are sent. To contribute, a node needs twice as many test
     images as the scorer has features."""
     discriminators: bool = False

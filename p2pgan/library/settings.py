@@ -209,7 +209,7 @@ class ScoreSettings(TypedDict, total=False):
     final_nodes: int
     """Maximum number of nodes whose final quality is measured, evenly spaced among all nodes."""
     shared: bool
-    """Also compute an FID against the test images of all nodes. For that, nodes add up masked
+    """Also compute an FID against the test images of all nodes. For that, nodes add up blinded
     feature statistics, and no images are sent. To contribute, a node needs twice as many test
     images as the scorer has features."""
     discriminators: bool
@@ -354,10 +354,10 @@ class FederatedSettings(TypedDict, total=False):
     """Step size η of the coordinator. With momentum β, the effective step size is `η/(1-β)`; above
     1, generators tend to collapse."""
     secure: bool
-    """Mask updates, so that the coordinator learns only their mean (Bonawitz et al. 2017). A round
+    """Blind updates, so that the coordinator learns only their mean (Bonawitz et al. 2017). A round
     then needs over two thirds of its workers."""
     secure_limit: float
-    """Largest absolute value that `fl.secure` can mask; larger values are clipped and logged. The
+    """Largest absolute value that `fl.secure` can blind; larger values are clipped and logged. The
     mean is exact to about 2⁻³¹ times this limit."""
     elastic: float
     """Fraction of its own weights that a worker keeps when it receives the coordinator's (β in
@@ -556,12 +556,12 @@ class DaemonSettings(TypedDict, total=False):
     drain_s: float
     """Seconds that a stopping node waits for its transfers to finish."""
     final_wait_s: float
-    """Seconds to wait for absent nodes before the averaging or vote that follows training
+    """Seconds to wait for absent nodes before the averaging or election that follows training
     (`final`); paired gossip waits only for those that it has met. Unless this is 0, a node also
     waits for connected nodes that are still training. A finished node that relays others' traffic
     stays up for the same time."""
     final_round_s: float
-    """Seconds between the rounds of the averaging or vote that follows training (`final`)."""
+    """Seconds between the rounds of the averaging or election that follows training (`final`)."""
     chunk_bytes: int
     """Size in bytes of the chunks in which weights are sent. Lower it on slow links, where large
     chunks delay heartbeats until the connection is dropped."""
