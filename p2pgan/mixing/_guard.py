@@ -63,6 +63,20 @@ class Verdict(NamedTuple):
         return self.factor * weight * own / (own + (1 - self.factor) * weight)
 
 
+class Gap(NamedTuple):
+    """How a partner's networks differ from a node's own."""
+
+    distance: float
+    norm: float
+    their_norm: float
+    are_unrelated: bool
+    """Whether any two networks have nothing in common."""
+
+    def mirrored(self) -> "Gap":
+        """Returns what the partner measures."""
+        return Gap(self.distance, self.their_norm, self.norm, self.are_unrelated)
+
+
 def allowance(steps: float) -> float:
     """Returns how many times as far so many steps of training lead as a single one."""
     return float(max(1.0, steps) ** _GROWTH)
@@ -113,11 +127,15 @@ class Guard:
             apart: the rounds of training by which one of the two is ahead. `None` is for a partner
                 that is left out, which neither a lag nor an absence excuses.
         """
+        return self.judge(peer, gap_between(theirs, ours), round=round, turn=turn, apart=apart)
+
+    def judge(self, peer: str, gap: Gap, *, round: int, turn: int, apart: float | None) -> Verdict:
+        """Does what `meet` does, for networks that are already measured."""
         _, met, missed = self._partners.pop(peer, (0.0, self.since, 0.0))
         missed = max(_FADING * missed, (round - met) / max(1, turn))
         if apart is None:
             apart = missed = 0.0
-        verdict, distance = self._verdict(theirs, ours, apart, missed)
+        verdict, distance = self._verdict(gap, apart, missed)
         # A first partner is the whole median, so one that is out of line must not set it.
         is_telling = verdict.factor or self._partners
         self._partners[peer] = [distance if is_telling else 0.0, round, missed]
@@ -126,16 +144,15 @@ class Guard:
     def admit(self, peer: str, theirs: Networks, apart: float) -> Verdict:
         """Judges networks of the last mean. That is exact, so they count in full or not at all."""
         known = self._partners.pop(peer, None)
-        verdict, _ = self._verdict(theirs, self._own, apart, known[2] if known else 1.0)
+        gap = gap_between(theirs, self._own)
+        verdict, _ = self._verdict(gap, apart, known[2] if known else 1.0)
         if known:
             self._partners[peer] = known
         return Verdict() if verdict.factor else verdict
 
-    def _verdict(
-        self, theirs: Networks, ours: Networks, apart: float, missed: float
-    ) -> tuple[Verdict, float]:
+    def _verdict(self, gap: Gap, apart: float, missed: float) -> tuple[Verdict, float]:
         """Returns the verdict, and the distance as far as it tells of other partners."""
-        distance, norm, are_unrelated = _compared(theirs, ours)
+        distance, norm, _, are_unrelated = gap
         latest = islice(reversed(self._partners.values()), _COMPARED_MAX)
         others = [partner[0] for partner in latest]
         usual = max(2 * self._step, median_low(others or [0.0]))
@@ -171,8 +188,8 @@ def step_between(before_P: Tensor, after_P: Tensor) -> float:
 
 def step_of(update: Networks, model: Networks) -> float:
     """Returns how far a worker has moved a coordinator's model; infinite if it is another one."""
-    distance, _, are_unrelated = _compared(update, model)
-    return math.inf if are_unrelated else distance
+    gap = gap_between(update, model)
+    return math.inf if gap.are_unrelated else gap.distance
 
 
 def _norm(vector_P: Tensor) -> Tensor:
@@ -185,11 +202,8 @@ def _distance(one: Networks, other: Networks) -> float:
     return math.hypot(*torch.stack([_norm(one[net] - other[net]) for net in other]).tolist())
 
 
-def _compared(theirs: Networks, ours: Networks) -> tuple[float, float, bool]:
-    """Returns the distance, the norm of `ours`, and whether any two networks are unrelated.
-
-    All figures leave a GPU in one copy, since each copy waits for it.
-    """
+def gap_between(theirs: Networks, ours: Networks) -> Gap:
+    """Measures an arrival. All figures leave a GPU in one copy, since each copy waits for it."""
     pairs = [(theirs[net], ours[net]) for net in ours]
     rows = [torch.stack([_norm(a - b), _norm(a), _norm(b), a @ b]) for a, b in pairs]
     distances, their_norms, norms, products = torch.stack(rows).T.tolist()
@@ -197,4 +211,4 @@ def _compared(theirs: Networks, ours: Networks) -> tuple[float, float, bool]:
         product < _RELATED * their_norm * norm
         for product, their_norm, norm in zip(products, their_norms, norms, strict=True)
     )
-    return math.hypot(*distances), math.hypot(*norms), are_unrelated
+    return Gap(math.hypot(*distances), math.hypot(*norms), math.hypot(*their_norms), are_unrelated)

@@ -157,6 +157,9 @@ def mix(rows: Rows, vectors_NP: Tensor) -> None:
     moved = np.flatnonzero(~_stays(rows))
     if not len(moved):
         return
+    if vectors_NP.is_cpu and (pairs := _even_pairs(rows, moved)):
+        _average_pairs(pairs, vectors_NP)
+        return
     needed, sum_of = np.unique(rows.row_of_N[moved], return_inverse=True)
     if 2 * len(needed) > len(moved):  # too few equal sums to be worth sharing
         needed, sum_of = rows.row_of_N[moved], np.arange(len(moved))
@@ -170,6 +173,26 @@ def mix(rows: Rows, vectors_NP: Tensor) -> None:
             continue
         for some in _parts(len(moved), part_NC.shape[1]):
             part_NC.index_copy_(0, index[some], sums_MC[source[some]])
+
+
+def _even_pairs(rows: Rows, moved: np.ndarray) -> list[list[int]]:
+    """Returns the `moved` nodes in pairs if each pair takes its own plain mean, or else nothing."""
+    w_MN, row_of_N = rows
+    if (np.diff(w_MN.indptr)[row_of_N[moved]] != 2).any():
+        return []
+    entries = w_MN.indptr[row_of_N[moved], None] + np.arange(2)
+    sources = w_MN.indices[entries]
+    pairs = sources[sources[:, 0] == moved]
+    is_mutual = 2 * len(pairs) == len(moved) and not np.diff(row_of_N[pairs]).any()
+    return pairs.tolist() if is_mutual and (w_MN.data[entries] == 0.5).all() else []
+
+
+def _average_pairs(pairs: list[list[int]], vectors_NP: Tensor) -> None:
+    """Averages in place, without copies. Like `_sums` it adds to zero, and gives the same bits."""
+    zero = vectors_NP.new_zeros(())
+    for one, other in pairs:
+        one_P, other_P = vectors_NP[one], vectors_NP[other]
+        other_P.copy_(torch.add(zero, one_P, alpha=0.5, out=one_P).add_(other_P, alpha=0.5))
 
 
 @torch.no_grad()
@@ -308,7 +331,7 @@ def distances_from_mean(vectors_NP: Tensor) -> np.ndarray:
     # Float64 needs twice the memory.
     for columns in _parts(vectors_NP.shape[1], 2 * len(vectors_NP)):
         part_NC = in_float64(vectors_NP[:, columns])
-        squares_N += (part_NC - part_NC.mean(0)).square().sum(1)
+        squares_N += (part_NC - part_NC.mean(0)).square_().sum(1)
     distances_N: np.ndarray = squares_N.sqrt().cpu().numpy()
     return distances_N
 

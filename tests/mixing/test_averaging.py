@@ -381,3 +381,28 @@ def test_differences_keep_the_sum_though_both_have_moved() -> None:
     shares_ = merge(a, [Incoming(sent_b, base_P=sent_a), Incoming(third)])
     assert shares_ == [0.5, 0.5]
     torch.testing.assert_close(a, (before + third) / 2 + (sent_b - sent_a) / 2)
+
+
+@pytest.mark.parametrize(
+    ("rows", "is_paired"),
+    [
+        (mixing_rows([[3], [2], [1], [0]]), True),
+        (mixing_rows([[2], [], [0], []]), True),
+        (mixing_rows([[1], [], [], [2]]), False),
+        (mixing_rows([[1], [2], [3], [0]]), False),
+        (mixing_rows([[1], [0], [0], []]), False),
+        (unique_rows(csr_array(np.kron(np.eye(2), [[0.25, 0.75]] * 2))), False),
+        (unique_rows(csr_array(np.kron(1 - np.eye(2), [[0.5, 0.5]] * 2))), False),
+    ],
+)
+def test_only_pairs_are_averaged_in_place_and_get_the_bits_of_the_sums(
+    rows: Rows, is_paired: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    vectors_NP = vectors(4, parameters=1001)
+    vectors_NP[::2, :3] = torch.tensor([-0.0, 3e38, torch.inf])
+    expected_NP = weighted_sums(rows.w_MN, vectors_NP)[rows.row_of_N]
+    is_moved_N = np.diff(rows.w_MN.indptr)[rows.row_of_N] > 1
+    expected_NP[~is_moved_N] = vectors_NP[~is_moved_N]
+    monkeypatch.delattr(rules_module, "_sums" if is_paired else "_average_pairs")
+    mix(rows, vectors_NP)
+    assert torch.equal(vectors_NP.view(torch.int32), expected_NP.view(torch.int32))

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 import numpy as np
 from torch import Tensor
 
-from p2pgan.mixing._guard import Verdict, admitted, step_of
+from p2pgan.mixing._guard import Gap, Verdict, admitted, gap_between, step_of
 from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.protocol._suspicions import Steps, Suspicions
@@ -23,6 +23,9 @@ from p2pgan.types import NETS, Net
 Received = Mapping[Net, Sequence[Tensor]]
 """What each node of this rank has received from its partner."""
 
+Gaps = Iterator[tuple[int, Gap]]
+"""The nodes of this rank that have a partner, each with what it measures."""
+
 Forge = Callable[[Net, int, Tensor], Tensor]
 """Returns what a node sends in place of a network that it holds."""
 
@@ -35,6 +38,7 @@ class Guards:
     def __init__(self, plan: RunPlan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
         self._plan, self._rank, self._exchanged = plan, rank, exchanged
         self._guards = [[*guards_of(plan, self._own(one)).values()] for one in range(len(rank.own))]
+        self._trained = [trained_values(plan, self._own(one), NETS) for one in range(len(rank.own))]
         self._turns = [*map(len, plan.overlay.neighbor_indices())]
         self._suspicions = [Suspicions(leaves_out=True) for _ in plan.nodes]
         self._refused: list[set[str]] = [set() for _ in plan.nodes]
@@ -46,17 +50,46 @@ class Guards:
     def _own(self, place: int) -> dict[Net, Tensor]:
         return {net: matrix_OE[place] for net, matrix_OE in self._exchanged.items()}
 
-    def fetched(self, nets: Sequence[Net], arrivals: Arrivals) -> Received:
-        """Returns the partners' networks as they are, for an exchange that forges nothing."""
-        partners = [sources[0] if sources else node for node, sources in enumerate(arrivals)]
-        return {net: self._rank.fetch(partners, self._exchanged[net]) for net in nets}
-
     def limited(self, received: Received, arrivals: Arrivals, rows: Rows, round_: int) -> Rows:
         """Returns the mixing matrix `rows` with the shares that the guards allow."""
-        ids, nets = self._plan.nodes, tuple(received)
-        own_O2 = np.array(
-            [self._verdict(received, arrivals, one, round_) for one in self._rank.own]
-        )
+        return self._judged(tuple(received), self._gaps(received, arrivals), arrivals, rows, round_)
+
+    def limited_as_held(
+        self, nets: tuple[Net, ...], arrivals: Arrivals, rows: Rows, round_: int
+    ) -> Rows:
+        """Does the same for an exchange that forges nothing."""
+        if len(self._rank.own) == self._rank.nodes:
+            return self._judged(nets, self._mutual_gaps(nets, arrivals), arrivals, rows, round_)
+        partners = [sources[0] if sources else node for node, sources in enumerate(arrivals)]
+        received = {net: self._rank.fetch(partners, self._exchanged[net]) for net in nets}
+        return self.limited(received, arrivals, rows, round_)
+
+    def _gaps(self, received: Received, arrivals: Arrivals) -> Gaps:
+        for place, node in enumerate(self._rank.own):
+            if arrivals[node]:
+                sent = {net: vectors[place] for net, vectors in received.items()}
+                ours = {net: self._trained[place][net] for net in sent}
+                yield node, gap_between(trained_values(self._plan, sent, sent), ours)
+
+    def _mutual_gaps(self, nets: Sequence[Net], arrivals: Arrivals) -> Gaps:
+        """Measures each pair once. Its nodes come in a row, while their networks are cached."""
+        for node, sources in enumerate(arrivals):
+            if sources and node < (partner := sources[0]):
+                ours = {net: self._trained[node][net] for net in nets}
+                gap = gap_between(self._trained[partner], ours)
+                yield from ((node, gap), (partner, gap.mirrored()))
+
+    def _judged(
+        self, nets: tuple[Net, ...], gaps: Gaps, arrivals: Arrivals, rows: Rows, round_: int
+    ) -> Rows:
+        ids, group = self._plan.nodes, self._plan.algorithm.groups.index(nets)
+        own = dict.fromkeys(self._rank.own, Verdict())
+        for node, gap in gaps:
+            guard, peer = self._guards[node - self._rank.own.start][group], ids[arrivals[node][0]]
+            apart = None if peer in self._suspicions[node].named else 0.0
+            guard.trained()
+            own[node] = guard.judge(peer, gap, round=round_, turn=self._turns[node], apart=apart)
+        own_O2 = np.array([*own.values()])
         verdicts = [Verdict(*one) for one in self._rank.gather(own_O2).tolist()]
         factors_N, self.details[nets] = np.ones(len(ids)), {}
         for node, (sources, verdict) in enumerate(zip(arrivals, verdicts, strict=True)):
@@ -68,20 +101,6 @@ class Guards:
                 if news := suspicions.note(peer, round_, None if verdict.factor else "distance"):
                     self._news.append((ids[node], news))
         return rows if (factors_N == 1).all() else _scaled(rows, factors_N)
-
-    def _verdict(self, received: Received, arrivals: Arrivals, node: int, round_: int) -> Verdict:
-        if not arrivals[node]:
-            return Verdict()
-        plan, place, nets = self._plan, node - self._rank.own.start, tuple(received)
-        guard, peer = (
-            self._guards[place][plan.algorithm.groups.index(nets)],
-            plan.nodes[arrivals[node][0]],
-        )
-        theirs = trained_values(plan, {net: received[net][place] for net in nets}, nets)
-        ours = trained_values(plan, self._own(place), nets)
-        apart = None if peer in self._suspicions[node].named else 0.0
-        guard.trained()
-        return guard.meet(peer, theirs, ours, round=round_, turn=self._turns[node], apart=apart)
 
     def merged(self, nets: tuple[Net, ...], arrivals: Arrivals) -> None:
         group = self._plan.algorithm.groups.index(nets)

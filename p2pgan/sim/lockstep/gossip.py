@@ -617,7 +617,7 @@ class Lockstep(Simulation):
                 nets, rows, None if self.last_rounds else self.round, limited
             )
         else:
-            rows = limited(guards.fetched(nets, arrivals)) if guards and limited else rows
+            rows = guards.limited_as_held(nets, arrivals, rows, self.round) if guards else rows
             for net in nets:
                 self._lossy.mix(net, rows, self.cohort.exchanged[net], arrivals)
         if guards is not None:

@@ -1,0 +1,25 @@
+"""The guards of a simulation in lockstep."""
+
+import pytest
+
+import p2pgan
+from p2pgan.sim.lockstep._guards import Guards
+
+
+@pytest.mark.parametrize(("algorithm", "overlay"), [("gossip", "complete"), ("gossip-ind", "ring")])
+def test_one_measurement_of_a_pair_gives_what_each_node_would_measure(
+    algorithm, overlay, tmp_path, monkeypatch
+):
+    mutual_gaps, compared = Guards._mutual_gaps, []
+
+    def checked(guards, nets, arrivals):
+        partners = [sources[0] if sources else 0 for sources in arrivals]
+        received = {net: [guards._exchanged[net][one] for one in partners] for net in nets}
+        gaps = dict(mutual_gaps(guards, nets, arrivals))
+        compared.append(len(gaps) == 4 and gaps == dict(guards._gaps(received, arrivals)))
+        return iter(gaps.items())
+
+    monkeypatch.setattr(Guards, "_mutual_gaps", checked)
+    settings = {"iterations": 3, "exchange_every": 1, "score": {"times": 1, "samples": 20}}
+    p2pgan.simulate(algorithm=algorithm, nodes=5, overlay=overlay, out=tmp_path / "run", **settings)
+    assert set(compared) == {True}
