@@ -2,7 +2,7 @@
 
 Run from the root of the repository: python -m tools.benches.machine
 
-Machines of a ring in which each has so many neighbors train, send, acknowledge and mix, all in this
+Machines of a ring in which each has so many neighbors train, meet in pairs and mix, all in this
 process; only the time in `Machine.handle` counts. The figure is what a simulated node costs beside
 its training.
 """
@@ -16,6 +16,7 @@ from typing import Final
 
 import numpy as np
 
+from p2pgan.mixing._pairing import Pairing
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.build import machine_of
@@ -60,8 +61,12 @@ class Ring:
         offsets = [o for o in range(-neighbors // 2, neighbors // 2 + 1) if o]
         self._rng = np.random.default_rng(0)
         self.machines: dict[str, Machine] = {}
-        for index, name in enumerate(names):
-            around = tuple(names[(index + offset) % NODES] for offset in offsets)
+        overlay = {
+            name: tuple(names[(index + offset) % NODES] for offset in offsets)
+            for index, name in enumerate(names)
+        }
+        self._pairing = Pairing(overlay, seed=0)
+        for name, around in overlay.items():
             self.machines[name] = machine_of(self._settings(name, around))
         self._queue: deque[tuple[str, ev.Event]] = deque()
         for name, machine in self.machines.items():
@@ -79,6 +84,7 @@ class Ring:
             groups=(("G", "D"),),
             net_bytes={"G": VECTOR_BYTES // 2, "D": VECTOR_BYTES // 2},
             draw=lambda ready: [ready[int(self._rng.integers(len(ready)))]],
+            pairing=lambda overlay: self._pairing.partner,
         )
 
     def run(self) -> Cost:

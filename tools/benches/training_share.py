@@ -98,6 +98,7 @@ def run(workload: Workload, algorithm: str, data_dir: Path, keys: str = "auto") 
         "overlay": "complete",
         "iterations": workload.iterations,
         "exchange_every": EXCHANGE_EVERY,
+        "exchange": {"draw": "pairs" if algorithm in ("gossip", "gossip-ind") else "auto"},
         "device": "cpu",
         "keys": keys,
         "score": {"every": 0, "samples": 100},

@@ -25,6 +25,7 @@ import numpy as np
 import torch
 
 from p2pgan.cli.options import data_dir
+from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
@@ -168,13 +169,17 @@ def run_simulator(job: Job, tell: Tell) -> None:
 
 
 def prepared(job: Job) -> Experiment:
-    """The experiment of a job, never scored."""
+    """The experiment of a job, never scored. It has the plain loop's losses and optimizer.
+
+    Its exchange is the default one: guarded pairs, or pushes if there are too many nodes for those.
+    """
     config = RunConfig(
         model=job.model,
         dataset=job.dataset,
         batch_size=job.batch,
         nodes=job.nodes,
         exchange_every=job.exchange_every,
+        exchange=ExchangeConfig(draw="pairs" if 1 < job.nodes <= TABLE_NODES_MAX else "push"),
         iterations=ENDLESS,
         seed=SEED,
         device="cpu",
@@ -186,7 +191,7 @@ def prepared(job: Job) -> Experiment:
 def resampled(config: RunConfig) -> Experiment:
     """Nodes with one batch of images each, drawn with repetition: more nodes than there are images.
 
-    Nodes push along the edges of a random regular overlay.
+    Nodes exchange along the edges of a random regular overlay.
     """
     rng = np.random.default_rng(SEED)
     assert config.nodes is not None
@@ -196,7 +201,7 @@ def resampled(config: RunConfig) -> Experiment:
     spec = "complete" if is_small else "random-regular:8"
     overlay = resolve(spec, config.nodes, rng, allow_disconnected=False)
     return Experiment(
-        config=msgspec.structs.replace(config, exchange=ExchangeConfig(draw="push")),
+        config=config,
         algorithm=algorithm(config.algorithm),
         overlay=overlay,
         dataset=dataset,

@@ -53,7 +53,12 @@ def test_resampled_nodes_have_a_batch_each_on_a_sparse_overlay(nodes: int, degre
     experiment = prepared(Job(side="simulator", nodes=nodes, batch=5, resampled=True))
     assert [len(experiment.shards[node]) for node in experiment.nodes] == [5] * nodes
     assert {len(peers) for peers in experiment.overlay.neighbor_indices()} == {degree}
-    assert experiment.config.exchange.draw == "push"
+    assert experiment.is_guarded
+
+
+def test_the_simulator_has_the_default_exchange_for_its_size() -> None:
+    assert prepared(Job(side="simulator", nodes=10)).is_guarded
+    assert not prepared(Job(side="simulator", nodes=1002, resampled=True)).is_paired
 
 
 def test_a_single_resampled_node_trains() -> None:
