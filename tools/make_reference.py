@@ -9,6 +9,7 @@ import inspect
 import json
 import re
 import sys
+import textwrap
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
@@ -100,6 +101,8 @@ COMPATIBILITY_HEAD = """\
 You do not need this page before a run: p2pgan refuses a bad combination at the start and explains
 why. Use it to plan an experiment. It leaves out limits that depend on sizes, networks or images.
 "Own draw" and "own mixer" are [your own algorithms](../guides/own-code.md) with that function.
+A key without a value stands for any value but its default. `table.{a,b}` stands for either key,
+`/` separates alternative values, and `*` stands for any ending.
 
 ## Features by algorithm
 
@@ -111,22 +114,15 @@ is accepted but has no effect. On your own images, `gossip-swap` takes
 PROPERTIES_HEAD = """
 ## Conflicts between features
 
-Each row names a property that the features in the second column need, and that those in the third
-column take away. You cannot combine a feature from one column with a feature from the other. For
-example, a robust rule needs to see each update, so it cannot be combined with secure aggregation.
-
-| property | needed by | ruled out by |
-| --- | --- | --- |"""
+Each entry names something that some features need, and that others rule out. You cannot combine a
+feature from its first list with one from its second, so leave out one of the two. For example, a
+robust rule needs to see each update, so it cannot be combined with secure aggregation."""
 
 REFUSALS_HEAD = """
 ## Other refusals
 
-Each row is a combination that is refused, with what to use instead, and why. A key
-without a value stands for any value but its default. `table.{a,b}` stands for either key, and `/`
-separates alternative values.
-
-| algorithms | refused settings | use instead | reason |
-| --- | --- | --- | --- |"""
+The rules are grouped by the algorithms that they concern. Each says what is refused, what to use
+in its place, and why."""
 
 READERS_HEAD = """
 ## Settings that only some runs read
@@ -293,7 +289,9 @@ def compatibility_page() -> str:
     for name, wanted in PROPERTIES.items():
         needy = [one for one in COMPONENTS if name in one.needs.split()]
         losers = [one for one in COMPONENTS if name in one.loses.split()]
-        lines.append(_row(wanted, _features(needy), _features(losers)))
+        lines.append(f"\n**Some features need {wanted}.**\n")
+        lines.append(_item(f"Needed by: {_features(needy)}."))
+        lines.append(_item(f"Ruled out by: {_features(losers)}."))
     lines.append(REFUSALS_HEAD)
     tables = {
         "": [row for row in compatibility.ROWS if not row.reason],
@@ -301,11 +299,12 @@ def compatibility_page() -> str:
         "a schedule with shares (`base`)": compatibility.SHARES,
         "a coordinator without images": compatibility.WITHOUT_IMAGES,
     }
+    rules = defaultdict(list)
     for where, rows in tables.items():
         for row in rows:
-            settings = " and ".join(filter(None, (_conditions(row.when), where)))
-            remedy, _, reason = _expected(row).partition(" because ")
-            lines.append(_row(_algorithms(row.concerns), settings, remedy, reason))
+            rules[_algorithms(row.concerns)].append(_item(_rule(row, where)))
+    for algorithms, items in rules.items():
+        lines += [f"\n**For {'all algorithms' if algorithms == 'all' else algorithms}:**\n", *items]
     lines.append(READERS_HEAD)
     read_by = defaultdict(list)
     for key in keys():
@@ -316,6 +315,22 @@ def compatibility_page() -> str:
         names = (re.sub(r"([._])$", r"\1*", name) for name in reader.reads.split())
         lines.append(_row(", ".join(f"`{name}`" for name in names), reader.title))
     return "\n".join([*lines, "", GENERATED, ""])
+
+
+def _rule(row: Refusal, where: str) -> str:
+    """A refusal and its remedy as sentences. Its first condition names the setting to change."""
+    refused, *others = filter(None, (*map(_conditions, row.when.split(" & ")), where))
+    if not _conditions(row.when):
+        refused, others = "the algorithm", [where]
+    start = f"With {', and with '.join(others)}, a run" if others else "A run"
+    return f"{start} refuses {refused}. Use {_expected(row).replace(' because ', ', because ')}."
+
+
+def _item(text: str) -> str:
+    item = f"- {text.replace('|', '/')}"
+    return textwrap.fill(
+        item, 140, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
+    )
 
 
 def _row(*cells: str) -> str:
@@ -337,7 +352,8 @@ def _features(components: list[Component]) -> str:
         if one.when != ALWAYS:
             only = _algorithms(lambda chosen, one=one: bool(chosen.kinds & (one.kinds or ALL)))
             name = _conditions(one.when) if "this setting" in one.title else one.title
-            names.append(name if only.startswith("all") else f"{name} (with {only})")
+            named = only if name == "this algorithm" else f"{name} (with {only})"
+            names.append(name if only.startswith("all") else named)
     return "; ".join(names)
 
 
