@@ -11,6 +11,7 @@ from typing import Any, Final, Literal
 
 from msgspec import convert
 
+from p2pgan.config._uncertainty import Uncertainty
 from p2pgan.inspect._named import Names, renamed
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.liveness import Liveness
@@ -420,9 +421,14 @@ def _of_round(kind: str, fields: Mapping[str, Any]) -> str:
     if not math.isfinite(math.nan if fields.get("fid") is None else fields["fid"]):
         return f"{progress}: diverged, no FID"
     fid = f"FID {_figure(fields.get('fid'), 1)}"
+    uncertainty = convert(fields.get("uncertainty"), Uncertainty | None)
+    lacks_tests = uncertainty is not None and uncertainty.margin is None
     if fields.get("nodes_all") is not None:
         nodes = f"test images of {fields['nodes_all']} nodes"
-        fid += f" ({_figure(fields.get('fid_all'), 1)} against the {nodes})"
+        of_all = f"{_figure(fields.get('fid_all'), 1)} against the {nodes}"
+        fid = f"FID {of_all}" if lacks_tests else f"{fid} ({of_all})"
+    elif lacks_tests:
+        return f"{progress}: {', '.join(['too few test images for an FID', *metrics])}"
     has_ms = fields.get("ms") != 1  # a scorer without classes always gives 1
     figures = [fid, f"MS {_figure(fields.get('ms'), 2)}", *metrics] if has_ms else [fid, *metrics]
     return f"{progress}: {', '.join(figures)}"

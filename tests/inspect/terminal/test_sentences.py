@@ -342,6 +342,13 @@ def test_a_mixed_vector_is_told_with_the_weight_of_each_network_or_with_its_part
     [
         ("evaluated", {"fid": 0.5, "ms": 0.75}, "test loss 0.5, accuracy 0.750"),
         ("evaluated", {"fid": 0.5, "ms": None}, "test loss 0.5"),
+        ("scores", {"fid": 8.0, "ms": 1, "uncertainty": {"draws": 1, "margin": 2.0}}, "FID 8.0"),
+        ("scores", {"fid": 8.0, "uncertainty": {"draws": 1}}, "too few test images for an FID"),
+        (
+            "scores",
+            {"fid": 8.0, "ms": 1, "fid_all": 6.0, "nodes_all": 4, "uncertainty": {"draws": 1}},
+            "FID 6.0 against the test images of 4 nodes",
+        ),
         ("evaluated", {"fid": 0.5, "metrics": {"dice": 0.9}}, "test dice 0.9"),
         ("round_finished", {"parts": {"a": 7}}, "trained the part of `a` (7 iterations)"),
         (
