@@ -13,6 +13,9 @@ from p2pgan.errors import ConfigError
 
 LABELS_MAX: Final = 16
 
+INDEX_MAX: Final = 31
+"""Values up to this are indices, which look black, and cannot be meant beside colors."""
+
 VOID: Final = 255
 """The label number of a pixel whose label is not known. It counts in no loss and in no score."""
 
@@ -27,7 +30,7 @@ MEANING_KEYS: Final = ("mask_labels", "mask_background", "mask_void")
 MASK_KEYS: Final = (*MEANING_KEYS, "mask_shapes")
 """The settings of masks that a late node, and a run that starts from a checkpoint, take over."""
 
-_VALUE: Final = re.compile("0|[1-9][0-9]{0,8}|#[0-9a-f]{6}")
+_VALUE: Final = re.compile("0|[1-9][0-9]{0,8}|#[0-9a-fA-F]{6}")
 
 
 def values_of(label: str) -> list[str]:
@@ -37,6 +40,7 @@ def values_of(label: str) -> list[str]:
 
 def _plain(value: str) -> str:
     """Returns a gray color as its number, since a mask that is read does not tell them apart."""
+    value = value.lower()
     return str(int(value[1:3], 16)) if re.fullmatch(r"#(..)\1\1", value) else value
 
 
@@ -56,6 +60,12 @@ class Meaning(NamedTuple):
         return [value for value in self.background if value != REST]
 
     @property
+    def has_indices(self) -> bool:
+        """Whether the labels are numbers, of which some are too small to be shades."""
+        are_numbers = all(map(str.isdecimal, self._labeled))
+        return are_numbers and any(0 < int(value) <= INDEX_MAX for value in self._labeled)
+
+    @property
     def background_values(self) -> list[str]:
         """The values that are read as background, apart from any `rest`.
 
@@ -71,7 +81,7 @@ class Meaning(NamedTuple):
             f"`{ANY}`, or up to {LABELS_MAX} distinct values, such as `2`, `#ff0000` or `255|1`"
         )
         are_values = all(map(_VALUE.fullmatch, self._labeled)) and len(self.labels) <= LABELS_MAX
-        is_distinct = len({*self._labeled}) == len(self._labeled)
+        is_distinct = len({*map(str.lower, self._labeled)}) == len(self._labeled)
         is_valid = self._labeled == [ANY] or (are_values and is_distinct)
         check(is_valid, "mask_labels", expected, ", ".join(self.labels))
         expected = "values such as `255` or `#ffffff`"
@@ -98,8 +108,11 @@ class Meaning(NamedTuple):
         These are numbers, unless one is a color. Then all are red, green and blue.
         """
         taken = {*map(_plain, self._labeled)}
+        taken.update(map(_plain, self.void if REST in self.background else ()))
         free = (value for value in map(str, (0, *range(255, 0, -1))) if value not in taken)
-        background = self.background_values[0] if self.background_values else next(free, "256")
+        # The color that names a palette's background cannot stand beside its indices.
+        named = [one for one in self.background_values if one.isdecimal() or not self.has_indices]
+        background = named[0] if named else next(free, "256")
         of_any = "0" if _plain(background) == "255" else "255"
         firsts = [background, *(of_any if one == ANY else values_of(one)[0] for one in self.labels)]
         if not any(value.startswith("#") for value in firsts):

@@ -7,7 +7,7 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.config._mask_labels import ANY, REST, VOID, Meaning, values_of
+from p2pgan.config._mask_labels import ANY, INDEX_MAX, REST, VOID, Meaning, values_of
 from p2pgan.config._windows import PLANES
 from p2pgan.data._mask_pictures import COLORS, own_colors
 from p2pgan.data._small_classes import (
@@ -17,7 +17,7 @@ from p2pgan.data._small_classes import (
     patients_text,
     small_classes,
 )
-from p2pgan.data.images._mask_agreement import INDEX_MAX, has_one_palette, names_of
+from p2pgan.data.images._mask_agreement import ABSENT, SOFT, has_one_palette, names_of
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._sequences import mixed_sequences
@@ -182,11 +182,24 @@ def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
         "the same, say so with a bar, as in `--set 'mask_labels=1|2'`"
         for pair in islice(apart, 1)
     ]
-    if not meaning.background:
-        each = (_background_doubt(site, own, meaning) for site, own in sites.items())
-        doubts += islice(filter(None, each), 1)
+    doubts += _background_doubts(sites, meaning)
+    common = marks.intersection(*(own._mask_marks for own in sites.values()))
+    absent = {mark[1:] for mark in common if mark.startswith(ABSENT)}
+    if REST in meaning.background or any(mark.startswith(SOFT) for mark in marks):
+        unseen = (label for number, label in enumerate(labels, 1) if not every[:, number].any())
+        absent.update(*map(values_of, unseen))
+    if absent:
+        doubts.append(
+            f"warning: found no {names_text(sorted(absent))} in the masks; unless another site has "
+            "such values, check `mask_labels`, `mask_background` and `mask_void`"
+        )
+    elif (meaning.background or meaning.void) and (bare := sorted(sites.keys() - held.keys())):
+        doubts.append(
+            f"warning: no mask{at_site(bare[0])} shows a label; if its labels have other values, "
+            "add these with a bar, as in `--set 'mask_labels=1|2'`"
+        )
     *lower, highest = sorted(int(label) for label in labels if label.isdecimal()) or [0]
-    if lower and lower[-1] <= INDEX_MAX and highest == 255 and not meaning.void:
+    if any(lower) and lower[-1] <= INDEX_MAX and highest == 255 and not meaning.void:
         doubts.append(
             "warning: 255 is taken for a label, but beside small numbers it often marks pixels "
             "whose label is not known; if so, `--set mask_void=255` ignores them"
@@ -200,26 +213,39 @@ def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
     return [f"{line} ({keys})"], doubts
 
 
-def _background_doubt(site: str, own: OwnImages, meaning: Meaning) -> str:
+def _background_doubts(sites: Mapping[str, OwnImages], meaning: Meaning) -> list[str]:
     """Returns a warning if a label lies where a site's background should, or there is none."""
+    if REST in meaning.background:
+        return []
+    filled = {site: _filled_shares(own) for site, own in sites.items()}
+    plain = [site for site, shares in filled.items() if shares[0] > _BACKGROUND_SHARE]
+    for site, shares in filled.items():
+        number = 1 + int(shares[1:].argmax())
+        label = meaning.labels[number - 1]
+        value = values_of(label)[0].replace(ANY, "255")
+        fills = shares[number] > _BACKGROUND_SHARE
+        why = f"the label `{label}` fills most of the masks or of their edges"
+        if fills and site not in plain and (plain or (meaning.background and value == "0")):
+            remedy = "if the sites' backgrounds differ, list all in `mask_background`, or invert "
+            remedy += "the masks whose background is a label elsewhere"
+        elif not meaning.background and (fills or not shares[0]):
+            why = why if fills else "no pixel of the masks is background"
+            remedy = f"name its value, as in `--set 'mask_background={value}'`, or confirm the "
+            remedy += "present one with that setting"
+        else:
+            continue
+        return [f"warning: the background is in doubt{at_site(site)}, as {why}; {remedy}"]
+    return []
+
+
+def _filled_shares(own: OwnImages) -> np.ndarray:
+    """Returns each label number's share of a site's masks, or of their edges if that is larger."""
     masks_MHW = own.dataset.masks
     assert masks_MHW is not None
     masks_MHW = masks_MHW[:: max(1, len(masks_MHW) // _EXAMINED)]
     edges = np.concatenate([masks_MHW[:, [0, -1]].ravel(), masks_MHW[:, :, [0, -1]].ravel()])
     counts = [np.bincount(one.ravel(), minlength=VOID)[:VOID] for one in (edges, masks_MHW)]
-    shares = np.max([one / max(1, one.sum()) for one in counts], axis=0)
-    number = 1 + int(shares[1:].argmax())
-    if shares[number] > _BACKGROUND_SHARE:
-        why = f"the label `{meaning.labels[number - 1]}` fills most of the masks or of their edges"
-    elif masks_MHW.all():
-        why = "no pixel of the masks is background"
-    else:
-        return ""
-    value = values_of(meaning.labels[number - 1])[0].replace(ANY, "255")
-    return (
-        f"warning: the background is in doubt{at_site(site)}, as {why}; name its value, as in "
-        f"`--set 'mask_background={value}'`, or confirm the present one with that setting"
-    )
+    return np.asarray(np.max([one / max(1, one.sum()) for one in counts], axis=0))
 
 
 def _class_counts(own: OwnImages) -> Counter[str]:

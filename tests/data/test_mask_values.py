@@ -211,3 +211,100 @@ def test_masks_in_color_are_drawn_in_their_own_colors():
     shown = overlaid(np.zeros((1, 1, 1, 4)), np.uint8([[[0, 1, 2, VOID]]]), meaning)
     wanted = [[127.5] * 3, COLORS[1], COLORS[2], [127.5] * 3]
     np.testing.assert_allclose(127.5 * (shown[0, :, 0].T + 1), wanted, atol=0.01)
+
+
+def warnings_of(*sites, **given):
+    read(*sites, said=(said := []), **given)
+    return " ".join(line for line in said if "warning" in line and "mask" in line)
+
+
+def read_encoded(encode, seed=0, **given):
+    """Returns the settings and masks of a site with encoded masks, and the plain masks."""
+    for name, values in {"plain": lambda mask: mask, "a": encode}.items():
+        site(np.random.default_rng(seed), name, 6, values)
+    (config, images, masks), (_, same, plain) = read("a", **given), read("plain")
+    by_image = {image.tobytes(): mask for image, mask in zip(same, plain, strict=True)}
+    return config, masks, np.stack([by_image[image.tobytes()] for image in images])
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_each_entry_of_a_palette_is_named_by_its_index_or_its_color(seed):
+    rng = np.random.default_rng(seed)
+    names = [str(rng.choice([str(n), "#" + COLORS[n].tobytes().hex().upper()])) for n in (1, 2, 3)]
+    given = {"mask_labels": names[:2], "mask_void": names[2:], "mask_background": ["rest"]}
+    _, masks, plain = read_encoded(paletted, seed, **given)
+    assert np.array_equal(masks, np.array([0, 1, 2, VOID])[plain])
+
+
+def test_indices_are_chosen_from_a_palette_whose_void_is_black():
+    given = {"mask_labels": ["0", "1"], "mask_void": ["3"], "mask_background": ["rest"]}
+    _, masks, plain = read_encoded(lambda mask: paletted(mask, (1, 2, 3, 0)), **given)
+    assert np.array_equal(masks, np.array([VOID, 1, 2, 0])[plain])
+
+
+def test_samples_have_no_void_value_and_no_indices_as_colors():
+    assert Meaning(("0", "1"), ("rest",), ("255",)).written_values() == [254, 0, 1]
+    assert Meaning(("1", "2"), ("#ffffff",)).written_values() == [0, 1, 2]
+
+
+def test_transparent_pixels_are_the_named_background():
+    colors = np.uint8([(9, 9, 9, 0), (0, 0, 0, 255), (0, 0, 255, 255), (255, 0, 0, 255)])
+    _, masks, plain = read_encoded(lambda mask: colors[mask], mask_background=["255"])
+    assert np.array_equal(masks, plain)
+    assert "black and transparent" in warnings_of("a")
+    assert not warnings_of("a", mask_background=["0"])
+
+
+def test_the_highest_value_of_16_bits_is_the_same_in_every_mask():
+    rng = np.random.default_rng(0)
+    for name, labels in {"a": 1, "b": 2}.items():
+        site(rng, name, 6, lambda mask: np.uint16([0, 65535, 1000])[mask], labels)
+    assert read("a", "b", mask_void=["65535"])[0].mask_labels == ("1000",)
+    config, _, masks = read("a")
+    assert config._mask_meaning.written_values() == [0, 65535]
+    assert np.array_equal(read("a", mask_labels=["255|1"])[2], masks)
+    assert read("a", revision=8)[0].mask_labels == ("255|1",)
+
+
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("colors", [COLORS, WHITE_GROUND])
+def test_a_thin_label_of_soft_masks_is_read_if_named_and_else_reported(seed, colors):
+    rng = np.random.default_rng(seed)
+    plain = masks_of(rng, 6, labels=1)
+    plain[:, :, rng.integers(4, 40) + np.arange(2)] = 2
+    values = packed(np.stack([blurred(colors[mask]) for mask in plain]))
+    meaning = {"labels": ("#0000ff", "#00c800"), "background": (str(colors[0, 0]),)}
+    masks, said = numbered(values, **meaning)
+    assert (masks != plain).mean() < 0.003
+    assert "foreign" not in said
+    assert "foreign" in numbered(values, background=meaning["background"])[1]
+    if colors is COLORS:
+        assert numbered(values, tolerates=False, **meaning)[0].max() == 1
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_jpeg_masks_on_white_get_no_black_and_no_warning(seed):
+    rng = np.random.default_rng(seed)
+    for n in range(6):
+        image, mask = drawn(rng, (64, 64))
+        save(f"a/images/{n}.png", image)
+        save(f"a/masks/{n}.jpg", WHITE_GROUND[mask])
+    assert not warnings_of("a", mask_background=["255"])
+
+
+@pytest.mark.parametrize(
+    ("other", "given", "words"),
+    [
+        ([0, 255], {"mask_void": ["9"]}, "found no `9`"),
+        ([0, 255], {"mask_background": ["9"]}, "found no `9`"),
+        ([0, 7], {"mask_labels": ["255|7|9"], "mask_background": ["rest"]}, "found no `9` in"),
+        ([0, 7], {"mask_labels": ["255"], "mask_background": ["rest"]}, "no mask at `b`"),
+        ([255, 0], {"mask_background": ["0"]}, "in doubt at `b`"),
+        ([255, 0], {"mask_background": ["255"]}, "in doubt at `a`"),
+    ],
+)
+def test_settings_that_do_not_fit_the_masks_get_a_warning(other, given, words):
+    rng = np.random.default_rng(0)
+    for name, values in {"a": [0, 255], "b": other}.items():
+        site(rng, name, 6, np.uint8(values).take, labels=1)
+    assert words in warnings_of("a", "b", **given)

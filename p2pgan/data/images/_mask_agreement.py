@@ -6,9 +6,10 @@ A site's findings are a set of short texts, its marks, so that those of all site
     ~200          a value that occurs in masks with soft edges, and is not exact
     2:#ff0000     the index of a palette, with its color
     2=liver       the name that nnU-Net's `dataset.json` gives a value
+    !2            a value that a setting names and no mask has; it is not told to other daemons
     any           the values number objects
     labeled       the values do not number objects
-    both          some mask has both 1 and 255
+    both          some mask has 255, and also 1 or 65535
     binary        a site's masks have only 255
 
 Marks may come from other daemons, so any other text is ignored.
@@ -21,12 +22,13 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.config._mask_labels import ANY, LABELS_MAX, Meaning
-from p2pgan.data.images._mask_pixels import COLOR, WHITE, text_of, unpacked, value_of
+from p2pgan.config._mask_labels import ANY, INDEX_MAX, LABELS_MAX, Meaning
+from p2pgan.data.images._mask_pixels import COLOR, DEEP_WHITE, WHITE, text_of, unpacked, value_of
 from p2pgan.errors import DataError
 from p2pgan.text.wording import names_text
 
 SOFT: Final = "~"
+ABSENT: Final = "!"
 LABELED: Final = "labeled"
 BOTH: Final = "both"
 BINARY: Final = "binary"
@@ -36,8 +38,6 @@ NEAR: Final = 24
 
 _VALUE: Final = "([0-9]{1,9}|#[0-9a-f]{6})"
 _NAME_CHARS: Final = 10
-INDEX_MAX: Final = 31
-"""Values up to this are indices, which look black, and cannot be meant beside colors."""
 
 
 def indexed(index: int, color: int) -> str:
@@ -58,7 +58,7 @@ def shortened(marks: Iterable[str]) -> list[str]:
             name = f"{re.sub('[^ -~]', '', name)[:5]}.{digest}"[:_NAME_CHARS]
         return value + sign + name
 
-    return sorted(map(short, marks))
+    return sorted(short(mark) for mark in marks if not mark.startswith(ABSENT))
 
 
 def _matches(pattern: str, marks: Collection[str]) -> list[re.Match[str]]:
@@ -106,7 +106,7 @@ def values_in(marks: Collection[str], others: Collection[int]) -> list[int]:
     by_color = max([0, *values, *soft]) >= COLOR or not has_one_palette(marks)
     palettes = _matches(f"([0-9]{{1,3}}):{_VALUE}", marks)
     for index, color in ((int(match[1]), value_of(match[2])) for match in palettes):
-        if color not in others and (by_color or index not in others):
+        if color not in others and (index not in others or (by_color and not index)):
             values.add(color if by_color else index)
     for value in soft:
         if np.abs(unpacked([*others, *values]) - unpacked(value)).max(axis=1).min() >= NEAR:
@@ -131,6 +131,9 @@ def agreed_labels(marks: Collection[str], meaning: Meaning | None = None) -> lis
         return [ANY]
     if len(values) > LABELS_MAX:
         raise _open(f"the masks have over {LABELS_MAX} values beside the background: {listed}")
+    is_binary = {*values} <= {1, WHITE, DEEP_WHITE} and not {LABELED, BOTH} & {*marks}
+    if is_binary and DEEP_WHITE in values and not others & {1, WHITE}:
+        return [f"{DEEP_WHITE}|{WHITE}|1"]
     if values and {*values} <= {1, WHITE} and BOTH not in marks and not others & {1, WHITE}:
         return [f"{WHITE}|1" if WHITE in values else f"1|{WHITE}"]
     if {1, WHITE} <= {*values} and (BOTH not in marks or BINARY in marks):

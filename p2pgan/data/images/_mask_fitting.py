@@ -1,6 +1,7 @@
 """Turns the values of a mask into label numbers, and gives it exactly its image's geometry."""
 
 from collections.abc import Callable, Sequence
+from itertools import combinations_with_replacement
 from pathlib import Path
 from typing import Final
 
@@ -9,12 +10,14 @@ from PIL import Image
 
 from p2pgan.config._mask_labels import ANY, REST, VOID, Meaning, values_of
 from p2pgan.data.images import _nifti
-from p2pgan.data.images._mask_agreement import NEAR, agreed_labels, has_one_palette
+from p2pgan.data.images._mask_agreement import NEAR, SOFT, agreed_labels, has_one_palette
 from p2pgan.data.images._mask_pixels import (
     COLOR,
+    DEEP_WHITE,
     WHITE,
     Plane,
     Values,
+    decoding,
     is_volume,
     numbers,
     planes_of,
@@ -48,6 +51,9 @@ _SHADED_SHARE: Final = 0.25
 _BROKEN_SHARE, _PIECES_MORE = 0.25, 2
 """Resizing has broken a label if it loses this share of its area, and has so many more pieces."""
 
+_FOREIGN, _FOREIGN_PIXELS = 60, 9
+"""A soft mask has a further label if so many pixels are this far from all blends of the others."""
+
 Notes = tuple[str, ...]
 
 
@@ -71,12 +77,20 @@ class MaskReader:
         """A value that is stray at this site may be a label of the run."""
         has_palettes = bool(labeled) and not has_one_palette(survey.marks)
         self._by_color = max(labeled, default=0) >= COLOR or has_palettes
+        self._tolerates = RULES.get().tolerates_masks
+        self._shades = [0, *survey.solids]
+        """The values of the regions in soft masks, beginning with the background."""
+        grounds = [one for one in survey.solids if self._numbers.get(self._nearest(one)) == 0]
+        if decoding().background and grounds:
+            black = [0] * (0 in self._numbers or SOFT + "0" in survey.marks)
+            self._shades = [*dict.fromkeys([*grounds, *black, *survey.solids])]
 
     @property
     def key(self) -> str:
         """What decides the result beside the files, for the name of the cache."""
         survey = self._survey
-        return repr((self._meaning, self._by_color, survey.is_blended, survey.solids, survey.meant))
+        found = self._by_color, survey.is_blended, self._shades, survey.meant
+        return repr((self._meaning, self._tolerates, *found))
 
     def of_files(
         self,
@@ -119,14 +133,21 @@ class MaskReader:
 
     def _numbered(self, plane: Plane, at: str, notes: set[str]) -> ImagesU8:
         values_HW, is_soft = plane.values_HW, self._survey.is_soft(plane)
+        if plane.hides_black and self._tolerates and not self._meaning.background:
+            notes.add("opaque")
         if is_soft:
-            values_HW = _sharpened(values_HW, self._survey.solids, at)
+            values_HW = _sharpened(values_HW, self._shades, at)
+            if self._tolerates:
+                self._restore_thin(plane.values_HW, values_HW, notes)
             notes.add("soft")
         elif self._survey.meant and not np.isin(values_HW, self._kept).all():
             values_HW = without_strays(values_HW, self._kept)
         values = np.unique(values_HW)
         meant = [self._meant(value, plane) for value in values.tolist()]
         meant = [*map(self._nearest, meant)] if is_soft else meant
+        is_binary = self._tolerates and {*meant} <= {0, DEEP_WHITE}
+        if is_binary and DEEP_WHITE not in self._numbers and WHITE in self._numbers:
+            meant = [min(value, WHITE) for value in meant]
         unknown = [text_of(value) for value in meant if value not in self._numbers]
         if unknown and self._rest is None:
             raise DataError(
@@ -144,12 +165,41 @@ class MaskReader:
             notes.add("merged")
         return table[np.searchsorted(values, values_HW)]
 
+    def _restore_thin(self, soft_HW: Values, sharp_HW: Values, notes: set[str]) -> None:
+        """Puts named values that are too thin for flat regions into `sharp_HW`, and notes others.
+
+        Their pixels are those that no blend of two regions explains.
+        """
+        from scipy import ndimage  # slow to import
+
+        is_changed_HW = soft_HW != sharp_HW
+        values_N, places = np.unique(soft_HW[is_changed_HW], return_inverse=True)
+        colors_N3 = unpacked(values_N).astype(float)
+        gaps_N, thin_N = _gaps_to_blends(colors_N3, self._shades), np.full(len(values_N), -1)
+        is_foreign_N = gaps_N > _FOREIGN
+        named = np.array(sorted(self._numbers))
+        for value in named[_gaps_to_blends(unpacked(named), self._shades) > _FOREIGN]:
+            own_N = np.linalg.norm(colors_N3 - unpacked(value), axis=1)
+            thin_N[is_foreign_N & (own_N < gaps_N)] = value
+            gaps_N = np.minimum(gaps_N, own_N)
+        is_lost = (is_foreign_N & (thin_N < 0))[places]
+        if self._rest != 0 and is_lost.sum() >= _FOREIGN_PIXELS and (thin_N < 0).all():
+            # JPEG makes up colors at the edges of colored regions.
+            is_core_HW = ndimage.minimum_filter(sharp_HW >= COLOR, 3)
+            is_lost &= ~ndimage.maximum_filter(is_core_HW, 2 * EDGE + 1)[is_changed_HW]
+            notes.update(["foreign"] if is_lost.sum() >= _FOREIGN_PIXELS else [])
+        thin = thin_N[places]
+        sharp_HW[is_changed_HW] = np.where(thin < 0, sharp_HW[is_changed_HW], thin)
+
     def _meant(self, value: int, plane: Plane) -> int:
         """Returns a value, or its color in the plane's palette if the settings mean that.
 
-        They may name the background and void pixels by their colors, and labels by their indices.
+        They may name some entries by their colors, and others by their indices. Beside colors,
+        0 means black.
         """
         color = plane.palette.get(value, value)
+        if self._tolerates and value and value in self._numbers and color not in self._numbers:
+            return value
         is_other = color in self._others and value not in self._numbers
         return color if self._by_color or is_other else value
 
@@ -234,21 +284,31 @@ def _joined(one_HW: ImagesU8, other_HW: ImagesU8, path: Path) -> ImagesU8:
     return np.where(low_HW > 0, low_HW, high_HW)  # a label wins over a void pixel
 
 
-def _sharpened(values_HW: Values, solids: Sequence[int], at: str) -> Values:
-    """Gives each pixel of a soft mask the nearest of the background and the `solids`.
+def _gaps_to_blends(colors_N3: np.ndarray, shades: Sequence[int]) -> np.ndarray:
+    """Returns the distance of each color from the nearest blend of two `shades`."""
+    gaps_N = np.full(len(colors_N3), np.inf)
+    for start, end in combinations_with_replacement(unpacked(shades).astype(float), 2):
+        step, offsets_N3 = end - start, colors_N3 - start
+        shares_N1 = (offsets_N3 @ step / max(1, step @ step)).clip(0, 1)[:, None]
+        gaps_N = np.minimum(gaps_N, np.linalg.norm(offsets_N3 - shares_N1 * step, axis=1))
+    return gaps_N
+
+
+def _sharpened(values_HW: Values, shades: Sequence[int], at: str) -> Values:
+    """Gives each pixel of a soft mask the nearest of the `shades`, whose first is the background.
 
     An edge may pass through the shade of a third label, so a label counts only near its regions.
     """
     from scipy import ndimage  # slow to import
 
-    targets = np.array([0, *solids], np.int32)
+    targets = np.array(shades, np.int32)
     pixels_HWC = channels_of(values_HW).astype(np.float32)
     distances_KHW = np.stack([((pixels_HWC - one) ** 2).mean(axis=2) for one in unpacked(targets)])
     if (distances_KHW.min(axis=0) > APART**2).mean() > _SHADED_SHARE:
         message = "the mask has many shades, as a photograph or a map of probabilities does"
         hint = "save it with one value for each label, or leave such files out with `site.skip`"
         raise DataError(message=message, at=at, hint=hint)
-    if len(solids) > 1:
+    if len(shades) > 2:
         is_label_KHW = distances_KHW.argmin(axis=0) == np.arange(1, len(targets))[:, None, None]
         is_core_KHW = ndimage.minimum_filter(is_label_KHW, (1, 3, 3))
         is_near_KHW = ndimage.maximum_filter(is_core_KHW, (1, 2 * EDGE + 1, 2 * EDGE + 1))

@@ -13,9 +13,11 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image, ImageOps
 
+from p2pgan.config._mask_labels import REST
 from p2pgan.data.images import _nifti, _tiff, dicom
 from p2pgan.data.images._pages import UNREADABLE, frames_of, orientation_of
 from p2pgan.data.images._pointers import refuse_pointer
+from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES
 from p2pgan.errors import DataError
 
@@ -23,6 +25,7 @@ Values = npt.NDArray[np.int32]
 
 COLOR: Final = 1 << 30
 WHITE: Final = 255
+DEEP_WHITE: Final = 0xFFFF
 
 _OPACITY_MIN: Final = 32
 _NUMBER_MAX: Final = 999_999_999
@@ -38,6 +41,28 @@ class Plane(NamedTuple):
     is_lossy: bool = False
     is_upright: bool = False
     """Whether its own orientation tag has turned it."""
+    hides_black: bool = False
+    """Whether it has opaque black regions, which get the value of its transparent ones."""
+
+
+class Decoding(NamedTuple):
+    """What decides a mask's values beside its file. The defaults hold up to revision 8."""
+
+    background: int = 0
+    """The value of transparent pixels."""
+    keeps_indices: bool = False
+    """Whether a palette of colors gives its indices wherever it has black."""
+    keeps_depth: bool = False
+    """Whether a mask of only 0 and 65535 keeps these values."""
+
+
+def decoding() -> Decoding:
+    if not RULES.get().tolerates_masks:
+        return Decoding()
+    meaning = RULES.get().mask_meaning
+    grounds = [*map(value_of, meaning.background_values)] or [0]
+    chooses_indices = meaning.has_indices and REST in meaning.background
+    return Decoding(min(grounds), chooses_indices, keeps_depth=True)
 
 
 def text_of(value: int) -> str:
@@ -109,7 +134,7 @@ def _plane(frame: Image.Image) -> Plane:
     if len(frame.getbands()) == 1:
         values = np.asarray(frame.convert("L") if frame.mode == "1" else frame)
         return Plane(numbers(values), is_upright=is_upright)
-    return Plane(_of_colors(np.asarray(frame.convert("RGBA"))), is_upright=is_upright)
+    return _of_colors(np.asarray(frame.convert("RGBA")))._replace(is_upright=is_upright)
 
 
 def _of_palette(frame: Image.Image) -> Plane:
@@ -124,25 +149,29 @@ def _of_palette(frame: Image.Image) -> Plane:
     used = np.flatnonzero(np.bincount(indices_HW.ravel()))
     if len({*colors[used].tolist()}) < len(used):
         return Plane(indices_HW)
-    if colors.max() < COLOR or (colors[used[used > 0]] == 0).any():
+    is_reordered = (colors[used[used > 0]] == 0).any() and not decoding().keeps_indices
+    if colors.max() < COLOR or is_reordered:
         return Plane(colors[indices_HW])
     return Plane(indices_HW, {index: int(colors[index]) for index in used.tolist()})
 
 
-def _of_colors(pixels_HW4: npt.NDArray[Any]) -> Values:
+def _of_colors(pixels_HW4: npt.NDArray[Any]) -> Plane:
     """Returns the values of RGBA pixels, where transparency is background."""
     values_HW, alpha_HW = packed(pixels_HW4[..., :3]), pixels_HW4[..., 3]
+    background = decoding().background
     if not np.ptp(alpha_HW):
         is_clear = not alpha_HW.any() and not np.ptp(values_HW)
-        return np.zeros_like(values_HW) if is_clear else values_HW
+        return Plane(np.full_like(values_HW, background) if is_clear else values_HW)
     # A translucent label has a flat opacity, unlike a soft edge.
     inner = alpha_HW[1:, 1:]
     is_flat = (inner == alpha_HW[:-1, 1:]) & (inner == alpha_HW[1:, :-1]) & (inner >= _OPACITY_MIN)
     faintest = inner[is_flat & (values_HW[1:, 1:] > 0)].min(initial=alpha_HW.max())
     is_shown_HW = alpha_HW > faintest // 2
-    if not values_HW[is_shown_HW].any():
+    if not (background or values_HW[is_shown_HW].any()):
         values_HW[:] = WHITE
-    return np.where(is_shown_HW, values_HW, 0)
+    has_black = (is_flat & (is_shown_HW & (values_HW == 0))[1:, 1:]).any()
+    hides_black = bool(has_black and not background and not is_shown_HW.all())
+    return Plane(np.where(is_shown_HW, values_HW, background), hides_black=hides_black)
 
 
 def numbers(values: npt.NDArray[Any]) -> Values:
@@ -164,7 +193,7 @@ def numbers(values: npt.NDArray[Any]) -> Values:
                 f"fractions up to {high:g}, as if labels were blended", hint
             )
         values = np.rint(values.clip(0, 1) * WHITE if has_fractions else values)
-    elif high == 0xFFFF and not ((values > 0) & (values < high)).any():
+    elif high == DEEP_WHITE and not decoding().keeps_depth and np.isin(values, [0, high]).all():
         values = (values > 0) * WHITE
     return np.asarray(values, np.int32)
 

@@ -16,7 +16,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from p2pgan.data.images._mask_agreement import INDEX_MAX, NEAR
+from p2pgan.config._mask_labels import INDEX_MAX
+from p2pgan.data.images._mask_agreement import NEAR
 from p2pgan.data.images._mask_pixels import Values, unpacked
 
 EDGE: Final = 3

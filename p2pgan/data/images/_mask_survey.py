@@ -14,19 +14,22 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from p2pgan.config._mask_labels import ANY, LABELS_MAX
+from p2pgan.config._mask_labels import ANY, LABELS_MAX, REST, values_of
 from p2pgan.data.images import _mask_agreement as marks
 from p2pgan.data.images._mask_pixels import (
     COLOR,
+    DEEP_WHITE,
     WHITE,
     Plane,
     Values,
+    decoding,
     is_volume,
     packed,
     planes_of,
     reading,
     text_of,
     unpacked,
+    value_of,
 )
 from p2pgan.data.images._mask_strays import Held, meant_values
 from p2pgan.data.images._progress import PROGRESS, with_progress
@@ -127,7 +130,8 @@ def of_files(tree: ImageTree, kept: Path | None) -> MaskSurvey:
     cache, known = kept and kept / "masks.values", _Known()
     with suppress(OSError, msgspec.DecodeError):
         known = msgspec.msgpack.decode(cache.read_bytes(), type=_Known) if cache else known
-    names = {file: "/".join(file.stored) for file in files}
+    way = str([*map(int, decoding())])
+    names = {file: "/".join((way, *file.stored)) for file in files}
     fresh = {names[f]: known[names[f]] for f in files if known.get(names[f], [()])[0] == f.stamp}
     if new := [file for file in files if names[file] not in fresh]:
         found = zip(new, _of_new_files(tree.root, new), strict=True)
@@ -240,6 +244,7 @@ def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurv
     others = marks.unlabeled_values(RULES.get().mask_meaning)
     if 0 not in others and any(0 in one.sizes for one in soft):
         found.add(marks.SOFT + "0")
+    absent = set() if soft else _absent(exact)
     meant, strays = _meant_and_strays(exact, {*others, *names}, solids)
     exact = [one.without(others, meant) for one in exact]
     values = {value for one in exact for value in one.sizes}
@@ -251,17 +256,31 @@ def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurv
     has_objects = may_count and max(ends) >= _OBJECTS_MIN and 2 * ends[max(ends)] < ends.total()
     are_many = not names and len(values) >= (_KEPT // 2 if are_counted else _KEPT)
     if has_objects or are_many:
-        return MaskSurvey(frozenset({ANY}), is_blended, solids, not are_many)
+        return MaskSurvey(frozenset({ANY, *absent}), is_blended, solids, not are_many)
     for one in exact:
         found |= {marks.indexed(index, color) for index, color in one.palette}
         found |= {text_of(value) for value in one.sizes if not one.palette}
-        found |= {marks.BOTH} if {1, WHITE} <= {*one.sizes} else set()
+        found |= {marks.BOTH} if WHITE in one.sizes and {1, DEEP_WHITE} & {*one.sizes} else set()
     found |= {marks.named(value, name) for value, name in names.items()}
     if len(values - {WHITE}) > 1 and not may_count:
         found.add(marks.LABELED)
     if {*values, *solids} == {WHITE}:
         found.add(marks.BINARY)
-    return MaskSurvey(frozenset(found), is_blended, solids, may_count, meant, strays)
+    return MaskSurvey(frozenset(found | absent), is_blended, solids, may_count, meant, strays)
+
+
+def _absent(exact: Sequence[_Facts]) -> set[str]:
+    """Returns the marks of the values that the settings name in vain, as far as that is known.
+
+    Labels count only with `rest`, since a mistyped one otherwise leaves a value that is refused.
+    """
+    labels, background, void = RULES.get().mask_meaning
+    chosen = [value for label in labels for value in values_of(label) if REST in background]
+    if not all(one.highest in one.sizes for one in exact):
+        return set()
+    held = {value for one in exact for value in (*one.sizes, *dict(one.palette).values())}
+    named = {*chosen, *background, *void} - {REST}
+    return {marks.ABSENT + text for text in named if value_of(text) not in held}
 
 
 def _meant_and_strays(

@@ -82,7 +82,8 @@ class Rules(NamedTuple):
     mask_meaning: Meaning = Meaning()
     """What the values in the masks stand for. Without labels, each site has its own."""
     tolerates_masks: bool = False
-    """Whether stray values and very soft masks are recognized, as from revision 9 on."""
+    """Whether stray values, very soft masks and their thin labels are recognized, and the settings
+    apply to palettes, transparency and 16 bits in full, as from revision 9 on."""
     missing_masks: str = "refuse"
 
     @property
