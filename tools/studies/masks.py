@@ -3,8 +3,9 @@
     python -m tools.studies.masks nuclei.npz OUT --each 50 --unlike --seeds 1 2 3
 
 The file holds `images` and `masks`, and optionally `patients`, of whom one image each is used. The
-images are made gray, and all labels count as one. Four sites get `--each` images, and 200 others
-are kept for the test. With `--unlike`, the images are sorted by brightness before they are dealt.
+images are made gray, and all labels count as one, unless `--labels` keeps the colors and the labels
+1, 2 and so on. Four sites get `--each` images, and 200 others are kept for the test. With
+`--unlike`, the images are sorted by brightness before they are dealt.
 
 The segmenter is that of `score --utility`. It learns from the first or the last site's own images,
 from those and samples (*both*), from all real images, or from samples alone. *Worth* is the share
@@ -14,18 +15,17 @@ OUT receives the sites, the runs, and each run's samples as arrays and as a pict
 """
 
 import argparse
-import statistics
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
 import torch
-from PIL import Image
 
 import p2pgan
 from p2pgan.gan.scoring._dice import segmented, trained_segmenter
 from tools.studies import worth
+from tools.studies.gossip import as_picture
 from tools.studies.gossip_map import HARDWARE
 
 WAYS = ("gossip", "daemons", "apart")
@@ -36,7 +36,7 @@ CPU = torch.device("cpu")
 
 
 class Pairs(NamedTuple):
-    """Gray uint8 images `(N, 1, H, W)`, and their masks `(N, H, W)` of zeros and ones."""
+    """Uint8 images `(N, C, H, W)`, and the label numbers of their masks `(N, H, W)`."""
 
     images: np.ndarray
     masks: np.ndarray
@@ -49,15 +49,17 @@ def joined(parts: Sequence[Pairs]) -> Pairs:
     return Pairs(*map(np.concatenate, zip(*parts, strict=True)))
 
 
-def read(source: Path) -> Pairs:
+def read(source: Path, *, keeps_labels: bool = False) -> Pairs:
     """Returns one image of each patient, shuffled, and without those whose mask is empty."""
     with np.load(source) as arrays:
-        images, masks = arrays["images"], (arrays["masks"] > 0).astype(np.uint8)
+        images, masks = arrays["images"], arrays["masks"]
         patients = arrays.get("patients", np.arange(len(images)))
-    gray = images.mean(3).round().astype(np.uint8) if images.ndim == 4 else images
+    images = images.transpose(0, 3, 1, 2) if images.ndim == 4 else images[:, None]
+    if not keeps_labels:
+        images, masks = images.mean(1, keepdims=True).round().astype(np.uint8), masks > 0
     places = np.unique(patients, return_index=True)[1]
     places = places[masks[places].any((1, 2))]
-    return Pairs(gray[:, None], masks).some(np.random.default_rng(0).permutation(places))
+    return Pairs(images, masks.astype(np.uint8)).some(np.random.default_rng(0).permutation(places))
 
 
 def deal(pairs: Pairs, each: int, *, are_unlike: bool) -> tuple[list[Pairs], Pairs, Pairs]:
@@ -73,10 +75,10 @@ def deal(pairs: Pairs, each: int, *, are_unlike: bool) -> tuple[list[Pairs], Pai
 
 
 def write_site(pairs: Pairs, folder: Path) -> Path:
-    for name, pictures in (("images", pairs.images[:, 0]), ("masks", 255 * pairs.masks)):
+    for name, pictures in (("images", pairs.images), ("masks", pairs.masks[:, None])):
         (folder / name).mkdir(parents=True)
         for number, pixels in enumerate(pictures):
-            Image.fromarray(pixels).save(folder / name / f"{number}.png")
+            as_picture(pixels).save(folder / name / f"{number}.png")
     return folder
 
 
@@ -102,23 +104,30 @@ def samples_of(way: str, folders: list[Path], out: Path, iterations: int, seed: 
             run = p2pgan.train(*group, **settings)
         images, masks = run.sample_with_masks(SAMPLES // len(groups), seed=0)
         pixels = (127.5 * images + 127.5).round().byte()
-        parts.append(Pairs(pixels.numpy(), (masks > 0).byte().numpy()))
+        parts.append(Pairs(pixels.numpy(), masks.masked_fill(masks == 255, 1).byte().numpy()))
     return joined(parts).some(np.random.default_rng(0).permutation(SAMPLES))
 
 
-def dice(test: Pairs, *sets: Pairs) -> float:
-    """Trains a segmenter on the `sets`, and returns the mean Dice of a test image."""
-    network = trained_segmenter(sets, 1, np.random.default_rng(0), CPU)
-    found = segmented(network, test.images, CPU)
-    overlaps, areas = (found & test.masks).sum((1, 2)), (found + test.masks).sum((1, 2))
-    return float(np.mean(2 * overlaps / areas))
+def dice(test: Pairs, *sets: Pairs) -> np.ndarray:
+    """Trains a segmenter on the `sets`, and returns each label's mean Dice in its test images."""
+    labels = np.arange(1, 1 + test.masks.max())[:, None, None, None]
+    network = trained_segmenter(sets, len(labels), np.random.default_rng(0), CPU)
+    found, true = segmented(network, test.images, CPU) == labels, test.masks == labels
+    overlaps, areas = (found & true).sum((2, 3)), found.sum((2, 3)) + true.sum((2, 3))
+    return np.mean(2 * overlaps / np.maximum(areas, 1), 1, where=true.any((2, 3)))
+
+
+def grays(masks: np.ndarray, labels: int) -> np.ndarray:
+    return masks[:, None] * np.uint8(255 // labels)
 
 
 def draw(samples: Pairs, real: Pairs, path: Path) -> None:
     """Saves the first samples, a gap and two real images, with their masks in the row below."""
-    gap = Pairs(np.full_like(real.images[:1], 255), np.ones_like(real.masks[:1]))
+    labels = real.masks.max()
+    gap = Pairs(np.full_like(real.images[:1], 255), np.full_like(real.masks[:1], labels))
     shown = joined([samples.some(slice(SHOWN)), gap, real.some(slice(2))])
-    Image.fromarray(np.block([[*shown.images[:, 0]], [*255 * shown.masks]])).save(path)
+    below = np.broadcast_to(grays(shown.masks, labels), shown.images.shape)
+    as_picture(np.block([[*shown.images], [*below]])).save(path)
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -129,6 +138,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser.add_argument("out", type=Path)
     parser.add_argument("--each", type=int, default=50, help="images at each site")
     parser.add_argument("--unlike", action="store_true")
+    parser.add_argument("--labels", action="store_true", help="keep the labels and the colors")
     parser.add_argument("--iterations", type=int, default=640)
     parser.add_argument("--ways", nargs="+", choices=WAYS, default=["gossip"])
     parser.add_argument("--seeds", nargs="+", type=int, default=[1])
@@ -136,25 +146,30 @@ def main(arguments: Sequence[str] | None = None) -> None:
     if options.out.exists():
         raise SystemExit(f"{options.out} exists already; name a new folder")
     torch.set_num_threads(1)
-    sites, test, spare = deal(read(options.pairs), options.each, are_unlike=options.unlike)
+    pairs = read(options.pairs, keeps_labels=options.labels)
+    sites, test, spare = deal(pairs, options.each, are_unlike=options.unlike)
     folders = [write_site(one, options.out / "sites" / f"s{k}") for k, one in enumerate(sites)]
     real, judged = joined(sites), (sites[0], sites[-1])
-    own, pooled = statistics.mean(dice(test, site) for site in judged), dice(test, real)
+    by_label = dice(test, real)
+    own, pooled = np.mean([dice(test, site) for site in judged]), by_label.mean()
     print(f"Dice from a site's own images: {own:.3f}; from all real images: {pooled:.3f}")
-    print("way      seed  samples   both  worth  membership: images  masks", flush=True)
+    print("way      seed  samples   both  worth  membership: images  masks  samples/real by label")
     for seed in options.seeds:
         for way in options.ways:
             place = options.out / f"{way}-{seed}"
             samples = samples_of(way, folders, place, options.iterations, seed)
-            np.savez(place.with_suffix(".npz"), images=samples.images[:, 0], masks=samples.masks)
+            images = samples.images.transpose(0, 2, 3, 1).squeeze()
+            np.savez(place.with_suffix(".npz"), images=images, masks=samples.masks)
             draw(samples, test, place / "pairs.png")
-            both = statistics.mean(dice(test, site, samples) for site in judged)
+            alone = dice(test, samples)
+            both = np.mean([dice(test, site, samples) for site in judged])
             compared = samples, real, test, spare
             by_images = worth.membership(*(one.images for one in compared))
-            by_masks = worth.membership(*(255 * one.masks[:, None] for one in compared))
+            by_masks = worth.membership(*(grays(one.masks, len(alone)) for one in compared))
             print(
-                f"{way:8} {seed:4} {dice(test, samples):8.3f} {both:6.3f} "
-                f"{(both - own) / (pooled - own):6.2f} {by_images:19.2f} {by_masks:6.2f}",
+                f"{way:8} {seed:4} {alone.mean():8.3f} {both:6.3f} "
+                f"{(both - own) / (pooled - own):6.2f} {by_images:19.2f} {by_masks:6.2f} ",
+                *(f"{share:.2f}" for share in alone / by_label),
                 flush=True,
             )
 

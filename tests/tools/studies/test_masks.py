@@ -1,6 +1,7 @@
 """The study of masks tests on patients that no site has."""
 
 import numpy as np
+import pytest
 
 from tools.studies import masks
 
@@ -13,3 +14,10 @@ def test_no_patient_is_dealt_twice_and_unlike_sites_differ_in_brightness(tmp_pat
     assert sorted(masks.joined([*sites, test, spare]).images[:, 0, 0, 0]) == [*range(1, 250)]
     dealt = masks.joined(sites).images[:, 0, 0, 0].tolist()
     assert (len(dealt), dealt) == (20, sorted(dealt))
+
+
+def test_a_label_is_scored_in_the_test_images_that_show_it(monkeypatch):
+    true, found = np.uint8([[[1, 1, 2]], [[1, 0, 0]]]), np.uint8([[[1, 2, 2]], [[1, 2, 0]]])
+    monkeypatch.setattr(masks, "trained_segmenter", lambda *_: None)
+    monkeypatch.setattr(masks, "segmented", lambda *_: found)
+    assert masks.dice(masks.Pairs(None, true)) == pytest.approx([(2 / 3 + 1) / 2, 2 / 3])
