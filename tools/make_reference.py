@@ -495,7 +495,8 @@ def states_page() -> str:
     lines = [STATES_HEAD, *_reasons(gate.FAULTS)]
     lines += ["\nThese are not the sender's fault:\n", *_reasons(gate.ACCIDENTS), MACHINES_HEAD]
     for role, table in phases.TABLES.items():
-        lines.append(f"### {role[0].upper()}{role[1:]}\n")
+        title = role.replace("masks", "blinding")  # in the manual, masks are those of images
+        lines.append(f"### {title[0].upper()}{title[1:]}\n")
         lines.append(f"```mermaid\n{phases.diagram(table)}\n```\n")
     return "\n".join([*lines, GENERATED, ""])
 

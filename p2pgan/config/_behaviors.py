@@ -40,8 +40,14 @@ class Behaviors:
     patients, adds no classes, and trains a `joint-` generator as it does a young one."""
     mature_rounds = _Since(9)
     """The timed rounds of a `joint-` model do not grow after its first 480 iterations."""
+    varied_samples = _Since(9)
+    """A `joint-` model has no loss against templates, and no weight decays. Its adversarial loss
+    weighs less, its losses on fine detail more, and its discriminator also sees mirrored batches.
+    Up to two thirds of a batch are unpaired, and no sooner at a small site."""
     tolerant_masks = _Since(9)
-    """Stray values in masks are labels, and masks that are mostly soft edges pass for images."""
+    """Stray values in masks are labels, and masks that are mostly soft edges pass for images. Soft
+    masks lose thin labels, a mask of 0 and 65535 has the label 255, transparency is 0, and a
+    palette's indices are ignored beside colors."""
     matched_layouts = _Since(9)
     """`mask_shapes=auto` means `drawn`."""
     aligned_copies = _Since(9)

@@ -82,7 +82,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
     mask_shapes: Annotated[Literal["auto", "learned", "drawn"], LATER] = "auto"
     """Where the shapes in generated masks come from. `auto`: a site draws those of a label as
     ellipses or outlines if such draws are like its own masks, and learns all others. `learned`: all
-    are learned. `drawn`: roundish ones are drawn, without that comparison."""
+    are learned. `drawn`: roundish ones are drawn, without that comparison. Only a model's sole
+    label can be drawn as an outline."""
     images: Annotated[int | None, SOME] = None
     """Total number of training images, chosen at random; `None`: all. With fewer images, the
     effects of long training appear sooner."""

@@ -743,7 +743,8 @@ class Settings(TypedDict, total=False):
     mask_shapes: Literal["auto", "learned", "drawn"]
     """Where the shapes in generated masks come from. `auto`: a site draws those of a label as
     ellipses or outlines if such draws are like its own masks, and learns all others. `learned`: all
-    are learned. `drawn`: roundish ones are drawn, without that comparison."""
+    are learned. `drawn`: roundish ones are drawn, without that comparison. Only a model's sole
+    label can be drawn as an outline."""
     images: int | None
     """Total number of training images, chosen at random; `None`: all. With fewer images, the
     effects of long training appear sooner."""

@@ -5,13 +5,14 @@ Shape letter: P trained values of the generator.
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import torch
 from torch import Tensor
+from torch.nn import functional
 
 from p2pgan.gan.modules.state import Entry
-from p2pgan.gan.sites._joint.networks import Weights
+from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Regression
 from p2pgan.gan.sites._shared.lanes import Lanes
 from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo, step_all
@@ -22,6 +23,32 @@ _PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
 
 _BLURRED_DECAY: Final = 0.1
 """The decay by which the blurred image fades in some hundred iterations. No loss trains it."""
+
+_PLACES_DECAY, _NOISE_DECAY = 0.01, 0.05
+
+
+class Decay(NamedTuple):
+    """Lets the weights fade that take no account of an image's description.
+
+    The biases of places paint the same details into every image, which suits only rigid shapes.
+    The weights from the noise to the style wander, and drown the description. Noise still reaches
+    each stage as its grain. Tensors are given as they are stored, with a row for each input.
+    """
+
+    softness: float
+
+    def gradient(self, name: str, gradient: Tensor) -> Tensor:
+        """Returns a tensor's gradient without the part for the weights that only fade."""
+        noise = JointGenerator.NOISE
+        return functional.pad(gradient[noise:], (0, 0, noise, 0)) if name == "style" else gradient
+
+    def add_to(self, change: Tensor, name: str, tensor: Tensor) -> None:
+        if name.startswith("place"):
+            change.sub_(tensor, alpha=_PLACES_DECAY * self.softness)
+        elif name == "style":
+            noise = slice(JointGenerator.NOISE)
+            # Weights that have faded stay as they are, since subnormal numbers are slow.
+            change[noise] = -_NOISE_DECAY * functional.hardshrink(tensor[noise], 1e-6)
 
 
 def _optimizer(name: str) -> type[Regression | RmsProp | Shampoo]:
@@ -65,6 +92,7 @@ class Descent:
         rate: float,
         lanes: Lanes,
         factor: Callable[[str], float] | None = None,
+        decay: Decay | None = None,
     ) -> None:
         """Moves the `tensors` against their gradients, each step times the `factor` of its name."""
 
@@ -79,8 +107,12 @@ class Descent:
                 _BLURRED_DECAY * tensor if name == "sketch" else gradient
                 for name, tensor, gradient in zip(names, tensors[own], gradients[own], strict=True)
             ]
+            wanted = [*map(decay.gradient, names, wanted)] if decay else wanted
             torch._foreach_zero_(changes)
             step_all(self._optimizers[own], wanted, rates[own], self.steps)
+            if decay:
+                for change, name, tensor in zip(changes, names, tensors[own], strict=True):
+                    decay.add_to(change, name, tensor)
             factors = [factor(name) if factor else 1 for name in names]
             if scaled := [one for one, times in zip(changes, factors, strict=True) if times != 1]:
                 torch._foreach_mul_(scaled, [times for times in factors if times != 1])

@@ -21,6 +21,7 @@ from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._joint.rates import looseness_of, softness_of
+from p2pgan.gan.sites._joint.recipe import BASIC, Recipe
 from p2pgan.gan.sites._joint.site_table import ClassMeans, class_means_of
 from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
 from p2pgan.gan.sites._shared.layers import pointwise
@@ -36,12 +37,6 @@ _COMPARED_MAX: Final = 96
 _AT_ONCE: Final = 32
 _SCALE_FLOOR: Final = 0.05
 """The least spread, for each value of a layout, that a site's images are taken to have."""
-
-ORIENTATIONS: Final = (0, 0, *range(8))
-"""The frozen network sees each batch in one of these orientations, drawn at random.
-
-A pattern that fools that network in one orientation seldom does so in all. Upright is the most
-frequent, since the discriminator could otherwise not notice that samples are mirrored."""
 
 
 def oriented(images: Tensor, orientation: int) -> Tensor:
@@ -108,6 +103,7 @@ class Examples:
     """Whether `softness` also depends on the images' edges, as it does from revision 8."""
     mask_shapes: str = "auto"
     """Which mask labels get a layout, in the words of that setting."""
+    recipe: Recipe = BASIC
 
     @cached_property
     def shares(self) -> dict[int, float]:
@@ -313,7 +309,7 @@ class Examples:
 
     @cached_property
     def _whitening(self) -> list[tuple[Tensor, Tensor]]:
-        orientations = itertools.cycle(ORIENTATIONS)
+        orientations = itertools.cycle(self.recipe.orientations)
 
         def features(views: Sequence[Tensor]) -> list[Tensor]:
             orientation = next(orientations)

@@ -26,6 +26,7 @@ from p2pgan.gan.sites._joint.disagreement import ITERATIONS_MIN, findings, taugh
 from p2pgan.gan.sites._joint.discriminator import JointDiscriminator
 from p2pgan.gan.sites._joint.examples import Examples
 from p2pgan.gan.sites._joint.networks import JointGenerator, new_joint
+from p2pgan.gan.sites._joint.recipe import recipe_of
 from p2pgan.gan.sites._joint.site_table import VALUE_MAX, SiteTable, keeping_newest_rows
 from p2pgan.gan.sites._joint.small_groups import merge_shares
 from p2pgan.gan.sites._joint.step import JointTask
@@ -127,6 +128,7 @@ class JointFamily(NamedFamily):
                 masks=data.masks,
                 heeds_edges=config._has.careful_warp,
                 mask_shapes=_mask_shapes(config),
+                recipe=recipe_of(config),
             )
             for shard in data.shards.values()
         ]

@@ -34,13 +34,16 @@ WEIGHTS: Final = {
     "replay": 20.0,  # other sites' images stay as they are
     "prior": 1.0,  # the prior's flow leads to the site's descriptions
 }
-"""The weight of each of the generator's losses."""
+"""The weight of each of the generator's losses, unless the run's recipe says otherwise."""
 
 _BAND_EDGES: Final = (0.04, 0.08, 0.14, 0.21, 0.29, 0.37, 0.45)
 """The frequencies, in cycles per pixel, that divide each axis of the spectrum into bands."""
 
 _STAGES: Final = 3
 """The number of the frozen network's stages. Losses sum over them, and average over the views."""
+
+_TEMPLATE_STAGES: Final = 3
+"""The decoder's stages that compose an image. Later ones add texture."""
 
 _THUMBNAIL: Final = 16
 _POWER_FLOOR, _SPREAD_FLOOR = 2e-6, 0.05
@@ -122,6 +125,17 @@ def feature_distances(
     variety = (among_fake - among_real).abs().sum() / max(1, count - 1)
     losses = torch.stack([features, content, variety]) * (_STAGES / len(real) / count)
     return dict(zip(("features", "content", "variety"), losses, strict=True))
+
+
+def template_loss(stages: Sequence[Tensor]) -> Tensor:
+    """Returns the mean squared correlation of two images' maps, summed over the first stages.
+
+    The discriminator judges patches wherever they lie, so one rich template can satisfy it. The
+    loss `variety` misses that template, since the warp moves it a little in each image.
+    """
+    count, rows = len(stages[0]), (_centered(maps)[1] for maps in stages[:_TEMPLATE_STAGES])
+    correlations = _correlations(torch.stack([one @ one.T for one in rows]))
+    return correlations.triu(1).square().sum() / max(1, math.comb(count, 2))
 
 
 def _centered(maps: Tensor) -> tuple[Tensor, Tensor]:

@@ -253,7 +253,7 @@ class JointSource:
     ) -> tuple[Tensor, Tensor]:
         weights = self._descent.named(self._tensors)
         with arithmetic(self.precision, noise.device):
-            return self._generator.painted(weights, noise, descriptions_BD, labels_B)
+            return self._generator.painted(weights, noise, descriptions_BD, labels_B)[:2]
 
     def _gradient(self, worker: str, answer: Answer) -> Tensor:
         """Returns the flat gradient of the generator that follows from one answer."""

@@ -321,7 +321,7 @@ class JointGenerator(nn.Module):
 
         `with_masks` appends the logits of the masks as channels, if the model has masks.
         """
-        made, _ = self.painted(weights, noise, descriptions, labels)
+        made, *_ = self.painted(weights, noise, descriptions, labels)
         return made if with_masks else made[:, : self.channels]
 
     def painted(
@@ -331,10 +331,10 @@ class JointGenerator(nn.Module):
         descriptions: Tensor,
         labels: Tensor,
         known_masks: Tensor | None = None,
-    ) -> tuple[Tensor, Tensor]:
-        """Returns the images with the logits of any masks, and how much of each is mirrored.
+    ) -> tuple[Tensor, Tensor, list[Tensor]]:
+        """Returns the images with any masks' logits, their mirroring, and the maps before the warp.
 
-        That is the mean distance by which its warp reads beyond the border. It is 0 for an image
+        An image's mirroring is the mean distance by which its warp reads beyond the border. It is 0
         with a flat background, whose mirror image shows nothing. `known_masks` has the label
         numbers of the first images, if they are reconstructions.
         """
@@ -342,7 +342,8 @@ class JointGenerator(nn.Module):
             [noise, self.part(descriptions, "color", "objects"), self.code(labels)], 1
         )
         style = functional.leaky_relu(self.dense(weights, "style", given), 0.2)
-        pattern, maps, places = self.pattern(weights, noise, style, descriptions, known_masks)
+        pattern, stages, places = self.pattern(weights, noise, style, descriptions, known_masks)
+        *unwarped, maps = stages
         shown = (self.side + 1) // 2  # the maps have half the resolution, and may reach further
         beyond = (places[:, :shown, :shown].abs() - 1).relu()
         mirrored = beyond.mean((1, 2, 3)) * (self.part(descriptions, "margin")[:, 0] < 0.25)
@@ -356,9 +357,9 @@ class JointGenerator(nn.Module):
         # Black and white are reached exactly, and gradients still pass.
         images = images + (images.clamp(-1, 1) - images).detach()
         if not self.mask_labels:
-            return images, mirrored
+            return images, mirrored, unwarped
         logits = self.mask_logits(weights, maps, pattern.detach(), descriptions)
-        return torch.cat([images, logits], 1), mirrored
+        return torch.cat([images, logits], 1), mirrored, unwarped
 
     def mask_logits(
         self, weights: dict[str, Tensor], maps: Tensor, pattern: Tensor, descriptions: Tensor
@@ -416,8 +417,8 @@ class JointGenerator(nn.Module):
         style: Tensor,
         descriptions: Tensor,
         known_masks: Tensor | None,
-    ) -> tuple[Tensor, Tensor, Tensor]:
-        """Returns standardized images in opponent colors, and the last stage's maps and places.
+    ) -> tuple[Tensor, list[Tensor], Tensor]:
+        """Returns standardized images in opponent colors, each stage's maps, and the warp's places.
 
         Each stage adds its own details to the enlarged image of the stage before it. The last stage
         first warps what the others have painted. A shape is thus learned once for all its sizes and
@@ -427,7 +428,7 @@ class JointGenerator(nn.Module):
         maps = torch.unflatten(maps, 1, (self.start, self.start, -1))
         films = self.dense(weights, "film", style)[:, None, None]
         pose = torch.unflatten(self.dense(weights, "pose", style).float(), 1, (2, 3))
-        images, bends = noise.new_zeros(()), []
+        images, bends, stages = noise.new_zeros(()), [], []
         gains = self.constant((1.0, 0.5, 0.5)[: self.channels], noise)[:, None, None]
         objects = self.objects(noise, descriptions, known_masks) if self.mask_labels else []
         for stage, film in enumerate(torch.split(films, [2 * width for width in self.widths], 3)):
@@ -450,6 +451,7 @@ class JointGenerator(nn.Module):
                 places = self.places(maps.shape[3], pose, bends)
                 maps = self.warped(maps, places)
                 images = self.warped(images, self.places(images.shape[3], pose, bends))
+            stages.append(maps)
             out, bias = weights[f"out{stage}"].permute(0, 3, 1, 2), weights[f"out{stage}_bias"]
             details = functional.conv2d(maps, out, bias, 1, out.shape[2] // 2).float()
             details = functional.pixel_shuffle(details.contiguous(), 2) * gains
@@ -459,7 +461,7 @@ class JointGenerator(nn.Module):
             images = self.enlarged(images + details, 2 * details.shape[3])
             up, bias = weights[f"up{stage}"].permute(0, 3, 1, 2), weights[f"up{stage}_bias"]
             maps = functional.conv_transpose2d(maps, up, bias, 2, 1).permute(0, 2, 3, 1)
-        return images, maps, places
+        return images, stages, places
 
     def objects(
         self, noise: Tensor, descriptions: Tensor, known_masks: Tensor | None

@@ -1,7 +1,7 @@
 """The training step of the `joint-` models, whose generator and discriminator all sites average.
 
 In each iteration the decoder reconstructs a batch of the site's images from their descriptions, and
-the prior takes a step toward the site's clusters. The losses are those in `losses.WEIGHTS`, except
+the prior takes a step toward the site's clusters. The losses are those of its `Recipe`, except
 in a short warm-up, which is a regression on pixels.
 
 A decoder that only ever reconstructs a few hundred images turns the new descriptions of the prior
@@ -11,7 +11,7 @@ made from a drawn description, and need not have the layout of any real one.
 Shape letters: B batch, H W image, P trained values of the generator, Z noise.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
@@ -28,9 +28,15 @@ from p2pgan.gan.modules.state import Entry
 from p2pgan.gan.players import Player
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._joint import masks, rates, replay
-from p2pgan.gan.sites._joint.descent import Descent
-from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, Examples
-from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, feature_distances, pixel_distance
+from p2pgan.gan.sites._joint.descent import Decay, Descent
+from p2pgan.gan.sites._joint.examples import Described, Examples
+from p2pgan.gan.sites._joint.losses import (
+    WEIGHTS,
+    distances,
+    feature_distances,
+    pixel_distance,
+    template_loss,
+)
 from p2pgan.gan.sites._joint.momentum import SHARE_MAX, OuterMomentum, paired_share_max
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
 from p2pgan.gan.sites._joint.prior import Clusters, Flow, normal, prior_loss
@@ -47,9 +53,8 @@ from p2pgan.gan.training_step import Block, Feed
 _PATIENCE_MIN, _PATIENCE_ROUNDS = 64, 8
 """The iterations, and the rounds, without news after which another site counts as silent."""
 
-_UNPAIRED_MAX, _UNPAIRED_FROM, _UNPAIRED_BY = 2 / 3, 3072, 9216
-"""The greatest share of unpaired images in a batch, and the numbers of images that a site has
-trained on between which it rises."""
+_UNPAIRED_FROM, _UNPAIRED_BY = 3072, 9216
+"""The numbers of images that a site has trained on between which the unpaired share rises."""
 
 _WIDE_BATCH: Final = 16
 """From this size, the operations of one batch keep several cores busy, and need no lanes."""
@@ -76,10 +81,12 @@ class _Drawn(NamedTuple):
     is_warming_up: bool
 
 
-def _paired(batch: int, steps: int) -> int:
+def _paired(examples: Examples, batch: int, steps: int) -> int:
     """Returns how many images of a batch are paired, at a site that has made so many steps."""
-    progress = (batch * steps - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
-    return max(1, batch - round(batch * _UNPAIRED_MAX * min(1, max(0, progress))))
+    recipe = examples.recipe
+    seen = batch * steps * max(1, recipe.small_site / len(examples.shard))
+    progress = (seen - _UNPAIRED_FROM) / (_UNPAIRED_BY - _UNPAIRED_FROM)
+    return max(1, batch - round(batch * recipe.unpaired_max * min(1, max(0, progress))))
 
 
 class _Learner:
@@ -269,11 +276,12 @@ class JointTask:
             learner.taught = taught_clusters(learner.examples, weights, sizes_KS, rngs[0])
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
+        decay = Decay(learner.examples.softness) if learner.examples.recipe.has_decay else None
         for gradients in found:
             if gradients.of_judge:
                 judge._step(gradients.of_judge)
             factor = self._factor(learner) if self.adapts else None
-            descent.step(tensors, gradients.of_generator, self.rate, lanes, factor)
+            descent.step(tensors, gradients.of_generator, self.rate, lanes, factor, decay)
             learner.drift_P += descent.change_P
             with torch.inference_mode():
                 table.sign(learner.slot, descent.steps, learner.tenure.began)
@@ -346,11 +354,11 @@ class JointTask:
         codes = self.generator.codes(labels, learner.small.slots(labels))
         replayed = learner.replays.pop() if learner.replays else None
         if not is_warming_up:
-            assert examples.scales  # computed here, before the lanes need them
+            _ = examples.scales, examples.softness  # computed here, before the lanes need them
         flow = Flow(points, times, codes, velocities)
-        paired = _paired(self.batch, self._earlier_steps + learner.descent.steps)
+        paired = _paired(examples, self.batch, self._earlier_steps + learner.descent.steps)
         asked_BD, shown_BD = examples.varied(rng, real, paired)
-        view = uniforms, int(rng.choice(ORIENTATIONS))
+        view = uniforms, int(rng.choice(examples.recipe.orientations))
         inputs = paired, asked_BD, shown_BD, noise_BZ
         return _Drawn(real, masks_BHW, *inputs, *view, flow, replayed, is_warming_up)
 
@@ -358,12 +366,14 @@ class JointTask:
         self, learner: _Learner, tensors: Sequence[Tensor], judge: Bound, drawn: _Drawn
     ) -> Gradients:
         examples, weights, real = learner.examples, learner.descent.named(tensors), drawn.real
-        painted, losses = self._made(weights, drawn)
+        painted, losses = self._made(examples, weights, drawn)
         images, logits = painted.tensor_split([self.generator.channels], 1)
         losses["prior"] = self._prior_loss(weights, drawn)
         if drawn.is_warming_up:
             losses["pixels"] = relative_errors(real.images, images).abs().mean()
-            return Gradients(images.new_zeros(()), (), *descended(losses, tensors))
+            return Gradients(
+                images.new_zeros(()), (), *descended(losses, tensors, examples.recipe.weights)
+            )
         fake = real._replace(images=images)
         sights = [
             examples.sight(one, iter(drawn.uniforms), drawn.orientation) for one in (real, fake)
@@ -387,9 +397,13 @@ class JointTask:
                 fitting_BHW = masks.wanted_masks(judge.module, sights[1], painted_BHW)
                 losses["masks"] = masks.misfit(logits, fitting_BHW)
         of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)
-        return Gradients(loss_d.detach(), of_judge, *descended(losses, tensors))
+        return Gradients(
+            loss_d.detach(), of_judge, *descended(losses, tensors, examples.recipe.weights)
+        )
 
-    def _made(self, weights: Weights, drawn: _Drawn) -> tuple[Tensor, dict[str, Tensor]]:
+    def _made(
+        self, examples: Examples, weights: Weights, drawn: _Drawn
+    ) -> tuple[Tensor, dict[str, Tensor]]:
         """Returns the batch's images with the logits of any masks, and the decoder's losses."""
         inputs: Sequence[Tensor] = drawn.noise_BZ, drawn.asked_BD, drawn.real.labels_B
         replayed = drawn.replayed if drawn.replayed and len(drawn.replayed.images) else None
@@ -398,8 +412,14 @@ class JointTask:
         noise, asked, labels = inputs
         known = None if drawn.masks_BHW is None else drawn.masks_BHW[: drawn.paired]
         with arithmetic(self.precision, drawn.noise_BZ.device):
-            images, mirrored_B = self.generator.painted(weights, noise, asked, labels, known)
+            images, mirrored_B, stages = self.generator.painted(
+                weights, noise, asked, labels, known
+            )
         losses = {"mirroring": mirrored_B[: self.batch].mean()} if self.avoids_mirroring else {}
+        if "template" in examples.recipe.weights and not drawn.is_warming_up:
+            # Rigid shapes do share a template.
+            own = [maps[: self.batch] for maps in stages]
+            losses["template"] = examples.softness * template_loss(own)
         if replayed is None:
             return images, losses
         images, made = images.tensor_split([self.batch])
@@ -431,10 +451,10 @@ def judged(
 
 
 def descended(
-    losses: dict[str, Tensor], tensors: Sequence[Tensor]
+    losses: dict[str, Tensor], tensors: Sequence[Tensor], weights: Mapping[str, float] = WEIGHTS
 ) -> tuple[Tensor, Sequence[Tensor]]:
     """Returns the weighted sum of the generator's losses, and its gradients."""
-    loss = torch.stack([WEIGHTS[name] * value for name, value in losses.items()]).sum()
+    loss = torch.stack([weights[name] * value for name, value in losses.items()]).sum()
     return loss.detach(), torch.autograd.grad(loss, tensors, materialize_grads=True)
 
 

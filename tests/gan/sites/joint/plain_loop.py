@@ -5,6 +5,7 @@ frozen features, the distances, the losses on masks and Shampoo. Every constant 
 on purpose. Random numbers are drawn in the product's order, so that both make the same batches.
 """
 
+import itertools
 import math
 from copy import deepcopy
 from dataclasses import dataclass
@@ -19,9 +20,9 @@ from p2pgan.gan.sites._shared.distances import relative_errors
 from p2pgan.gan.sites._shared.shampoo import Shampoo
 
 RATE = 0.002
-WEIGHTS = {"fooling": 3, "pixels": 20, "layout": 10, "features": 10, "content": 5, "variety": 20}
-WEIGHTS |= {"spread": 10, "roughness": 5, "spectrum": 5, "replay": 20, "prior": 1, "masks": 10}
-WEIGHTS |= {"mirroring": 2000}
+WEIGHTS = {"fooling": 5, "pixels": 20, "layout": 10, "features": 10, "content": 5, "variety": 20}
+WEIGHTS |= {"spread": 10, "roughness": 1, "spectrum": 1, "replay": 20, "prior": 1, "masks": 10}
+WEIGHTS |= {"mirroring": 2000, "template": 5}
 
 NUDGE = 0.01
 """This is added to replayed images, in the product too. At the start of a round these equal their
@@ -162,18 +163,19 @@ class Site:
         losses["prior"] = losses["prior"] + misses.square().sum(1).mean() / 64
 
         # An unpaired image keeps its color, contrast and margin, and gets a drawn pattern.
-        rise = np.clip((batch * self.steps - 3072) / (9216 - 3072), 0, 1)
-        paired = max(1, batch - round(batch * rise * 2 / 3))
+        seen = batch * self.steps * max(1, 200 / len(examples.shard))
+        rise = np.clip((seen - 3072) / (9216 - 3072), 0, 1)
+        paired = max(1, batch - round(batch * rise * 0.4))
         asked, shown = real.descriptions_BD.clone(), real.descriptions_BD.clone()
         if paired < batch:
             means, draws = examples.clusters.nearby(rng, asked[paired:], real.labels_B[paired:])
             shown[paired:] = means
             asked[paired:, net.channels + 1 : -1] = draws[:, net.channels + 1 : -1]
         known = None if masks is None else masks[:paired]
-        painted, mirrored = net.painted(weights, noise, asked, real.labels_B, known)
+        painted, mirrored, stages = net.painted(weights, noise, asked, real.labels_B, known)
         losses["mirroring"] = mirrored.mean()
         fake, logits = real._replace(images=painted[:, :1]), painted[:, 1:]
-        orientation = rng.choice([0, 0, 0, 1, 2, 3, 4, 5, 6, 7])
+        orientation = rng.choice([0, 0, 0, 1, 2, 3])
 
         if replay and replay[2] is not None:
             _, inputs, wanted = replay
@@ -193,6 +195,7 @@ class Site:
             misses["pixels"] = pixel_distance(real.images[:paired], fake.images[:paired])
             losses |= {name: miss * paired / batch for name, miss in misses.items()}
             losses |= feature_distances(of_real, of_fake, paired)
+            losses["template"] = examples.softness * sum(map(sameness, stages[:3]))
             code = torch.cat([shown, net.code(real.labels_B)], 1)
             on_real, on_fake = self.heads(of_real, code), self.heads(of_fake, code)
             loss_d = sum(relu(1 - one).mean() for one in on_real)
@@ -232,6 +235,8 @@ class Site:
             rate = RATE * math.sqrt(stands_for)
             rate *= max(1, 4 * (1 - self.steps / 128)) if name.startswith("prior") else 1
             rate *= {"pose": softness, "bend": softness**2}.get(name[:4], 1)
+            if name == "style":  # the weights of the noise are not trained
+                gradient[:, :64] = 0
             if name == "sketch":
                 change = -0.01 * stands_for * weight
             elif name == "prior_center":
@@ -243,9 +248,19 @@ class Site:
             else:
                 change = self.change[name].zero_()
                 self.shampoo[name].step(gradient, rate, self.steps)
+            if name == "style":
+                change[:, :64] = -0.05 * math.sqrt(stands_for) * weight[:, :64]
+            elif name.startswith("place"):
+                change -= 0.01 * softness * math.sqrt(stands_for) * weight
             weight += change
             self.drift[name] += change
             self.average[name] = decay * self.average[name] + (1 - decay) * weight
+
+
+def sameness(maps):
+    """Returns the mean squared cosine between the centered maps of two images."""
+    pairs = [*itertools.combinations((maps - maps.mean((2, 3), True)).flatten(1), 2)]
+    return sum(torch.cosine_similarity(one, other, 0) ** 2 for one, other in pairs) / len(pairs)
 
 
 def nudged(made):

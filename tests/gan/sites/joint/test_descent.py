@@ -6,7 +6,7 @@ import pytest
 import torch
 
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites._joint.descent import Descent
+from p2pgan.gan.sites._joint.descent import Decay, Descent
 from p2pgan.gan.sites._shared.lanes import Lanes
 
 
@@ -56,3 +56,13 @@ def test_a_restored_optimizer_takes_the_same_next_steps():
         for descent in (one, other):
             descent.step([*tensors], [*gradient], 0.1, Lanes(1, None))
         assert one.change_P.equal(other.change_P)
+
+
+def test_the_weights_of_the_noise_fade_whatever_their_gradient_and_stay_normal_numbers():
+    slot = SimpleNamespace(size=140, shape=(70, 2))
+    descent = Descent([SimpleNamespace(slot=slot, names=["style"])], torch.device("cpu"))
+    style = torch.ones(slot.shape)
+    for gradient in torch.randn(400, *slot.shape, generator=torch.Generator().manual_seed(0)):
+        descent.step([style], [gradient], 0.002, Lanes(1, None), decay=Decay(softness=0))
+    assert style[:64].flatten().tolist() == pytest.approx([1e-6] * 128, rel=0.06)
+    assert 0.01 < (style[64:] - 1).abs().mean() < 0.3

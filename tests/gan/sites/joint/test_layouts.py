@@ -153,6 +153,6 @@ def test_a_real_mask_guides_only_its_reconstruction_and_only_if_its_label_has_a_
     generator = new_joint(1, 17, 0, 1).requires_grad_(False)
     weights = {name: one + 0.01 * torch.randn_like(one) for name, one in generator.weights.items()}
     inputs = weights, torch.randn(2, 64), described(generator, 2, 0.2, fine), torch.zeros(2).long()
-    free, _ = generator.painted(*inputs)
-    guided, _ = TunedGenerator(generator).painted(*inputs, torch.randint(2, (1, 17, 17)))
+    free, *_ = generator.painted(*inputs)
+    guided, *_ = TunedGenerator(generator).painted(*inputs, torch.randint(2, (1, 17, 17)))
     assert ((guided - free).abs().amax((1, 2, 3)) > 1e-3).tolist() == [bool(fine), False]

@@ -9,15 +9,18 @@ import torch
 from scipy.spatial.distance import cosine
 
 from p2pgan.gan.losses import loss
-from p2pgan.gan.sites._joint.examples import ORIENTATIONS, Described, oriented
+from p2pgan.gan.sites._joint.examples import Described, oriented
 from p2pgan.gan.sites._joint.losses import (
     WEIGHTS,
     Look,
     distances,
     feature_distances,
     pixel_distance,
+    template_loss,
 )
+from p2pgan.gan.sites._joint.recipe import BASIC, VARIED
 from p2pgan.gan.sites._joint.step import descended, judged
+from tests.gan.sites.joint.plain_loop import sameness
 from tests.gan.sites.stand_ins import DESCRIBED, blank_generator
 
 
@@ -49,12 +52,27 @@ def test_blank_images_give_finite_gradients():
     assert made.grad.isfinite().all()
 
 
-def test_the_orientations_hide_no_mirrored_or_turned_samples():
+@pytest.mark.parametrize("seed", range(4))
+def test_the_loss_on_templates_and_its_gradient_equal_a_plain_loop(seed):
+    stages = torch.tensor(np.random.default_rng(seed).normal(0.3, 1, (4, 2 + seed, 5, 4, 4)))
+    found, wanted = template_loss(stages.requires_grad_()), sum(map(sameness, stages[:3]))
+    torch.testing.assert_close(found, wanted.float())
+    torch.testing.assert_close(*(torch.autograd.grad(one, stages) for one in (found, wanted)))
+
+
+def test_a_template_counts_in_any_tone_and_a_single_image_is_none():
+    template, (gains, shifts) = torch.randn(1, 5, 4, 4), 1 + torch.rand(2, 6, 1, 1, 1)
+    assert template_loss([gains * template + shifts]) == pytest.approx(1, abs=1e-4)
+    assert template_loss([template]) == template_loss([torch.zeros(3, 5, 4, 4)]) == 0
+
+
+@pytest.mark.parametrize("recipe", [BASIC, VARIED])
+def test_the_orientations_hide_no_mirrored_or_turned_samples(recipe):
     """Any mix of an image's eight forms can be told from what the discriminator sees of it."""
     forms = [oriented(torch.arange(4).view(1, 1, 2, 2), number) for number in range(8)]
     assert forms[0].flatten().tolist() == [0, 1, 2, 3]
     counts = [
-        [sum(oriented(made, one).equal(seen) for one in ORIENTATIONS) for seen in forms]
+        [sum(oriented(made, one).equal(seen) for one in recipe.orientations) for seen in forms]
         for made in forms
     ]
     assert np.linalg.matrix_rank(counts) == 8

@@ -2,6 +2,7 @@
 
 import runpy
 from contextlib import nullcontext
+from functools import partial
 
 import numpy as np
 import pytest
@@ -14,12 +15,14 @@ from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.sites._joint import step as joint_step
 from p2pgan.gan.sites._joint.momentum import outer_share
+from p2pgan.gan.sites._joint.recipe import BASIC, VARIED
 from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._shared.lanes import Lanes
 from p2pgan.mixing.norms import UsualNorms
 from p2pgan.node import vectors
 from p2pgan.run.results.saved import Run
 from tests.gan.sites.plans import SMALL, defaults_of, plan_of
+from tests.gan.sites.stand_ins import examples_of
 from tests.sites import write_shaded
 
 pytestmark = pytest.mark.usefixtures("pretrained")
@@ -80,17 +83,25 @@ def test_one_generator_makes_both_sites_in_their_shares(warm):
     assert warm.sample(20, label="light").mean((1, 2, 3)).min() > 0.2
 
 
-@pytest.mark.parametrize(("batch", "last"), [(1, 1), (2, 1), (6, 2), (24, 8)])
-def test_ever_fewer_images_are_paired_but_never_none(batch, last):
-    counts = [joint_step._paired(batch, steps) for steps in range(0, 10_000, 50)]
+@pytest.mark.parametrize(
+    ("recipe", "batch", "last"),
+    [(BASIC, 1, 1), (BASIC, 2, 1), (BASIC, 6, 2), (BASIC, 24, 8), (VARIED, 1, 1), (VARIED, 24, 14)],
+)
+def test_ever_fewer_images_are_paired_but_never_none(recipe, batch, last):
+    site = examples_of([300], recipe=recipe)
+    counts = [joint_step._paired(site, batch, steps) for steps in range(0, 10_000, 50)]
     assert counts == sorted(counts, reverse=True)
     assert (counts[0], counts[-1]) == (batch, last)
 
 
-def test_the_unpaired_share_follows_the_images_that_a_site_has_trained_on():
+@pytest.mark.parametrize(("recipe", "sooner"), [(BASIC, 1), (VARIED, 4)])
+def test_the_unpaired_share_follows_the_images_that_a_site_has_trained_on(recipe, sooner):
+    few, usual, many = (
+        partial(joint_step._paired, examples_of([count], recipe=recipe)) for count in (50, 200, 900)
+    )
     for steps in np.random.default_rng(0).integers(500, size=50).tolist():
-        small, large = joint_step._paired(6, 4 * steps), joint_step._paired(24, steps)
-        assert large / 4 == pytest.approx(small, abs=0.5)
+        assert usual(24, steps) / 4 == pytest.approx(usual(6, 4 * steps), abs=0.5)
+        assert few(6, steps) == usual(6, sooner * steps) == many(6, sooner * steps)
 
 
 @pytest.mark.always

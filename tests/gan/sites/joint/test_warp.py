@@ -72,7 +72,7 @@ def test_what_is_read_beyond_the_border_counts_as_mirrored_unless_it_is_flat(shi
     generator = new_joint(1, 32, 0).requires_grad_(False)
     weights, descriptions = dict(generator.weights.items()), torch.zeros(2, generator.described)
     weights["pose_bias"][2], descriptions[1, -1] = shift, 0.5
-    _, mirrored = generator.painted(
+    _, mirrored, _ = generator.painted(
         weights, torch.randn(2, 64), descriptions, torch.zeros(2).long()
     )
     # A share `shift / 2` lies outside by `shift / 2` on average, in one of two directions.
