@@ -266,6 +266,13 @@ def test_the_highest_value_of_16_bits_is_the_same_in_every_mask():
     assert read("a", revision=8)[0].mask_labels == ("255|1",)
 
 
+def test_the_highest_value_of_16_bits_belongs_to_the_rest_in_every_mask():
+    values = np.int32([np.full((8, 8), 65535)] * 2)
+    values[0, :4] = 255
+    masks, _ = numbered(values, labels=("255",), background=("rest",))
+    assert np.array_equal(masks, values == 255)
+
+
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("colors", [COLORS, WHITE_GROUND])
 def test_a_thin_label_of_soft_masks_is_read_if_named_and_else_reported(seed, colors):

@@ -145,7 +145,7 @@ class MaskReader:
         values = np.unique(values_HW)
         meant = [self._meant(value, plane) for value in values.tolist()]
         meant = [*map(self._nearest, meant)] if is_soft else meant
-        is_binary = self._tolerates and {*meant} <= {0, DEEP_WHITE}
+        is_binary = self._tolerates and self._rest is None and {*meant} <= {0, DEEP_WHITE}
         if is_binary and DEEP_WHITE not in self._numbers and WHITE in self._numbers:
             meant = [min(value, WHITE) for value in meant]
         unknown = [text_of(value) for value in meant if value not in self._numbers]

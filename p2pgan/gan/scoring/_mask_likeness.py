@@ -27,6 +27,9 @@ _MARGINS: Final[dict[Trait, float]] = {
 }
 """By how much the means of these shares, of the masks, the side or the outline, may differ."""
 
+_RARER_MAX: Final = 2 / 3
+"""The share of its frequency that a rare label may lack in the other set."""
+
 _MASKS_MIN: Final = 5
 """Fewer masks say too little, and their mean would describe single patients."""
 
@@ -57,6 +60,8 @@ def differences(real_MHW: np.ndarray, made_MHW: np.ndarray, labels: int) -> list
             both = [np.log(one) if trait in _RATIOS else np.array(one) for one in (real_M, made_M)]
             means = [float(one.mean()) for one in both]
             most = math.log(_RATIOS[trait]) if trait in _RATIOS else _MARGINS[trait]
+            if trait == "frequency" and max(means):
+                most = min(most, _RARER_MAX * max(means))
             excess = abs(means[0] - means[1]) / most
             if excess > 1 and _is_beyond_chance(*both):
                 shown = map(math.exp, means) if trait in _RATIOS else means

@@ -50,3 +50,10 @@ def test_void_pixels_are_no_neighbors():
     real = masks.copy()
     real[:, ::2][real[:, ::2] == 1] = VOID
     assert not [one for one in differences(real, masks, 2) if one.label == 2]
+
+
+@pytest.mark.parametrize("count", [13, 19, 60])
+def test_a_label_that_is_never_generated_is_reported_even_if_it_is_rare(count):
+    real = np.zeros((96, 8, 8), np.uint8)
+    real[:count, 2:5, 2:5] = 1
+    assert differences(real, 0 * real, 2) == [(1, "frequency", 0, count / 96, 0)]
