@@ -104,7 +104,8 @@ def samples_of(way: str, folders: list[Path], out: Path, iterations: int, seed: 
             run = p2pgan.train(*group, **settings)
         images, masks = run.sample_with_masks(SAMPLES // len(groups), seed=0)
         pixels = (127.5 * images + 127.5).round().byte()
-        parts.append(Pairs(pixels.numpy(), masks.masked_fill(masks == 255, 1).byte().numpy()))
+        masks = masks.masked_fill(masks == 255, 1)  # a sole label may be written as white
+        parts.append(Pairs(pixels.numpy(), masks.byte().numpy()))
     return joined(parts).some(np.random.default_rng(0).permutation(SAMPLES))
 
 

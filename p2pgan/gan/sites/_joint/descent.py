@@ -24,31 +24,36 @@ _PRIOR_HASTE, _HASTY_STEPS = 4.0, 128
 _BLURRED_DECAY: Final = 0.1
 """The decay by which the blurred image fades in some hundred iterations. No loss trains it."""
 
-_PLACES_DECAY, _NOISE_DECAY = 0.01, 0.05
+_PLACES_DECAY, _NOISE_DECAY = 5.0, 0.1
+"""The share that these weights lose in a step. That of the places is times the learning rate."""
 
 
 class Decay(NamedTuple):
-    """Lets the weights fade that take no account of an image's description.
+    """Shrinks the weights that ignore an image's description.
 
     The biases of places paint the same details into every image, which suits only rigid shapes.
-    The weights from the noise to the style wander, and drown the description. Noise still reaches
-    each stage as its grain. Tensors are given as they are stored, with a row for each input.
+
+    The weights from the noise to the style would wander and drown the description, so they are not
+    trained. They fade only in the warm-up, because a generator of an earlier revision relies on
+    them. Noise still reaches each stage as its grain.
+
+    Tensors are given as they are stored, with a row for each input.
     """
 
     softness: float
+    is_warming_up: bool
 
     def gradient(self, name: str, gradient: Tensor) -> Tensor:
-        """Returns a tensor's gradient without the part for the weights that only fade."""
+        """Returns a tensor's gradient without the part for the weights that are not trained."""
         noise = JointGenerator.NOISE
         return functional.pad(gradient[noise:], (0, 0, noise, 0)) if name == "style" else gradient
 
-    def add_to(self, change: Tensor, name: str, tensor: Tensor) -> None:
+    def add_to(self, change: Tensor, name: str, tensor: Tensor, rate: float) -> None:
         if name.startswith("place"):
-            change.sub_(tensor, alpha=_PLACES_DECAY * self.softness)
+            change.sub_(tensor, alpha=_PLACES_DECAY * rate * self.softness)
         elif name == "style":
             noise = slice(JointGenerator.NOISE)
-            # Weights that have faded stay as they are, since subnormal numbers are slow.
-            change[noise] = -_NOISE_DECAY * functional.hardshrink(tensor[noise], 1e-6)
+            change[noise] = -_NOISE_DECAY * self.is_warming_up * tensor[noise]
 
 
 def _optimizer(name: str) -> type[Regression | RmsProp | Shampoo]:
@@ -112,7 +117,7 @@ class Descent:
             step_all(self._optimizers[own], wanted, rates[own], self.steps)
             if decay:
                 for change, name, tensor in zip(changes, names, tensors[own], strict=True):
-                    decay.add_to(change, name, tensor)
+                    decay.add_to(change, name, tensor, rate)
             factors = [factor(name) if factor else 1 for name in names]
             if scaled := [one for one, times in zip(changes, factors, strict=True) if times != 1]:
                 torch._foreach_mul_(scaled, [times for times in factors if times != 1])

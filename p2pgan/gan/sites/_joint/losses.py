@@ -128,7 +128,7 @@ def feature_distances(
 
 
 def template_loss(stages: Sequence[Tensor]) -> Tensor:
-    """Returns the mean squared correlation of two images' maps, summed over the first stages.
+    """Returns the squared correlation of the first stages' maps, averaged over pairs of images.
 
     The discriminator judges patches wherever they lie, so one rich template can satisfy it. The
     loss `variety` misses that template, since the warp moves it a little in each image.

@@ -22,9 +22,10 @@ class Recipe:
     unpaired_max: float
     """The greatest share of unpaired images in a batch."""
     small_site: int = 0
-    """A site with fewer images learns them by heart sooner, so its unpaired share rises sooner."""
+    """At a site with fewer images than this, the unpaired share rises sooner in proportion, because
+    the decoder learns them by heart sooner."""
     has_decay: bool = False
-    """Whether the weights decay that paint alike whatever the description (`descent.Decay`)."""
+    """Whether weights that ignore the description decay (`descent.Decay`)."""
 
 
 BASIC: Final = Recipe(weights=WEIGHTS, orientations=(0, 0, *range(8)), unpaired_max=2 / 3)

@@ -276,7 +276,8 @@ class JointTask:
             learner.taught = taught_clusters(learner.examples, weights, sizes_KS, rngs[0])
         draws = [self._drawn(learner, rng, is_warming_up=is_warming_up) for rng in rngs]
         found = lanes.run([partial(self._gradients, learner, tensors, judge, one) for one in draws])
-        decay = Decay(learner.examples.softness) if learner.examples.recipe.has_decay else None
+        has_decay = learner.examples.recipe.has_decay
+        decay = Decay(learner.examples.softness, is_warming_up) if has_decay else None
         for gradients in found:
             if gradients.of_judge:
                 judge._step(gradients.of_judge)

@@ -249,7 +249,7 @@ class Site:
                 change = self.change[name].zero_()
                 self.shampoo[name].step(gradient, rate, self.steps)
             if name == "style":
-                change[:, :64] = -0.05 * math.sqrt(stands_for) * weight[:, :64]
+                change[:, :64] = -0.1 * (self.age < 64) * math.sqrt(stands_for) * weight[:, :64]
             elif name.startswith("place"):
                 change -= 0.01 * softness * math.sqrt(stands_for) * weight
             weight += change

@@ -58,11 +58,19 @@ def test_a_restored_optimizer_takes_the_same_next_steps():
         assert one.change_P.equal(other.change_P)
 
 
-def test_the_weights_of_the_noise_fade_whatever_their_gradient_and_stay_normal_numbers():
+@pytest.mark.parametrize(("is_warming_up", "left"), [(True, 0.9**20), (False, 1)])
+def test_the_weights_of_the_noise_only_fade_and_only_in_the_warm_up(is_warming_up, left):
     slot = SimpleNamespace(size=140, shape=(70, 2))
     descent = Descent([SimpleNamespace(slot=slot, names=["style"])], torch.device("cpu"))
     style = torch.ones(slot.shape)
-    for gradient in torch.randn(400, *slot.shape, generator=torch.Generator().manual_seed(0)):
-        descent.step([style], [gradient], 0.002, Lanes(1, None), decay=Decay(softness=0))
-    assert style[:64].flatten().tolist() == pytest.approx([1e-6] * 128, rel=0.06)
-    assert 0.01 < (style[64:] - 1).abs().mean() < 0.3
+    for gradient in torch.randn(20, *slot.shape, generator=torch.Generator().manual_seed(0)):
+        descent.step([style], [gradient], 0.002, Lanes(1, None), decay=Decay(0, is_warming_up))
+    assert style[:64].flatten().tolist() == pytest.approx([left] * 128, rel=1e-5)
+    assert 0.002 < (style[64:] - 1).abs().mean() < 0.1
+
+
+@pytest.mark.parametrize(("rate", "softness", "lost"), [(0.002, 1, 0.01), (0.001, 0.2, 0.001)])
+def test_the_biases_of_places_decay_with_the_rate_and_the_softness(rate, softness, lost):
+    descent, tensors = descent_of("place0_bias", "up0_bias")
+    descent.step([*tensors], [*0 * tensors], rate, Lanes(1, None), decay=Decay(softness, False))
+    assert tensors.mean((1, 2)).tolist() == pytest.approx([1 - lost, 1])

@@ -54,7 +54,7 @@ CASES = {
         [(1, 1), (9, 2)], settings={"exchange_every": 9}, tolerance=0.1
     ),
     "many sites, which fall silent": Case([(1, 1), (1, 1), PAUSE, (4, 1)], absent=[30, 90] * 3),
-    "a site that left in its warm-up": Case([(1, 1), PAUSE, (4, 1)], steps=36, absent=[63]),
+    "a site that left in its warm-up": Case([(1, 1), PAUSE, (4, 1)], absent=[63]),
     "many sites that push": Case([(1, 1)] * 2, absent=[90] * 6, settings={"exchange.draw": "auto"}),
     "two cores": Case([(1, 1), (3, 2)], lanes=2, settings={"train.learning_rate_d": 0.001}),
 }
