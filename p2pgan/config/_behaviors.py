@@ -43,7 +43,8 @@ class Behaviors:
     varied_samples = _Since(9)
     """A `joint-` model has no loss against templates, and no weight decay. Its adversarial loss
     weighs less, its losses on fine detail weigh more, and its discriminator also sees mirrored
-    batches. The unpaired share rises to two thirds, equally fast at sites of all sizes."""
+    batches. The unpaired share rises to two thirds, equally fast at sites of all sizes. The
+    discriminator's heads see no masks."""
     tolerant_masks = _Since(9)
     """Stray values in masks are labels, and masks that are mostly soft edges pass for images. Soft
     masks lose thin labels, a mask of 0 and 65535 has the label 255, transparency is 0, and a

@@ -2,6 +2,7 @@
 
 import json
 import runpy
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -13,6 +14,7 @@ import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.data._shapes import drawn_shapes
 from p2pgan.errors import ConfigError
+from p2pgan.gan.sites._joint.masks import with_masks
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.inspect import pictures
 from p2pgan.pixels import to_uint8
@@ -126,10 +128,13 @@ def test_the_audit_finds_copied_masks_on_new_images(run, sites, tmp_path, monkey
 
     if copies:
         monkeypatch.setattr(JointGenerator, "finished", leaking)
+    shown = Mock(wraps=with_masks)
+    monkeypatch.setattr("p2pgan.run.results._audited_joint.with_masks", shown)
     CliRunner().invoke(app, ["audit", str(run.path), "--out", str(tmp_path / "audit.html")])
     document = json.loads((tmp_path / "audit.json").read_text())
     assert document["sites"][0]["copies"]["masks"]["many"] == copies
     assert ("copies the masks" in document["answers"]["copies"]) == copies
+    assert shown.called, "the heads are attacked with the masks that they saw in training"
 
 
 @pytest.mark.parametrize(

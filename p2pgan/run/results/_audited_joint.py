@@ -21,6 +21,7 @@ from p2pgan.gan.scoring.leaks import Attack
 from p2pgan.gan.sites._family import SiteImages
 from p2pgan.gan.sites._joint.examples import Described
 from p2pgan.gan.sites._joint.family import JointFamily
+from p2pgan.gan.sites._joint.masks import segmented, with_masks
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites.groups import SIZE_UNIT
@@ -176,7 +177,8 @@ class JointAuditor:
         if not len(self._tests):
             return Attack.of(torch.zeros(0), torch.zeros(0)), None
         heads = cast(ModuleNetwork, self._model.discriminator).with_weights(judge_P)
-        members, tests = map(self._inputs, self._real)
+        members = self._inputs(heads, self._real[0], self._data.masks, self._members)
+        tests = self._inputs(heads, self._real[1], self._data.test_masks, self._tests)
         found = Attack.of(_realness(heads, members), _realness(heads, tests))
         if (count := min(_PLANTED_MAX, len(self._tests) // 3)) < _PLANTED_MIN:
             return found, None
@@ -194,11 +196,20 @@ class JointAuditor:
         return found, Attack.of(_realness(heads, planted), _realness(heads, others))
 
     @torch.no_grad()
-    def _inputs(self, real: Described) -> list[Tensor]:
+    def _inputs(
+        self, heads: nn.Module, real: Described, masks: ImagesU8 | None, places: np.ndarray
+    ) -> list[Tensor]:
         """Returns what the heads are given for some images: feature maps, and then their codes."""
-        batches = map(Described._make, zip(*(torch.split(x, _AT_ONCE) for x in real), strict=True))
         centered = torch.tensor([0.0, 0.5, 0.5] * 2).view(6, 1, 1)
-        seen = [self._examples.seen(batch, iter(centered)) for batch in batches]
+        examples, seen = self._examples, []
+        for first in range(0, len(places), _AT_ONCE):
+            batch = slice(first, first + _AT_ONCE)
+            sight = examples.sight(Described._make(one[batch] for one in real), iter(centered))
+            features = examples.whitened(sight)
+            if masks is not None and examples.recipe.judges_masks:
+                _, views = segmented(heads, sight, torch.from_numpy(masks[places[batch]]).long())
+                features = with_masks(examples.generator, features, views, sight.orientation)
+            seen.append(features)
         codes = torch.cat([real.descriptions_BD, self._examples.generator.code(real.labels_B)], 1)
         return [*(torch.cat(maps).float() for maps in zip(*seen, strict=True)), codes]
 

@@ -4,6 +4,9 @@ The discriminator's segmenters learn from the site's real images and masks. The 
 give each of its own images the mask that they find in it. A reconstruction has other details than
 its real image, so the real mask fits it only if it was painted from that mask (`layouts.py`).
 
+A segmenter accepts any shape, such as a crack in pieces. The heads therefore see each image with
+its mask, and judge both together.
+
 Shape letters: B batch, H W image, L mask labels.
 """
 
@@ -12,21 +15,61 @@ from typing import Final
 
 import torch
 from torch import Tensor, nn
+from torch.nn import functional
 
 from p2pgan.config._mask_labels import VOID
 from p2pgan.gan.scoring._dice import overlap_loss
-from p2pgan.gan.sites._joint.examples import Sight
+from p2pgan.gan.sites._joint.examples import Sight, oriented
+from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.sites._shared.distances import pooled
 from p2pgan.gan.sites._shared.features import augmented
 
 UNSEEN: Final = VOID
 """The label of the pixels that lie outside all views. Like void ones, they count in no loss."""
 
+_CELLS, _GAIN = 4, 5.0
+"""The heads get so many values of a mask along each side of a feature's patch, times this gain."""
+
 
 def segmenting_loss(judge: nn.Module, real: Sight, masks_BHW: Tensor) -> Tensor:
     """Returns the segmenters' loss on real images and their masks."""
+    return segmented(judge, real, masks_BHW)[0]
+
+
+def segmented(judge: nn.Module, real: Sight, masks_BHW: Tensor) -> tuple[Tensor, list[Tensor]]:
+    """Returns the segmenters' loss, and the real masks in each view, `(B, 1 + L, H, W)`.
+
+    Void pixels get the segmenters' guess there, since the heads would take them for background.
+    """
     logits = _logits(judge, real)
     wanted = _views(_one_hot(masks_BHW, logits[0].shape[1]), real)
-    return torch.stack([*map(overlap_loss, logits, wanted)]).sum()
+    pairs = zip(wanted, map(_likeliest, logits), strict=True)
+    filled = [known + (1 - known.sum(1, keepdim=True)) * guess for known, guess in pairs]
+    return torch.stack([*map(overlap_loss, logits, wanted)]).sum(), filled
+
+
+def generated_views(logits: Tensor, fake: Sight) -> Sequence[Tensor]:
+    """Returns generated masks in each view, as sharp as real ones but with a softmax's gradient."""
+    chances = logits.softmax(1)
+    return _views(_likeliest(logits) + (chances - chances.detach()), fake)
+
+
+def with_masks(
+    generator: JointGenerator, features: Sequence[Tensor], views: Sequence[Tensor], orientation: int
+) -> list[Tensor]:
+    """Returns features in which the masks of each view replace the first maps of every stage.
+
+    All labels share those maps, each with its own signs, so the heads need no further weights.
+    """
+    numbers = torch.arange(generator.mask_labels, device=views[0].device)
+    signs = _GAIN * generator.code(numbers).sign()[..., None, None]
+    labels = [oriented(view[:, 1:], orientation) for view in views]
+    stages, joined = len(features) // len(views), []
+    for place, maps in enumerate(features):
+        cells = pooled(labels[place // stages], _CELLS * maps.shape[3])
+        shown = (functional.pixel_unshuffle(cells[:, :, None], _CELLS) * signs).sum(1)
+        joined.append(torch.cat([shown.to(maps.dtype), maps[:, _CELLS**2 :]], 1))
+    return joined
 
 
 def fitting_masks(judge: nn.Module, fake: Sight, side: int) -> Tensor:
@@ -60,6 +103,10 @@ def _one_hot(masks_BHW: Tensor, count: int) -> Tensor:
     """Returns a channel for each label number. An `UNSEEN` pixel is 0 in all of them."""
     numbers = torch.arange(count, device=masks_BHW.device)[:, None, None]
     return (masks_BHW[:, None] == numbers).float()
+
+
+def _likeliest(logits: Tensor) -> Tensor:
+    return _one_hot(logits.detach().max(1).indices, logits.shape[1])
 
 
 def _logits(judge: nn.Module, sight: Sight) -> list[Tensor]:

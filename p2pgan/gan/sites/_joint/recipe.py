@@ -26,6 +26,8 @@ class Recipe:
     the decoder learns them by heart sooner."""
     has_decay: bool = False
     """Whether weights that ignore the description decay (`descent.Decay`)."""
+    judges_masks: bool = False
+    """Whether the discriminator's heads see each image with its mask."""
 
 
 BASIC: Final = Recipe(weights=WEIGHTS, orientations=(0, 0, *range(8)), unpaired_max=2 / 3)
@@ -44,6 +46,7 @@ VARIED: Final = Recipe(
     unpaired_max=0.4,
     small_site=200,
     has_decay=True,
+    judges_masks=True,
 )
 
 

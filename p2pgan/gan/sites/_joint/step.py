@@ -387,17 +387,23 @@ class JointTask:
         losses |= {name: miss * (paired / self.batch) for name, miss in misses.items()}
         losses |= feature_distances(of_real, of_fake, paired)
         real, fake = (one._replace(descriptions_BD=drawn.shown_BD) for one in (real, fake))
-        seen = (real, of_real), (fake, of_fake)
+        features, of_segmenters = [of_real, of_fake], []
         with arithmetic(self.precision, images.device):
-            loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
-            of_heads = [loss_d]
             if drawn.masks_BHW is not None:
-                of_heads.append(masks.segmenting_loss(judge.module, sights[0], drawn.masks_BHW))
+                segmenting, real_views = masks.segmented(judge.module, sights[0], drawn.masks_BHW)
+                of_segmenters.append(segmenting)
+                if examples.recipe.judges_masks:
+                    views = real_views, masks.generated_views(logits, sights[1])
+                    show = partial(masks.with_masks, self.generator, orientation=drawn.orientation)
+                    features = [*map(show, features, views)]
+            seen = zip((real, fake), features, strict=True)
+            loss_d, losses["fooling"] = judged(self.generator, judge, self.loss, *seen)
+            if drawn.masks_BHW is not None:
                 has_layouts = len(examples.layouts) == self.generator.mask_labels
                 painted_BHW = drawn.masks_BHW[: paired if has_layouts else 0]
                 fitting_BHW = masks.wanted_masks(judge.module, sights[1], painted_BHW)
                 losses["masks"] = masks.misfit(logits, fitting_BHW)
-        of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)
+        of_judge = torch.autograd.grad([loss_d, *of_segmenters], judge.trained, retain_graph=True)
         return Gradients(
             loss_d.detach(), of_judge, *descended(losses, tensors, examples.recipe.weights)
         )

@@ -12,11 +12,12 @@ from dataclasses import dataclass
 
 import numpy as np
 import torch
-from torch.nn.functional import relu
+from torch.nn.functional import adaptive_avg_pool2d, one_hot, relu
 
 from p2pgan.gan.sites._joint.losses import distances, feature_distances, pixel_distance
 from p2pgan.gan.sites._joint.masks import fitting_masks, misfit, segmenting_loss
 from p2pgan.gan.sites._shared.distances import relative_errors
+from p2pgan.gan.sites._shared.features import augmented
 from p2pgan.gan.sites._shared.shampoo import Shampoo
 
 RATE = 0.002
@@ -197,6 +198,14 @@ class Site:
             losses |= feature_distances(of_real, of_fake, paired)
             losses["template"] = examples.softness * sum(map(sameness, stages[:3]))
             code = torch.cat([shown, net.code(real.labels_B)], 1)
+            if masks is not None:  # the heads see each image with its mask
+                soft = logits.softmax(1)
+                made = one_hot(logits.argmax(1), 3).movedim(3, 1) + (soft - soft.detach())
+                true = one_hot(masks, 3).movedim(3, 1).float()
+                (views,) = augmented(torch.stack([true, made]), iter(view))
+                views = views.rot90(orientation, (3, 4))
+                of_real = [beside(net, views[0], maps) for maps in of_real]
+                of_fake = [beside(net, views[1], maps) for maps in of_fake]
             on_real, on_fake = self.heads(of_real, code), self.heads(of_fake, code)
             loss_d = sum(relu(1 - one).mean() for one in on_real)
             loss_d = loss_d + sum(relu(1 + one).mean() for one in on_fake)
@@ -255,6 +264,15 @@ class Site:
             weight += change
             self.drift[name] += change
             self.average[name] = decay * self.average[name] + (1 - decay) * weight
+
+
+def beside(net, masks, maps):
+    """Replaces 16 maps with the labels in the 4 x 4 cells of each place, each with its own sign."""
+    cells, signs = adaptive_avg_pool2d(masks, 4 * maps.shape[3]), net.code(torch.arange(2)).sign()
+    maps = maps.clone()
+    for k, (row, column) in enumerate(itertools.product(range(4), repeat=2)):
+        maps[:, k] = 5 * sum(signs[n, k] * cells[:, 1 + n, row::4, column::4] for n in range(2))
+    return maps
 
 
 def sameness(maps):

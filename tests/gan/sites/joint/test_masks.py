@@ -64,6 +64,25 @@ def test_masks_lie_on_their_images_in_every_view_and_orientation(seed, side, rea
     assert right < shifted / 2
 
 
+@pytest.mark.parametrize("side", [28, 128])
+@pytest.mark.parametrize("seed", range(8))
+def test_the_heads_cannot_tell_a_right_mask_from_a_real_one_even_with_void_pixels(seed, side):
+    judge, sight, drawn = seen_shapes(seed, side, reads_features=False)
+    made = masks.generated_views(functional.one_hot(drawn, 3).movedim(3, 1).float(), sight)
+    real, guessed = (masks.segmented(judge, sight, one)[1] for one in (drawn, 0 * drawn + VOID))
+    torch.testing.assert_close(made, real)
+    assert (torch.cat(guessed).argmax(1) == torch.cat(real).argmax(1)).float().mean() > 0.95
+
+
+def test_each_view_shows_the_heads_its_own_masks_and_all_labels_differ():
+    generator, features = JointGenerator(1, 128, 0, 16), [*torch.randn(4, 17, 20, 2, 2)]
+    view = torch.eye(17)[..., None, None].expand(-1, -1, 64, 64)
+    shown = torch.stack(masks.with_masks(generator, features, [view, view.flip(0)], 0))
+    assert shown[:, :, 16:].equal(torch.stack(features)[:, :, 16:])
+    assert shown[2:, :, :16].equal(shown[:2, :, :16].flip(1))
+    assert len(shown[0, :, :16].unique(dim=0)) == 17
+
+
 def test_the_loss_is_cross_entropy_and_dice_of_the_pixels_that_were_seen():
     logits, wanted = torch.randn(2, 4, 5, 5).double(), torch.randint(3, (2, 5, 5))
     wanted[:, 0] = masks.UNSEEN
