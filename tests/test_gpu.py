@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan._devices import resized
 from p2pgan.cli.app import app
+from p2pgan.data._shapes import drawn_shapes
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._joint.step import JointTask
@@ -245,6 +246,17 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
     assert starts[4] - starts[2] <= 2 * (4 + 2) + 2  # a round of both nodes and their guards
     saved = Run.open(run.path)
     assert SiteTable.of(saved.checkpoint("0").generator, saved.model.sites).iterations() == 16
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("pretrained")
+def test_masks_are_learned_on_a_gpu(gpu, monkeypatch):
+    monkeypatch.setattr("p2pgan.gan.sites._joint.step.WARM_UP", 1)
+    given = {"masks": True, "model": "joint-16", "iterations": 3, "batch_size": 2}
+    pairs, score = drawn_shapes(0, 60, (1, 2), side=16), {"scorer": "random", "samples": 8}
+    run = p2pgan.simulate(data=pairs, algorithm="centralised", device="cuda", score=score, **given)
+    weights = run.generator().state_dict()
+    assert next(one for name, one in weights.items() if name.endswith("mask_out")).any()
 
 
 @pytest.mark.usefixtures("pretrained")

@@ -40,11 +40,9 @@ class Behaviors:
     patients, adds no classes, and trains a `joint-` generator as it does a young one."""
     mature_rounds = _Since(9)
     """The timed rounds of a `joint-` model do not grow after its first 480 iterations."""
-    varied_samples = _Since(9)
-    """A `joint-` model has no loss against templates, and no weight decay. Its adversarial loss
-    weighs less, its losses on fine detail weigh more, and its discriminator also sees mirrored
-    batches. The unpaired share rises to two thirds, equally fast at sites of all sizes. The
-    discriminator's heads see no masks."""
+    judged_masks = _Since(9)
+    """The discriminator's heads see no masks, and a model with masks learns its images just as one
+    without masks does."""
     tolerant_masks = _Since(9)
     """Stray values in masks are labels, and masks that are mostly soft edges pass for images. Soft
     masks lose thin labels, a mask of 0 and 65535 has the label 255, transparency is 0, and a

@@ -3,7 +3,6 @@
 import pytest
 import torch
 
-from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.run import device_check
 
 
@@ -25,17 +24,3 @@ def test_a_trial_compares_the_device_with_the_processor_in_full_precision(monkey
         ("joint-64, bfloat16", pytest.approx(0.6), 7, 2, ""),
     ]
     assert [one.per_s for one in device_check.trials("cuda", has_pretrained=False)] == [5]
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("pretrained")
-def test_weight_decay_does_not_let_lost_gradients_pass_for_rounding(monkeypatch):
-    plan, step = device_check._plan("joint-32", 24, {"batch_size": 4}), Descent.step
-    _, wanted = device_check._steps(plan)
-
-    def without_gradients(descent, tensors, gradients, *rest):
-        step(descent, tensors, [0 * one for one in gradients], *rest)
-
-    monkeypatch.setattr(Descent, "step", without_gradients)
-    _, change = device_check._steps(plan)
-    assert device_check._error(change, wanted) > device_check._ROUNDED_STEP_ERROR_MAX

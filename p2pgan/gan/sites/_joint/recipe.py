@@ -1,9 +1,10 @@
-"""The numbers of the `joint-` step that differ between revisions."""
+"""The numbers of the `joint-` step that differ between models with and without masks."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.sites._joint.losses import WEIGHTS
 
@@ -31,9 +32,9 @@ class Recipe:
 
 
 BASIC: Final = Recipe(weights=WEIGHTS, orientations=(0, 0, *range(8)), unpaired_max=2 / 3)
-"""The recipe up to revision 8, and that of MD-GAN, whose workers reconstruct no single image."""
+"""The recipe without masks, of MD-GAN, and of all runs up to revision 8."""
 
-VARIED: Final = Recipe(
+MASKED: Final = Recipe(
     weights={
         **WEIGHTS,
         "fooling": 5.0,
@@ -48,7 +49,9 @@ VARIED: Final = Recipe(
     has_decay=True,
     judges_masks=True,
 )
+"""The recipe with masks. Without them it gains in short runs, but not in long ones."""
 
 
 def recipe_of(config: RunConfig) -> Recipe:
-    return VARIED if config._has.varied_samples and config.algorithm != "md-gan" else BASIC
+    has_masks = config._has.judged_masks and model_kind(config.model).mask_labels
+    return MASKED if has_masks and config.algorithm != "md-gan" else BASIC

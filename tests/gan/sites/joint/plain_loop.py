@@ -21,9 +21,10 @@ from p2pgan.gan.sites._shared.features import augmented
 from p2pgan.gan.sites._shared.shampoo import Shampoo
 
 RATE = 0.002
-WEIGHTS = {"fooling": 5, "pixels": 20, "layout": 10, "features": 10, "content": 5, "variety": 20}
-WEIGHTS |= {"spread": 10, "roughness": 1, "spectrum": 1, "replay": 20, "prior": 1, "masks": 10}
-WEIGHTS |= {"mirroring": 2000, "template": 5}
+WEIGHTS = {"fooling": 3, "pixels": 20, "layout": 10, "features": 10, "content": 5, "variety": 20}
+WEIGHTS |= {"spread": 10, "roughness": 5, "spectrum": 5, "replay": 20, "prior": 1, "masks": 10}
+WEIGHTS |= {"mirroring": 2000}
+MASK_WEIGHTS = WEIGHTS | {"fooling": 5, "roughness": 1, "spectrum": 1, "template": 5}
 
 NUDGE = 0.01
 """This is added to replayed images, in the product too. At the start of a round these equal their
@@ -53,7 +54,7 @@ class Site:
         self.squares, self.drift = deepcopy(self.change), deepcopy(self.change)
         self.steps, self.age, self.table = 0, 0, {}
         self.heard, self.silent, self.training, self.kept = {}, [], [], None
-        self.last_round = None
+        self.last_round, self.has_masks = None, examples.masks is not None
 
     def round(self, length):
         """Trains for `length` iterations, and returns the mean losses of both networks."""
@@ -164,9 +165,9 @@ class Site:
         losses["prior"] = losses["prior"] + misses.square().sum(1).mean() / 64
 
         # An unpaired image keeps its color, contrast and margin, and gets a drawn pattern.
-        seen = batch * self.steps * max(1, 200 / len(examples.shard))
+        seen = batch * self.steps * (max(1, 200 / len(examples.shard)) if self.has_masks else 1)
         rise = np.clip((seen - 3072) / (9216 - 3072), 0, 1)
-        paired = max(1, batch - round(batch * rise * 0.4))
+        paired = max(1, batch - round(batch * rise * (0.4 if self.has_masks else 2 / 3)))
         asked, shown = real.descriptions_BD.clone(), real.descriptions_BD.clone()
         if paired < batch:
             means, draws = examples.clusters.nearby(rng, asked[paired:], real.labels_B[paired:])
@@ -176,7 +177,7 @@ class Site:
         painted, mirrored, stages = net.painted(weights, noise, asked, real.labels_B, known)
         losses["mirroring"] = mirrored.mean()
         fake, logits = real._replace(images=painted[:, :1]), painted[:, 1:]
-        orientation = rng.choice([0, 0, 0, 1, 2, 3])
+        orientation = rng.choice([0, 0, *range(4 if self.has_masks else 8)])
 
         if replay and replay[2] is not None:
             _, inputs, wanted = replay
@@ -196,9 +197,9 @@ class Site:
             misses["pixels"] = pixel_distance(real.images[:paired], fake.images[:paired])
             losses |= {name: miss * paired / batch for name, miss in misses.items()}
             losses |= feature_distances(of_real, of_fake, paired)
-            losses["template"] = examples.softness * sum(map(sameness, stages[:3]))
             code = torch.cat([shown, net.code(real.labels_B)], 1)
             if masks is not None:  # the heads see each image with its mask
+                losses["template"] = examples.softness * sum(map(sameness, stages[:3]))
                 soft = logits.softmax(1)
                 made = one_hot(logits.argmax(1), 3).movedim(3, 1) + (soft - soft.detach())
                 true = one_hot(masks, 3).movedim(3, 1).float()
@@ -219,7 +220,8 @@ class Site:
                     fitting = torch.cat([known, fitting[paired:]])
                 losses["masks"] = misfit(logits, fitting)
             of_heads = torch.autograd.grad(loss, [*self.heads.parameters()], retain_graph=True)
-        loss_g = sum(WEIGHTS[name] * loss for name, loss in losses.items())
+        factors = MASK_WEIGHTS if self.has_masks else WEIGHTS
+        loss_g = sum(factors[name] * loss for name, loss in losses.items())
         of_generator = torch.autograd.grad(loss_g, [*weights.values()], materialize_grads=True)
         return loss_d.item(), of_heads, loss_g.item(), of_generator
 
@@ -244,7 +246,7 @@ class Site:
             rate = RATE * math.sqrt(stands_for)
             rate *= max(1, 4 * (1 - self.steps / 128)) if name.startswith("prior") else 1
             rate *= {"pose": softness, "bend": softness**2}.get(name[:4], 1)
-            if name == "style":  # the weights of the noise are not trained
+            if self.has_masks and name == "style":  # the weights of the noise are not trained
                 gradient[:, :64] = 0
             if name == "sketch":
                 change = -0.01 * stands_for * weight
@@ -257,9 +259,9 @@ class Site:
             else:
                 change = self.change[name].zero_()
                 self.shampoo[name].step(gradient, rate, self.steps)
-            if name == "style":
+            if self.has_masks and name == "style":
                 change[:, :64] = -0.1 * (self.age < 64) * math.sqrt(stands_for) * weight[:, :64]
-            elif name.startswith("place"):
+            elif self.has_masks and name.startswith("place"):
                 change -= 0.01 * softness * math.sqrt(stands_for) * weight
             weight += change
             self.drift[name] += change

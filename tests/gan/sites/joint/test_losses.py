@@ -18,7 +18,7 @@ from p2pgan.gan.sites._joint.losses import (
     pixel_distance,
     template_loss,
 )
-from p2pgan.gan.sites._joint.recipe import BASIC, VARIED
+from p2pgan.gan.sites._joint.recipe import BASIC, MASKED
 from p2pgan.gan.sites._joint.step import descended, judged
 from tests.gan.sites.joint.plain_loop import sameness
 from tests.gan.sites.stand_ins import DESCRIBED, blank_generator
@@ -66,7 +66,7 @@ def test_a_template_counts_in_any_tone_and_a_single_image_is_none():
     assert template_loss([template]) == template_loss([torch.zeros(3, 5, 4, 4)]) == 0
 
 
-@pytest.mark.parametrize("recipe", [BASIC, VARIED])
+@pytest.mark.parametrize("recipe", [BASIC, MASKED])
 def test_the_orientations_hide_no_mirrored_or_turned_samples(recipe):
     """Any mix of an image's eight forms can be told from what the discriminator sees of it."""
     forms = [oriented(torch.arange(4).view(1, 1, 2, 2), number) for number in range(8)]

@@ -48,7 +48,7 @@ class Case:
 
 CASES = {
     "the warm-up and its end": Case([(2, 2)] * 2, steps=0, age=61, settings={"exchange_every": 2}),
-    "ever more unpaired images": Case([(3, 1)], steps=99, settings={"batch_size": 5}, shift=0.4),
+    "ever more unpaired images": Case([(3, 1)], steps=1166, settings={"batch_size": 5}, shift=0.4),
     "a slow site and the outer step": Case([(1, 1), (2, 1), (2, 1), (1, 2)]),
     "replay late in a long round": Case(
         [(1, 1), (9, 2)], settings={"exchange_every": 9}, tolerance=0.1
@@ -101,6 +101,14 @@ def plan_with_masks(tmp_path_factory):
 def nudged_replay(monkeypatch):
     loss = ReplayBatch.loss
     monkeypatch.setattr(ReplayBatch, "loss", lambda own, net, made: loss(own, net, nudged(made)))
+
+
+@pytest.fixture(autouse=True)
+def smooth_activation(monkeypatch):
+    """At the kink of a leaky ReLU, a processor's rounding would choose between two gradients."""
+    monkeypatch.setattr(
+        functional, "leaky_relu", lambda x, slope: functional.softplus(x, 20).lerp(x, slope)
+    )
 
 
 def plain_site(plan, cohort, node, case):
@@ -180,7 +188,7 @@ def test_rounds_change_every_tensor_as_the_plain_loop_does(usual_plan, name):
 def test_rounds_with_masks_change_every_tensor_as_the_plain_loop_does(plan_with_masks, monkeypatch):
     answers = itertools.cycle([*["scattered"] * 3, None])  # for both labels of both sites
     monkeypatch.setattr("p2pgan.gan.sites._joint.examples.kind_of", lambda *_: next(answers))
-    compare_rounds(*plan_with_masks, Case([(2, 1), (1, 2)], tolerance=0.05))
+    compare_rounds(*plan_with_masks, Case([(1, 1), (2, 1), (1, 2)], age=63, tolerance=0.05))
 
 
 def compare_rounds(plan, cohort, case):

@@ -10,12 +10,13 @@ import torch
 from torch.overrides import TorchFunctionMode
 
 import p2pgan
+from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.sites._joint import step as joint_step
 from p2pgan.gan.sites._joint.momentum import outer_share
-from p2pgan.gan.sites._joint.recipe import BASIC, VARIED
+from p2pgan.gan.sites._joint.recipe import BASIC, MASKED, recipe_of
 from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites._shared.lanes import Lanes
 from p2pgan.mixing.norms import UsualNorms
@@ -85,7 +86,7 @@ def test_one_generator_makes_both_sites_in_their_shares(warm):
 
 @pytest.mark.parametrize(
     ("recipe", "batch", "last"),
-    [(BASIC, 1, 1), (BASIC, 2, 1), (BASIC, 6, 2), (BASIC, 24, 8), (VARIED, 1, 1), (VARIED, 24, 14)],
+    [(BASIC, 1, 1), (BASIC, 2, 1), (BASIC, 6, 2), (BASIC, 24, 8), (MASKED, 1, 1), (MASKED, 24, 14)],
 )
 def test_ever_fewer_images_are_paired_but_never_none(recipe, batch, last):
     site = examples_of([300], recipe=recipe)
@@ -94,7 +95,14 @@ def test_ever_fewer_images_are_paired_but_never_none(recipe, batch, last):
     assert (counts[0], counts[-1]) == (batch, last)
 
 
-@pytest.mark.parametrize(("recipe", "sooner"), [(BASIC, 1), (VARIED, 4)])
+@pytest.mark.parametrize("other", [{"model": "joint-64"}, {"revision": 8}, {"algorithm": "md-gan"}])
+def test_only_new_models_that_learn_masks_at_the_sites_have_their_own_recipe(other):
+    given = {"model": "joint-64-masks1"}
+    assert recipe_of(RunConfig(**given)) is MASKED
+    assert recipe_of(RunConfig(**given | other)) is BASIC
+
+
+@pytest.mark.parametrize(("recipe", "sooner"), [(BASIC, 1), (MASKED, 4)])
 def test_the_unpaired_share_follows_the_images_that_a_site_has_trained_on(recipe, sooner):
     few, usual, many = (
         partial(joint_step._paired, examples_of([count], recipe=recipe)) for count in (50, 200, 900)
