@@ -2,12 +2,16 @@
 
     python -m tools.studies.prepare cifar10 cifar.npz
     python -m tools.studies.prepare EuroSAT_RGB.zip eurosat.npz
+    python -m tools.studies.prepare stage1_train nuclei.npz --masks
 
 Of a set that `p2pgan data download` has fetched, the first training images are taken as they are.
 
 Any other source is a zip file or a folder, with a folder of images for each class. Only the names
 of the classes and files decide which images are taken, so everyone gets the same ones in the same
 order. The printed checksum does not depend on how the files were packed or are decoded.
+
+With `--masks`, all images of the source are read with their masks as a run would read them, and are
+ordered by their pixels. Such a file is for `masks.py`.
 """
 
 import argparse
@@ -19,9 +23,14 @@ from typing import Any, NamedTuple
 import numpy as np
 from PIL import Image
 
+from p2pgan.config.run import RunConfig
 from p2pgan.data import datasets
-from p2pgan.errors import DataError
+from p2pgan.errors import DataError, P2PGanError
+from p2pgan.gan.models import model
 from p2pgan.library.paths import data_dir
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.images import own_images
 from tools.studies.gossip import JUDGING, files_by_class
 
 COUNT, SIDE = 800 + JUDGING, 64
@@ -80,10 +89,37 @@ def from_download(name: str, count: int) -> Selection:
     return Selection(images.transpose(0, 2, 3, 1), [*map(str, labels)], checksum.hexdigest())
 
 
-def prepare(source: Path, out: Path, count: int = COUNT) -> str:
-    """Writes `images`, `labels` and `class_names` to `out`, and returns the checksum."""
+def check_target(out: Path) -> None:
     if out.suffix != ".npz" or out.exists() or any(map(Path.is_file, out.parents)):
         raise SystemExit(f"cannot write {out}; name a new file that ends in .npz")
+
+
+def with_masks(source: Path) -> datasets.Dataset:
+    given = {"dataset": f"sites:{source}|", "masks": True, "size": SIDE, "site.min_patients": 1}
+    try:
+        config = with_settings(RunConfig(), given)
+        config = with_settings(config, best_settings(config, given, "all nodes", Path()))
+        return own_images(config, model(config.model).image_shape, print).dataset
+    except P2PGanError as error:
+        raise SystemExit(str(error)) from None
+
+
+def prepare_masks(source: Path, out: Path) -> str:
+    """Writes `images` and `masks` to `out`, and returns the checksum of their pixels."""
+    check_target(out)
+    data = with_masks(source)
+    images = np.concatenate([data.images, data.test_images]).transpose(0, 2, 3, 1)
+    masks = np.concatenate([data.masks, data.test_masks])
+    order = np.argsort([hashlib.sha256(one.tobytes()).hexdigest() for one in images])
+    images, masks = images[order], masks[order]
+    out.parent.mkdir(parents=True, exist_ok=True)
+    np.savez(out, images=images[..., 0] if images.shape[3] == 1 else images, masks=masks)
+    return hashlib.sha256(images.tobytes() + masks.tobytes()).hexdigest()
+
+
+def prepare(source: Path, out: Path, count: int = COUNT) -> str:
+    """Writes `images`, `labels` and `class_names` to `out`, and returns the checksum."""
+    check_target(out)
     if str(source) in DOWNLOADED and not source.exists():
         images, classes, checksum = from_download(str(source), count)
     else:
@@ -101,9 +137,10 @@ def main() -> None:
     )
     parser.add_argument("source", type=Path)
     parser.add_argument("out", type=Path)
+    parser.add_argument("--masks", action="store_true")
     options = parser.parse_args()
-    checksum = prepare(options.source, options.out)
-    print(f"{options.out} has {COUNT} images; the checksum of their sources is {checksum}")
+    checksum = (prepare_masks if options.masks else prepare)(options.source, options.out)
+    print(f"wrote {options.out}; the checksum is {checksum}")
 
 
 if __name__ == "__main__":

@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from tools.studies import gossip
-from tools.studies.prepare import prepare
+from tools.studies import gossip, masks
+from tools.studies.prepare import prepare, prepare_masks
 
 REDS = {"AnnualCrop": 0, "Forest": 100, "River": 200}
 
@@ -56,6 +56,29 @@ def test_the_benchmarks_read_shuffled_images_with_their_classes(tmp_path, monkey
         assert part.pixels.shape == (10, 3, 64, 64)
         assert part.pixels[:, 0].mean((1, 2)) == pytest.approx(100 * part.labels, abs=3)
         assert part.labels.tolist() != sorted(part.labels)
+
+
+def test_images_keep_their_masks_whatever_their_names(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    checksums = set()
+    for source, names in {"first": range(20), "second": range(50, 30, -1)}.items():
+        for place, name in enumerate(names):  # a file for each object, as the nuclei have it
+            objects = np.zeros((2, 64, 64), np.uint8)
+            objects[0, 2:12, place : place + 9] = objects[1, 30:50, 2 * place : 2 * place + 9] = 255
+            image = np.random.default_rng(place).integers(90, size=(64, 64)) + objects.sum(0) // 2
+            files = {f"images/{name}": image, "masks/1": objects[0], "masks/2": objects[1]}
+            for file, pixels in files.items():
+                (path := Path(source, str(name), f"{file}.png")).parent.mkdir(
+                    parents=True, exist_ok=True
+                )
+                Image.fromarray(pixels.astype(np.uint8)).save(path)
+        checksums.add(prepare_masks(Path(source), out := Path(f"{source}.npz")))
+        pairs = masks.read(out)
+        assert len(pairs.images) == 20
+        assert ((pairs.images[:, 0] > 100) == pairs.masks).all()
+    assert len(checksums) == 1
+    with pytest.raises(SystemExit, match="absent"):
+        prepare_masks(Path("absent"), Path("third.npz"))
 
 
 def test_a_downloaded_set_gives_its_first_images_however_many_follow(tmp_path, monkeypatch):
