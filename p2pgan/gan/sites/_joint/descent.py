@@ -25,7 +25,7 @@ _BLURRED_DECAY: Final = 0.1
 """The decay by which the blurred image fades in some hundred iterations. No loss trains it."""
 
 _PLACES_DECAY, _NOISE_DECAY = 5.0, 0.1
-"""The share that these weights lose in a step. That of the places is times the learning rate."""
+"""The shares that these weights lose in a step. The first is multiplied by the learning rate."""
 
 
 class Decay(NamedTuple):
@@ -34,8 +34,8 @@ class Decay(NamedTuple):
     The biases of places paint the same details into every image, which suits only rigid shapes.
 
     The weights from the noise to the style would wander and drown the description, so they are not
-    trained. They fade only in the warm-up, because a generator of an earlier revision relies on
-    them. Noise still reaches each stage as its grain.
+    trained. They fade only in the warm-up. A generator of an earlier revision relies on them, and
+    keeps them because it is past its warm-up. Noise still reaches each stage as its grain.
 
     Tensors are given as they are stored, with a row for each input.
     """

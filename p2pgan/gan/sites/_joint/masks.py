@@ -17,7 +17,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.config._mask_labels import VOID
+from p2pgan.config._mask_labels import LABELS_MAX, VOID
 from p2pgan.gan.scoring._dice import overlap_loss
 from p2pgan.gan.sites._joint.examples import Sight, oriented
 from p2pgan.gan.sites._joint.networks import JointGenerator
@@ -29,6 +29,12 @@ UNSEEN: Final = VOID
 
 _CELLS, _GAIN = 4, 5.0
 """The heads get so many values of a mask along each side of a feature's patch, times this gain."""
+
+_SIGNS: Final = tuple(
+    tuple((-1) ** (label & cell).bit_count() for cell in range(_CELLS**2))
+    for label in range(LABELS_MAX)
+)
+"""The rows of a Hadamard matrix, of which any two differ in half of their signs."""
 
 
 def segmenting_loss(judge: nn.Module, real: Sight, masks_BHW: Tensor) -> Tensor:
@@ -61,8 +67,7 @@ def with_masks(
 
     All labels share those maps, each with its own signs, so the heads need no further weights.
     """
-    numbers = torch.arange(generator.mask_labels, device=views[0].device)
-    signs = _GAIN * generator.code(numbers).sign()[..., None, None]
+    signs = _GAIN * generator.constant(_SIGNS[: generator.mask_labels], views[0])[..., None, None]
     labels = [oriented(view[:, 1:], orientation) for view in views]
     stages, joined = len(features) // len(views), []
     for place, maps in enumerate(features):

@@ -11,6 +11,7 @@ from copy import deepcopy
 from dataclasses import dataclass
 
 import numpy as np
+import scipy.linalg
 import torch
 from torch.nn.functional import adaptive_avg_pool2d, one_hot, relu
 
@@ -270,7 +271,7 @@ class Site:
 
 def beside(net, masks, maps):
     """Replaces 16 maps with the labels in the 4 x 4 cells of each place, each with its own sign."""
-    cells, signs = adaptive_avg_pool2d(masks, 4 * maps.shape[3]), net.code(torch.arange(2)).sign()
+    cells, signs = adaptive_avg_pool2d(masks, 4 * maps.shape[3]), scipy.linalg.hadamard(16)
     maps = maps.clone()
     for k, (row, column) in enumerate(itertools.product(range(4), repeat=2)):
         maps[:, k] = 5 * sum(signs[n, k] * cells[:, 1 + n, row::4, column::4] for n in range(2))
