@@ -2,7 +2,7 @@
 
 import json
 import runpy
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import numpy as np
 import pytest
@@ -14,6 +14,8 @@ import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.data._shapes import drawn_shapes
 from p2pgan.errors import ConfigError
+from p2pgan.gan.sites._joint.conditioning import Describer
+from p2pgan.gan.sites._joint.examples import Examples
 from p2pgan.gan.sites._joint.masks import with_masks
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.inspect import pictures
@@ -130,7 +132,13 @@ def test_the_audit_finds_copied_masks_on_new_images(run, sites, tmp_path, monkey
         monkeypatch.setattr(JointGenerator, "finished", leaking)
     shown = Mock(wraps=with_masks)
     monkeypatch.setattr("p2pgan.run.results._audited_joint.with_masks", shown)
-    CliRunner().invoke(app, ["audit", str(run.path), "--out", str(tmp_path / "audit.html")])
+    monkeypatch.setattr(Examples, "layouts", {0: "scattered"})
+    describe = Describer.__call__
+    with patch.object(Describer, "__call__", autospec=True, side_effect=describe) as described:
+        CliRunner().invoke(app, ["audit", str(run.path), "--out", str(tmp_path / "audit.html")])
+    kinds = [call.args[3:] for call in described.call_args_list]
+    assert kinds
+    assert all(one == ({0: "scattered"},) for one in kinds), "images are described as in training"
     document = json.loads((tmp_path / "audit.json").read_text())
     assert document["sites"][0]["copies"]["masks"]["many"] == copies
     assert ("copies the masks" in document["answers"]["copies"]) == copies

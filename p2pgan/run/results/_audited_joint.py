@@ -90,7 +90,7 @@ class JointAuditor:
         self._config, self._sampler, self._data, self._sites = config, sampler, data, sites
         self._model, self._rng = sampler.model, stream(sampler.seed, EVERYONE, "audit")
         everything = np.arange(len(data.images))
-        images = SiteImages(data.images, data.labels, {"": everything})
+        images = SiteImages(data.images, data.labels, {"": everything}, data.patients, data.masks)
         (self._examples,) = JointFamily(self._model).examples(config, images, torch.device("cpu"))
         self._members = one_of_each(data.patients_of(everything), self._rng)[:_LOOKED_UP]
         tests = one_of_each(held_out_patients(data), self._rng)
@@ -128,8 +128,11 @@ class JointAuditor:
     def _described(
         self, images: ImagesU8, labels: np.ndarray, masks: ImagesU8 | None, places: np.ndarray
     ) -> Described:
+        describe = self._examples.describe
         descriptions = [
-            self._examples.describe(images[piece], None if masks is None else masks[piece])
+            describe(images[piece])
+            if masks is None
+            else describe(images[piece], masks[piece], self._examples.layouts)
             for piece in np.split(places, range(_AT_ONCE, len(places), _AT_ONCE))
             if len(piece)
         ]
