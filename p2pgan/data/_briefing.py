@@ -2,22 +2,18 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
-from itertools import combinations, islice
 from typing import Final
 
 import numpy as np
 
-from p2pgan.config._mask_labels import ANY, INDEX_MAX, REST, VOID, Meaning, values_of
 from p2pgan.config._windows import PLANES
-from p2pgan.data._mask_pictures import COLORS, own_colors
+from p2pgan.data._mask_briefing import mask_lines
 from p2pgan.data._small_classes import (
     at_site,
     classes_text,
-    labels_shown,
     patients_text,
     small_classes,
 )
-from p2pgan.data.images._mask_agreement import ABSENT, SOFT, has_one_palette, names_of
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._sequences import mixed_sequences
@@ -27,12 +23,6 @@ from p2pgan.text.wording import names_text
 
 HEADING: Final = "the images are read by this plan (the settings in parentheses change it):"
 _INDENT: Final = "  "
-
-_EXAMINED: Final = 200
-"""About how many masks of a site are examined for their background."""
-
-_BACKGROUND_SHARE: Final = 2 / 3
-"""A label with a larger share of the masks, or of their edges, may be their background."""
 
 
 def plan_lines(
@@ -56,7 +46,7 @@ def plan_lines(
     patients = f"{_by_site(sites, 'patients')}; {limit if least > 1 else 'no limit applies'}"
     skipped = sum((own.skipped for own in sites.values()), Counter[str]())
     counts = ", ".join(f"{count:,} {kind}" for kind, count in skipped.items())
-    masks, doubts = _masks(sites)
+    masks, doubts = mask_lines(sites)
     lines = [
         *pixel_lines(reading, shape),
         *masks,
@@ -145,107 +135,6 @@ def _classes(sites: Mapping[str, OwnImages], are_used: bool, least: int) -> tupl
         remedy = "`train.conditional=true` uses them"
     lost = f"{len(names):,} labels, such as `{min(names)}`"
     return f"none, as {reason}", [f"warning: {lost}, are not used as classes: {reason}; {remedy}"]
-
-
-def _masks(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
-    """Returns the plan's line on masks, and warnings about values that may be misread.
-
-    Raises:
-        DataError: if the sites name a value differently.
-    """
-    meaning = RULES.get().mask_meaning
-    if not (labels := meaning.labels):
-        return [], []
-    marks = {mark for own in sites.values() for mark in own._mask_marks}
-    names, shown = names_of(marks), {}
-    for site, own in sites.items():
-        both = (own.dataset.masks, own.dataset.test_masks)
-        rows = np.concatenate([labels_shown(masks) for masks in both if masks is not None])
-        shown[site] = rows[: len(rows) - own._repeats]
-    every, parts = np.concatenate([*shown.values()]), []
-    for number, (label, color) in enumerate(zip(labels, COLORS, strict=False), 1):
-        values = values_of(label)
-        text = "any other value" if label == ANY else " or ".join(values)
-        if values[0].isdecimal() and int(values[0]) in names:
-            text += f" {names_text([names[int(values[0])]])}"
-        drawn = "" if own_colors(meaning) else f" (drawn {color})"
-        parts.append(f"{text} in {every[:, number].sum():,}{drawn}")
-    empty = (~every.any(axis=1)).sum()
-    line = f"masks: {', '.join(parts)}; {empty:,} of {len(every):,} are empty"
-    background = [*meaning.background_values, *["the rest"] * (REST in meaning.background)]
-    line += f"; background: {', '.join(background) or 'none'}"
-    line += f"; void: {', '.join(meaning.void)}" if meaning.void else ""
-    held = {site: rows.any(axis=0) for site, rows in shown.items() if rows.any()}
-    apart = ((a, b) for a, b in combinations(held, 2) if not (held[a] & held[b]).any())
-    doubts = [
-        f"warning: the masks of {names_text(pair)} have no label in common; if their values mean "
-        "the same, say so with a bar, as in `--set 'mask_labels=1|2'`"
-        for pair in islice(apart, 1)
-    ]
-    doubts += _background_doubts(sites, meaning)
-    common = marks.intersection(*(own._mask_marks for own in sites.values()))
-    absent = {mark[1:] for mark in common if mark.startswith(ABSENT)}
-    if REST in meaning.background or any(mark.startswith(SOFT) for mark in marks):
-        unseen = (label for number, label in enumerate(labels, 1) if not every[:, number].any())
-        absent.update(*map(values_of, unseen))
-    if absent:
-        doubts.append(
-            f"warning: found no {names_text(sorted(absent))} in the masks; unless another site has "
-            "such values, check `mask_labels`, `mask_background` and `mask_void`"
-        )
-    elif (meaning.background or meaning.void) and (bare := sorted(sites.keys() - held.keys())):
-        doubts.append(
-            f"warning: no mask{at_site(bare[0])} shows a label; if its labels have other values, "
-            "add these with a bar, as in `--set 'mask_labels=1|2'`"
-        )
-    *lower, highest = sorted(int(label) for label in labels if label.isdecimal()) or [0]
-    if any(lower) and lower[-1] <= INDEX_MAX and highest == 255 and not meaning.void:
-        doubts.append(
-            "warning: 255 is taken for a label, but beside small numbers it often marks pixels "
-            "whose label is not known; if so, `--set mask_void=255` ignores them"
-        )
-    if not has_one_palette(marks) and labels[1:] and "#" not in "".join(labels):
-        doubts.append(
-            "warning: the masks' palettes give one number different colors; if the colors are the "
-            "labels, list them in `mask_labels`, as in `#ff0000`"
-        )
-    keys = "`mask_labels`, `mask_background`, `mask_void`, `site.missing_masks`"
-    return [f"{line} ({keys})"], doubts
-
-
-def _background_doubts(sites: Mapping[str, OwnImages], meaning: Meaning) -> list[str]:
-    """Returns a warning if a label lies where a site's background should, or there is none."""
-    if REST in meaning.background:
-        return []
-    filled = {site: _filled_shares(own) for site, own in sites.items()}
-    plain = [site for site, shares in filled.items() if shares[0] > _BACKGROUND_SHARE]
-    for site, shares in filled.items():
-        number = 1 + int(shares[1:].argmax())
-        label = meaning.labels[number - 1]
-        value = values_of(label)[0].replace(ANY, "255")
-        fills = shares[number] > _BACKGROUND_SHARE
-        why = f"the label `{label}` fills most of the masks or of their edges"
-        if fills and site not in plain and (plain or (meaning.background and value == "0")):
-            remedy = "if the sites' backgrounds differ, list all in `mask_background`, or invert "
-            remedy += "the masks whose background is a label elsewhere"
-        elif not meaning.background and (fills or not shares[0]):
-            why = why if fills else "no pixel of the masks is background"
-            remedy = f"name its value, as in `--set 'mask_background={value}'`, or confirm the "
-            remedy += "present one with that setting"
-        else:
-            continue
-        return [f"warning: the background is in doubt{at_site(site)}, as {why}; {remedy}"]
-    return []
-
-
-def _filled_shares(own: OwnImages) -> np.ndarray:
-    """Returns each label number's share of a site's masks, or of their edges if that is larger."""
-    masks_MHW = own.dataset.masks
-    assert masks_MHW is not None
-    masks_MHW = masks_MHW[:: max(1, len(masks_MHW) // _EXAMINED)]
-    edges = np.concatenate([masks_MHW[:, [0, -1]].ravel(), masks_MHW[:, :, [0, -1]].ravel()])
-    counts = [np.bincount(one.ravel(), minlength=VOID)[:VOID] for one in (edges, masks_MHW)]
-    return np.asarray(np.max([one / max(1, one.sum()) for one in counts], axis=0))
 
 
 def _class_counts(own: OwnImages) -> Counter[str]:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from itertools import product
 from typing import Any, Final
 
+from p2pgan.config._mask_labels import MEANING_KEYS
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, RUN_TABLE, config_from, flat, read_tables
 from p2pgan.daemon.network._identity import KEYS_FOLDER
@@ -40,7 +41,7 @@ _UNSHARED: Final = {
 def new_settings(sources: Sources, *, has_sites: bool, has_hub: bool) -> dict[str, Any]:
     """Returns the settings for a new group file, once they are checked as far as that is possible.
 
-    The sites of a list train on their own images, unless the settings name a data set.
+    Listed sites, and those with masks, train on their own images unless a data set is named.
 
     Raises:
         ConfigError: if they are invalid, belong to one site, or do not suit the overlay.
@@ -51,7 +52,8 @@ def new_settings(sources: Sources, *, has_sites: bool, has_hub: bool) -> dict[st
             at=f"--config {sources.file}",
             hint="copy the settings that the group should share into a new file",
         )
-    tables = ({"dataset": OWN} if has_sites else {}) | sources.given()
+    has_masks = any(map(sources.given().get, ("masks", *MEANING_KEYS)))
+    tables = ({"dataset": OWN} if has_sites or has_masks else {}) | sources.given()
     _check_shared(tables, "the group's settings")
     for key, (starts, why) in product(
         flat(replace(sources, _group=None).given()), _UNSHARED.items()

@@ -158,7 +158,7 @@ def check_sites(census: Census, sites: Shards) -> None:
             f"{ids}; or else {others}",
         )
     if census.labels and (small := _small_labels(census.labels)[site]):
-        left = f"without the images that show {names_text(small)}, which has fewer than {enough}"
+        left = f"without the images that show {names_text(small)}, with fewer than {enough}"
         has_classes = ALL_IMAGES not in census.patients[site]
         if not has_classes or len(census.classes) - len(census.lacking()) > 1:
             raise DataError(

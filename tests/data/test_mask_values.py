@@ -5,6 +5,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from PIL import Image
+from scipy import ndimage
 
 from p2pgan.config._inherited import carried_config, carried_settings
 from p2pgan.config._mask_labels import MASK_KEYS, VOID, Meaning
@@ -315,3 +316,70 @@ def test_settings_that_do_not_fit_the_masks_get_a_warning(other, given, words):
     for name, values in {"a": [0, 255], "b": other}.items():
         site(rng, name, 6, np.uint8(values).take, labels=1)
     assert words in warnings_of("a", "b", **given)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_a_named_line_in_a_colored_jpeg_keeps_its_pixels(seed):
+    rng = np.random.default_rng(seed)
+    line, area = rng.permutation([1, 2, 3])[:2]
+    plain = np.zeros((96, 96), np.uint8)
+    plain[8:40, 8:40] = area
+    plain[np.arange(50, 90) + rng.integers(4), np.arange(5, 85).reshape(40, 2).T] = line
+    for n in range(4):
+        save(f"a/images/{n}.png", rng.integers(60, 200, (96, 96), "u1"))
+        save(f"a/masks/{n}.jpg", COLORS[plain], quality=int(rng.integers(75, 96)))
+    names = ["#" + COLORS[one].tobytes().hex() for one in (line, area)]
+    found, true = read("a", mask_labels=names, size=96)[2] == 1, plain == line
+    assert (found & true).sum() > 0.7 * (found | true).sum()
+
+
+def test_a_color_names_its_entry_in_a_palette_that_repeats_another():
+    def encode(mask):
+        (image := paletted(mask)).putpalette(COLORS[[0, 1, 2, 2]].tobytes())
+        return image
+
+    _, masks, plain = read_encoded(encode, mask_labels=["#0000ff"], mask_background=["rest"])
+    assert np.array_equal(masks, plain == 1)
+
+
+def test_a_void_index_is_not_also_the_entry_of_that_gray():
+    def encode(mask):
+        palette = np.zeros((256, 3), np.uint8)
+        palette[[1, 2, 255]] = (255, 0, 0), (255, 255, 255), (224, 224, 192)
+        (image := Image.fromarray(np.uint8([0, 1, 2, 255])[mask])).putpalette(palette.tobytes())
+        return image
+
+    _, masks, plain = read_encoded(encode, mask_void=["255"])
+    assert np.array_equal(masks, np.array([0, 1, 2, VOID])[plain])
+
+
+def test_binary_masks_of_any_depth_are_one_label_and_never_void():
+    ones = masks_of(np.random.default_rng(0), 6, labels=1)
+    values = ones * np.array([1, 255, 65535] * 2)[:, None, None]
+    assert np.array_equal(numbered(values)[0], ones)
+    with pytest.raises(DataError, match="`65535`"):
+        numbered(values, labels=("1",), void=("255",))
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize(
+    ("spoil", "words"),
+    [
+        (lambda mask, n: 255 * ((mask > 0) ^ (n < 2)), "fill the edges of 2 of the 12"),
+        (
+            lambda mask, n: ndimage.uniform_filter(4.0 * (mask > 0), 2),
+            "only between a lower and a higher",
+        ),
+        (lambda mask, n: np.array([0, 127 + n % 2, 255])[mask], "`127|128`"),
+        (lambda mask, n: mask, None),
+    ],
+)
+def test_masks_that_a_tool_has_spoiled_get_a_warning(seed, spoil, words):
+    rng = np.random.default_rng(seed)
+    for n in range(12):
+        image, mask = drawn(rng, (64, 64), labels=2)
+        mask[[0, -1]] = mask[:, [0, -1]] = 0
+        save(f"a/images/{n}.png", image)
+        save(f"a/masks/{n}.png", np.uint8(spoil(mask, n)))
+    said = warnings_of("a")
+    assert words in said if words else not said

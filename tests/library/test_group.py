@@ -15,7 +15,7 @@ from p2pgan.daemon.network._site_lines import read_sites, site_line
 from p2pgan.daemon.network.keys import Keyring, create, own_pair
 from p2pgan.daemon.startup import keyring_of
 from p2pgan.errors import OverlayError, P2PGanError
-from p2pgan.library._group import terms_of
+from p2pgan.library._group import new_settings, terms_of
 from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
@@ -354,3 +354,9 @@ def test_a_node_behind_a_router_listens_on_all_interfaces(monkeypatch):
     monkeypatch.setattr("p2pgan.library._servers._is_own", lambda number: number == "10.0.0.3")
     assert behind_router("tcp://192.0.2.1:7") == "tcp://0.0.0.0:7"
     assert behind_router("tcp://10.0.0.3:7") is behind_router("tcp://127.0.0.1:7") is None
+
+
+@pytest.mark.parametrize("setting", ["masks=true", "mask_labels=3", "mask_void=255"])
+def test_a_group_with_masks_trains_on_its_own_images(setting):
+    settings = new_settings(Sources({}, None, [setting]), has_sites=False, has_hub=False)
+    assert settings["dataset"] == "own"

@@ -105,8 +105,11 @@ def values_in(marks: Collection[str], others: Collection[int]) -> list[int]:
     soft = [value_of(match[1]) for match in _matches(SOFT + _VALUE, marks)]
     by_color = max([0, *values, *soft]) >= COLOR or not has_one_palette(marks)
     palettes = _matches(f"([0-9]{{1,3}}):{_VALUE}", marks)
-    for index, color in ((int(match[1]), value_of(match[2])) for match in palettes):
-        if color not in others and (index not in others or (by_color and not index)):
+    entries = [(int(match[1]), value_of(match[2])) for match in palettes]
+    # A number that names an index does not also name the entry of that gray.
+    colors = {*others} - {index for index, _ in entries if index and not by_color}
+    for index, color in entries:
+        if color not in colors and (index not in others or (by_color and not index)):
             values.add(color if by_color else index)
     for value in soft:
         if np.abs(unpacked([*others, *values]) - unpacked(value)).max(axis=1).min() >= NEAR:

@@ -54,6 +54,9 @@ _BROKEN_SHARE, _PIECES_MORE = 0.25, 2
 _FOREIGN, _FOREIGN_PIXELS = 60, 9
 """A soft mask has a further label if so many pixels are this far from all blends of the others."""
 
+_LUMA: Final = (0.299, 0.587, 0.114)
+"""The shares of red, green and blue in a JPEG's brightness."""
+
 Notes = tuple[str, ...]
 
 
@@ -138,7 +141,7 @@ class MaskReader:
         if is_soft:
             values_HW = _sharpened(values_HW, self._shades, at)
             if self._tolerates:
-                self._restore_thin(plane.values_HW, values_HW, notes)
+                self._restore_thin(plane, values_HW, notes)
             notes.add("soft")
         elif self._survey.meant and not np.isin(values_HW, self._kept).all():
             values_HW = without_strays(values_HW, self._kept)
@@ -146,7 +149,7 @@ class MaskReader:
         meant = [self._meant(value, plane) for value in values.tolist()]
         meant = [*map(self._nearest, meant)] if is_soft else meant
         is_binary = self._tolerates and self._rest is None and {*meant} <= {0, DEEP_WHITE}
-        if is_binary and DEEP_WHITE not in self._numbers and WHITE in self._numbers:
+        if is_binary and DEEP_WHITE not in self._numbers and self._numbers.get(WHITE, VOID) != VOID:
             meant = [min(value, WHITE) for value in meant]
         unknown = [text_of(value) for value in meant if value not in self._numbers]
         if unknown and self._rest is None:
@@ -165,21 +168,23 @@ class MaskReader:
             notes.add("merged")
         return table[np.searchsorted(values, values_HW)]
 
-    def _restore_thin(self, soft_HW: Values, sharp_HW: Values, notes: set[str]) -> None:
+    def _restore_thin(self, soft: Plane, sharp_HW: Values, notes: set[str]) -> None:
         """Puts named values that are too thin for flat regions into `sharp_HW`, and notes others.
 
         Their pixels are those that no blend of two regions explains.
         """
         from scipy import ndimage  # slow to import
 
-        is_changed_HW = soft_HW != sharp_HW
-        values_N, places = np.unique(soft_HW[is_changed_HW], return_inverse=True)
+        is_changed_HW = soft.values_HW != sharp_HW
+        values_N, places = np.unique(soft.values_HW[is_changed_HW], return_inverse=True)
         colors_N3 = unpacked(values_N).astype(float)
         gaps_N, thin_N = _gaps_to_blends(colors_N3, self._shades), np.full(len(values_N), -1)
         is_foreign_N = gaps_N > _FOREIGN
         named = np.array(sorted(self._numbers))
         for value in named[_gaps_to_blends(unpacked(named), self._shades) > _FOREIGN]:
             own_N = np.linalg.norm(colors_N3 - unpacked(value), axis=1)
+            if soft.is_lossy:
+                own_N = np.minimum(own_N, _gaps_to_line(colors_N3, value, self._shades[0]))
             thin_N[is_foreign_N & (own_N < gaps_N)] = value
             gaps_N = np.minimum(gaps_N, own_N)
         is_lost = (is_foreign_N & (thin_N < 0))[places]
@@ -207,6 +212,19 @@ class MaskReader:
         known = [*self._numbers]
         distances = np.abs(unpacked(known) - unpacked(value)).max(axis=1)
         return known[int(distances.argmin())] if distances.min() < NEAR else value
+
+
+def _gaps_to_line(colors_N3: np.ndarray, value: int, ground: int) -> np.ndarray:
+    """Returns how far some colors are from those that a thin line of `value` has in a JPEG.
+
+    JPEG keeps the line's brightness, but spreads its hue over the neighboring pixels.
+    """
+    color_3, ground_3 = unpacked([value, ground])
+    brightness, own_N = (color_3 - ground_3) @ _LUMA, (colors_N3 - ground_3) @ _LUMA
+    hues_K3 = np.outer((0.7, 0.4), color_3 - ground_3 - brightness)
+    looks_K3 = (ground_3 + brightness + hues_K3).clip(0, WHITE)
+    gaps_N = np.linalg.norm(colors_N3[:, None] - looks_K3, axis=2).min(axis=1)
+    return np.where(np.abs(own_N - brightness) < np.abs(own_N), gaps_N, np.inf)
 
 
 def mask_reader(survey: MaskSurvey, say: Say) -> MaskReader:

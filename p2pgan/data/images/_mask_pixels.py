@@ -54,6 +54,8 @@ class Decoding(NamedTuple):
     """Whether a palette of colors gives its indices wherever it has black."""
     keeps_depth: bool = False
     """Whether a mask of only 0 and 65535 keeps these values."""
+    keeps_colors: bool = False
+    """Whether a palette keeps its colors although several entries have the same."""
 
 
 def decoding() -> Decoding:
@@ -62,7 +64,8 @@ def decoding() -> Decoding:
     meaning = RULES.get().mask_meaning
     grounds = [*map(value_of, meaning.background_values)] or [0]
     chooses_indices = meaning.has_indices and REST in meaning.background
-    return Decoding(min(grounds), chooses_indices, keeps_depth=True)
+    names_colors = any("#" in label for label in meaning.labels)
+    return Decoding(min(grounds), chooses_indices, keeps_depth=True, keeps_colors=names_colors)
 
 
 def text_of(value: int) -> str:
@@ -147,7 +150,7 @@ def _of_palette(frame: Image.Image) -> Plane:
     colors = np.zeros(256, np.int32)
     colors[: len(listed)] = packed(listed)
     used = np.flatnonzero(np.bincount(indices_HW.ravel()))
-    if len({*colors[used].tolist()}) < len(used):
+    if len({*colors[used].tolist()}) < len(used) and not decoding().keeps_colors:
         return Plane(indices_HW)
     is_reordered = (colors[used[used > 0]] == 0).any() and not decoding().keeps_indices
     if colors.max() < COLOR or is_reordered:
@@ -184,6 +187,7 @@ def numbers(values: npt.NDArray[Any]) -> Values:
         raise dicom.UnreadableError(f"values of the type {values.dtype}", "save whole numbers")
     low, high = float(values.min()), float(values.max())
     hint = "save 0 for the background, and a whole number above 0 for each label"
+    hint += "; give pixels to ignore a value such as 255, and name it in `mask_void`" * (low < 0)
     if not 0 <= low <= high <= _NUMBER_MAX:
         raise dicom.UnreadableError(f"values from {low:g} to {high:g}", hint)
     if values.dtype.kind == "f":

@@ -28,7 +28,7 @@ _MARGINS: Final[dict[Trait, float]] = {
 """By how much the means of these shares, of the masks, the side or the outline, may differ."""
 
 _RARER_MAX: Final = 2 / 3
-"""The share of its frequency that a rare label may lack in the other set."""
+"""A rare label may be this much less frequent in one set than in the other."""
 
 _MASKS_MIN: Final = 5
 """Fewer masks say too little, and their mean would describe single patients."""
