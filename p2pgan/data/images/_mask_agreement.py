@@ -23,7 +23,15 @@ from typing import Final
 import numpy as np
 
 from p2pgan.config._mask_labels import ANY, INDEX_MAX, LABELS_MAX, Meaning
-from p2pgan.data.images._mask_pixels import COLOR, DEEP_WHITE, WHITE, text_of, unpacked, value_of
+from p2pgan.data.images._mask_pixels import (
+    COLOR,
+    DEEP_WHITE,
+    FOREGROUNDS,
+    WHITE,
+    text_of,
+    unpacked,
+    value_of,
+)
 from p2pgan.errors import DataError
 from p2pgan.text.wording import names_text
 
@@ -134,7 +142,7 @@ def agreed_labels(marks: Collection[str], meaning: Meaning | None = None) -> lis
         return [ANY]
     if len(values) > LABELS_MAX:
         raise _open(f"the masks have over {LABELS_MAX} values beside the background: {listed}")
-    is_binary = {*values} <= {1, WHITE, DEEP_WHITE} and not {LABELED, BOTH} & {*marks}
+    is_binary = {*values} <= FOREGROUNDS and not {LABELED, BOTH} & {*marks}
     if is_binary and DEEP_WHITE in values and not others & {1, WHITE}:
         return [f"{DEEP_WHITE}|{WHITE}|1"]
     if values and {*values} <= {1, WHITE} and BOTH not in marks and not others & {1, WHITE}:

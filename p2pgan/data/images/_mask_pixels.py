@@ -26,6 +26,8 @@ Values = npt.NDArray[np.int32]
 COLOR: Final = 1 << 30
 WHITE: Final = 255
 DEEP_WHITE: Final = 0xFFFF
+FOREGROUNDS: Final = frozenset({1, WHITE, DEEP_WHITE})
+"""The values with which binary masks of different depths mark their label."""
 
 _OPACITY_MIN: Final = 32
 _NUMBER_MAX: Final = 999_999_999

@@ -18,7 +18,7 @@ from p2pgan.config._mask_labels import ANY, LABELS_MAX, REST, values_of
 from p2pgan.data.images import _mask_agreement as marks
 from p2pgan.data.images._mask_pixels import (
     COLOR,
-    DEEP_WHITE,
+    FOREGROUNDS,
     WHITE,
     Plane,
     Values,
@@ -257,13 +257,12 @@ def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurv
     are_many = not names and len(values) >= (_KEPT // 2 if are_counted else _KEPT)
     if has_objects or are_many:
         return MaskSurvey(frozenset({ANY, *absent}), is_blended, solids, not are_many)
-    binary = {1, WHITE, DEEP_WHITE}
     for one in exact:
         found |= {marks.indexed(index, color) for index, color in one.palette}
         found |= {text_of(value) for value in one.sizes if not one.palette}
-        found |= {marks.BOTH} if len(binary & {*one.sizes}) > 1 else set()
+        found |= {marks.BOTH} if len(FOREGROUNDS & {*one.sizes}) > 1 else set()
     found |= {marks.named(value, name) for value, name in names.items()}
-    if len(values - {WHITE}) > 1 and values - binary and not may_count:
+    if len(values - {WHITE}) > 1 and values - FOREGROUNDS and not may_count:
         found.add(marks.LABELED)
     if {*values, *solids} == {WHITE}:
         found.add(marks.BINARY)
