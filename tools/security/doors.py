@@ -162,8 +162,7 @@ def strangers(door: Door, public: str, count: int, *, is_well: bool) -> int:
             dealer.setsockopt(zmq.PLAIN_USERNAME, HONEST.encode())
             dealer.setsockopt(zmq.PLAIN_PASSWORD, b"password")
             dealer.connect(door.address)
-            dealer.send_multipart(encode(QUESTION))
-            dealer.poll(round(1000 * PATIENCE_S))
+            _ask(dealer)
     return count + 2
 
 
@@ -174,10 +173,15 @@ def _say(context: zmq.Context[Any], address: str, keys: CurveKeys | None, is_wel
     while connection.monitor.poll(max(0, round(1000 * (until_s - time.monotonic())))):
         if recv_monitor_message(connection.monitor)["event"] != zmq.EVENT_CONNECTED:
             break  # in, or not
-    with suppress(zmq.Again):  # nobody is there for it
-        connection.dealer.send_multipart(encode(QUESTION), zmq.NOBLOCK)
-        connection.dealer.poll(round(1000 * PATIENCE_S))
+    _ask(connection.dealer)
     connection.close(0)
+
+
+def _ask(dealer: zmq.Socket[bytes]) -> None:
+    """Sends the question without blocking, since a rejected socket never takes a message again."""
+    with suppress(zmq.Again):
+        dealer.send_multipart(encode(QUESTION), zmq.NOBLOCK)
+        dealer.poll(round(1000 * PATIENCE_S))
 
 
 def served_s(door: Door, folder: Path) -> float:

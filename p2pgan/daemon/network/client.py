@@ -52,9 +52,16 @@ def conversation(
         if connection is None:
             raise _shut(welcome, address, timeout_s, keys)
 
+        # A send blocks while nobody is connected, and the node may be gone for good.
+        timeout_ms = round(timeout_s * 1000)
+        connection.dealer.setsockopt(zmq.SNDTIMEO, timeout_ms)
+
         def say(message: Message) -> Message:
-            connection.dealer.send_multipart(encode(message))
-            if not connection.dealer.poll(round(timeout_s * 1000)):
+            try:
+                connection.dealer.send_multipart(encode(message))
+            except zmq.Again:
+                raise _silent(address, timeout_s) from None
+            if not connection.dealer.poll(timeout_ms):
                 raise _silent(address, timeout_s)
             return decode(hear(connection.dealer).parts)[0]
 

@@ -1,7 +1,7 @@
 """Nobody gets in who does not belong: every way in which ZeroMQ could fail open, over sockets."""
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -86,8 +86,9 @@ def is_turned_away(dealer: "zmq.Socket[bytes]", called: Party, until: Until) -> 
     """Whether a caller that says something is cut before anybody hears it."""
     monitor = dealer.get_monitor_socket()
     dealer.connect(called.transport.address)
-    for _ in range(20):
-        dealer.send_multipart(encode(Leave(clock=666)))
+    with suppress(zmq.Again):  # a rejected socket never takes a message again
+        for _ in range(20):
+            dealer.send_multipart(encode(Leave(clock=666)), zmq.NOBLOCK)
     known: dict[int, bool] = {zmq.EVENT_HANDSHAKE_SUCCEEDED: False, zmq.EVENT_DISCONNECTED: True}
 
     def verdict() -> list[bool]:

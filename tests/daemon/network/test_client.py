@@ -2,13 +2,14 @@
 
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
 
 from p2pgan.daemon.joining import ask
-from p2pgan.daemon.network.client import conversation, welcome_of
+from p2pgan.daemon.network import client
+from p2pgan.daemon.network.client import conversation, knock, welcome_of
 from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, create
 from p2pgan.daemon.network.sockets import CurveKeys
 from p2pgan.daemon.network.transport import Transport
@@ -62,6 +63,19 @@ def test_who_has_keys_need_not_know_who_listens_there(folder: Path) -> None:
 def test_without_keys_it_is_the_same(folder: Path) -> None:
     with member(None) as address, conversation(address, PATIENCE_S) as say:
         assert say(Leave(clock=4)) == LeaveAck(clock=4)
+
+
+def test_a_node_that_leaves_after_the_handshake_counts_as_silent(monkeypatch):
+    def patiently(context, address, timeout_s, tried):
+        return knock(context, address, PATIENCE_S, tried)
+
+    monkeypatch.setattr(client, "knock", patiently)
+    with ExitStack() as stack:
+        with member(None) as address:
+            say = stack.enter_context(conversation(address, 0.1))
+        for _ in range(3):  # the first may still be sent before ZeroMQ notices the end
+            with pytest.raises(TransportError, match="no answer"):
+                say(Leave(clock=1))
 
 
 def stranger(tmp_path: Path, folder: Path, *known: str, name: str = "new") -> Keyring:
