@@ -5,7 +5,7 @@
 Each set is given and judged as in `gossip.py`. In one trial, four sites hold 200 labeled images
 each, and in the other, eight hold 40 without labels. Their real daemons gossip, or the sites train
 apart and pool their samples, or one site holds all images. The first trial's one site goes on to
-15,000 iterations.
+15,000 iterations. For comparison, the sites' real images are judged as if they were samples.
 
 Everything takes days on a CPU, so the shortest lengths come first. The same command continues after
 an interruption. OUT receives the runs, a picture of each at each length, and the curves.
@@ -17,7 +17,7 @@ import math
 import shutil
 import subprocess
 import sys
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -81,21 +81,30 @@ class Sites:
         labels = self.training.labels
         used = [gossip.trained_on(run, one, labels) for run, one in zip(runs, shards, strict=True)]
         samples = gossip.samples_of(runs, [labels[one] for one in used], has_labels=self.has_labels)
-        judged, members = samples.some(slice(IMAGES)), self.training.some(np.concatenate(used))
+        weights = torch.cat([one.detach().flatten() for one in runs[0].generator().parameters()])
+        problems = [one["code"] for run in runs for one in run.summary["outcome"]["problems"]]
+        return self._judged(samples, np.concatenate(used), picture) | {
+            "weights": float(weights.square().mean().sqrt()),
+            "problems": sorted({*problems}),
+        }
+
+    def real_measures(self, picture: Path) -> dict[str, Any]:
+        """Judges the sites' real images in the place of samples."""
+        held = np.concatenate(self.shards)
+        measures = self._judged(self.training.some(held), held, picture)
+        return measures | {"weights": math.nan, "problems": []}
+
+    def _judged(self, samples: gossip.Images, members: np.ndarray, picture: Path) -> dict[str, Any]:
+        judged, others = samples.some(slice(IMAGES)), (self.test.pixels, self.spare.pixels)
         verdict = self.judge(judged.pixels)
         gossip.draw(judged.pixels, verdict.labels, self.test, picture)
         pretrained, untrained = self.gain(judged) if self.gain else (math.nan, math.nan)
-        others = self.test.pixels, self.spare.pixels
-        weights = torch.cat([one.detach().flatten() for one in runs[0].generator().parameters()])
-        problems = [one["code"] for run in runs for one in run.summary["outcome"]["problems"]]
         return {
             "distance": verdict.distance,
             "recall": verdict.recall,
             "pretrained": pretrained,
             "untrained": untrained,
-            "membership": worth.membership(samples.pixels, members.pixels, *others),
-            "weights": float(weights.square().mean().sqrt()),
-            "problems": sorted({*problems}),
+            "membership": worth.membership(samples.pixels, self.training.pixels[members], *others),
         }
 
 
@@ -128,8 +137,19 @@ def measure(point: Point, sites: Sites, out: Path, settings: list[str]) -> None:
         # Sites that train apart would not start from the same weights.
         own = [f"seed={point.seed + 1000 * number}", f"batch_size={LONG_BATCH}", *settings]
         runs.append(trained(group, point.iterations, folder / str(number), own))
-    measures = sites.measures(runs, folder / f"{point.iterations}.png")
-    write_atomic(point.result(out), json.dumps(measures).encode(), p2pgan.RecordError)
+    save(sites.measures(runs, folder / f"{point.iterations}.png"), point.result(out))
+
+
+def save(measures: dict[str, Any], path: Path) -> None:
+    write_atomic(path, json.dumps(measures).encode(), p2pgan.RecordError)
+
+
+def printed(name: str, path: Path) -> dict[str, Any]:
+    """Prints the measures that a file holds, and returns them."""
+    found = json.loads(path.read_text())
+    figures = [f"{key} {found[key]:.3g}" for key in MEASURES if not math.isnan(found[key])]
+    print(f"{name}: {', '.join(figures + found['problems'])}", flush=True)
+    return found
 
 
 def draw_curves(results: dict[Point, dict[str, Any]], path: Path) -> None:
@@ -180,15 +200,18 @@ def main() -> None:
     options = parsed()
     out, results, sites_of = options.out, {}, cache(Sites)
     for point in points_of(options):
+        folder = point.folder(out)
+        sites = partial(sites_of, point.source, point.trial, folder.parent)
+        if not any(other.folder(out).parent == folder.parent for other in results):
+            if not (real := folder.parent / "real.json").exists():
+                save(sites().real_measures(real.with_suffix(".png")), real)
+            printed(f"{folder.parent.name}/real images", real)
         if not point.result(out).exists():
-            if any(int(one.stem) > point.iterations for one in point.folder(out).glob("*/*.done")):
-                raise SystemExit(f"{point.folder(out)} has trained further; name another `--out`")
-            sites = sites_of(point.source, point.trial, point.folder(out).parent)
-            measure(point, sites, out, options.set)
-        results[point] = found = json.loads(point.result(out).read_text())
-        figures = [f"{key} {found[key]:.3g}" for key in MEASURES if not math.isnan(found[key])]
-        name = f"{point.folder(out).relative_to(out)} after {point.iterations}"
-        print(f"{name}: {', '.join(figures + found['problems'])}", flush=True)
+            if any(int(one.stem) > point.iterations for one in folder.glob("*/*.done")):
+                raise SystemExit(f"{folder} has trained further; name another `--out`")
+            measure(point, sites(), out, options.set)
+        name = f"{folder.relative_to(out)} after {point.iterations}"
+        results[point] = printed(name, point.result(out))
         draw_curves(results, out / "curves.png")
 
 
