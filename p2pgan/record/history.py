@@ -5,6 +5,7 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Mapping
 from datetime import datetime
+from itertools import pairwise
 from typing import Any, Final
 
 from msgspec.structs import asdict, replace
@@ -301,17 +302,25 @@ class RunHistory:
     def _mean_course(self, nodes: list[str], last: dict[str, Scores]) -> list[float]:
         """Returns a short series of FIDs, averaged over `nodes`, that shows the run's trend.
 
-        The series has the first score, one mean for each of up to `STEPS` equal parts of the
-        training, and the last score. Nodes differ in speed, so each node's training is divided
+        The series has the first score, one mean for each of the `STEPS` equal parts of the training
+        from there on, and the last score. Nodes differ in speed, so each node's training is divided
         separately, up to the iteration of its latest scores in `last`.
+
+        A resumed run has scored its beginning more often than its end. From three scores, parts
+        without any are therefore interpolated, so that a third of the series is one of the run.
         """
         steps: defaultdict[int, list[float]] = defaultdict(list)
+        begin = STEPS
         for node in nodes:
             *earlier, (total, fid) = self._up_to(node, last[node].iterations)
             steps[STEPS + 1].append(fid)
             for place, (iterations, fid) in enumerate(earlier):
-                steps[iterations * STEPS // max(total, 1) if place else -1].append(fid)
-        return [spread(steps[step]).mean for step in sorted(steps)]
+                step = iterations * STEPS // max(total, 1)
+                steps[step if place else -1].append(fid)
+                begin = min(begin, step)
+        places = [min(STEPS, max(begin, step)) for step in sorted(steps)]
+        means = [spread(steps[step]).mean for step in sorted(steps)]
+        return _without_gaps(places, means) if len(means) > 2 else means
 
     def _ranked(self, nodes: list[str], last: dict[str, Scores]) -> list[Ranked]:
         """Returns those of `nodes` that have not died, with their FIDs, best first.
@@ -326,6 +335,16 @@ class RunHistory:
             common = math.inf
         ranked = (Ranked(node, self._up_to(node, common)[-1][1]) for node in living)
         return sorted(ranked, key=lambda one: one.fid)
+
+
+def _without_gaps(places: list[int], values: list[float]) -> list[float]:
+    """Returns the values at these rising places, and a straight line at the places between."""
+    series = values[:1]
+    for (start, before), (end, after) in pairwise(zip(places, values, strict=True)):
+        length = end - start
+        series += [before + (after - before) * step / length for step in range(1, length)]
+        series.append(after)
+    return series
 
 
 def _is_finite(value: float | None) -> bool:

@@ -2,6 +2,7 @@
 
 import json
 
+import numpy as np
 import pytest
 from typer.testing import CliRunner
 
@@ -184,6 +185,33 @@ def test_a_node_is_diverged_from_its_first_lost_figure_until_it_recovers(
     history_of, lines, diverged
 ):
     assert history_of(*lines).diverged == {*diverged}
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_latest_stretch_is_one_of_iterations_however_a_run_was_resumed(
+    history_of, tmp_path, seed
+):
+    rng = np.random.default_rng(seed)
+    ends = 400 * np.cumprod([1, *rng.integers(3, 6, rng.integers(0, 3))])
+    times = int(rng.integers(4, 11))
+    scored = [
+        iterations
+        for start, end in zip([0, *ends], ends, strict=False)
+        for iterations in (end * np.arange(1, times + 1) // times).tolist()
+        if iterations > start
+    ]
+    stall = min(one for one in scored if one >= ends[-1] / 4)
+
+    def verdict(until, real_fid):
+        (tmp_path / "log").unlink(missing_ok=True)
+        scores = [
+            score("a", float(100 * (ends[-1] / min(one, until)) ** 0.5), one) for one in scored
+        ]
+        return history_of(*scores, stop("a"), stop("b"), real_fid=real_fid).verdict()
+
+    assert (verdict(ends[-1], 100.0).trend, verdict(stall, 100.0).trend) == ("learning", "plateau")
+    assert "train longer" in verdict(ends[-1], 1.0).remedy
+    assert "train longer" not in verdict(stall, 1.0).remedy
 
 
 def test_an_interrupted_run_is_not_said_to_have_failed(history_of):
