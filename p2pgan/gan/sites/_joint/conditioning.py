@@ -50,7 +50,7 @@ def opponent(generator: JointGenerator, images: Tensor) -> Tensor:
     if generator.channels == 1:
         return images
     matrix = generator.opponents(images) / generator.channels
-    return (matrix.expand(len(images), -1, -1) @ images.flatten(2)).view(images.shape)
+    return (images[:, None] * matrix[..., None, None]).sum(2)
 
 
 def standardized(images: Tensor, tone: tuple[Tensor, Tensor] | None = None) -> Tensor:

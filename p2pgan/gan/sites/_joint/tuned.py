@@ -63,14 +63,6 @@ class TunedGenerator(JointGenerator):
         side = self.start * 2 ** len(self.widths)
         return noise.new_zeros(len(noise), self.mask_labels, side, side)
 
-    def rgb(self, images: Tensor) -> Tensor:
-        """On a CPU, a matrix product is several times as fast as a sum of products."""
-        if self.channels == 1 or images.device.type != "cpu":
-            return super().rgb(images)
-        matrix = self.opponents(images).T.expand(len(images), -1, -1)
-        with torch.autocast("cpu", enabled=False):
-            return (matrix @ images.flatten(2)).view(images.shape)
-
     def enlarged(self, maps: Tensor, side: int) -> Tensor:
         """On a CPU, two matrix products are several times as fast for maps with few channels."""
         if maps.device.type != "cpu":
