@@ -5,7 +5,6 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Mapping
 from datetime import datetime
-from itertools import pairwise
 from typing import Any, Final
 
 from msgspec.structs import asdict, replace
@@ -21,6 +20,7 @@ from p2pgan.record._comparable import (
     mean_uncertainty,
     stand_apart,
 )
+from p2pgan.record._course import mean_course
 from p2pgan.record._young import is_young
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
@@ -33,7 +33,7 @@ from p2pgan.record.scores import (
     moment_of,
     spread,
 )
-from p2pgan.record.verdict import STEPS, Ranked, RunStatus, RunVerdict
+from p2pgan.record.verdict import Ranked, RunStatus, RunVerdict
 from p2pgan.text.wording import figure_text, natural
 from p2pgan.types import COORDINATOR
 
@@ -238,8 +238,15 @@ class RunHistory:
         floor = real_fid and real_fid * verdict.LEEWAY.get(scorer_of(self.settings), 1)
         initial, unsure = initial_fid(last.values()), mean_uncertainty(last.values())
         margin = unsure.margin if unsure else None
+        iterations = max((scores.iterations for scores in last.values()), default=0)
+        is_early = is_young(self.settings, iterations)
         trend, tone = verdict.judged(
-            course, floor, is_over=standing != "running", initial=initial, margin=margin or 0.0
+            course,
+            floor,
+            is_over=standing != "running",
+            initial=initial,
+            margin=margin or 0.0,
+            _is_young=is_early,
         )
         fids = [initial, *fids] if fids and initial is not None else fids
         if (
@@ -248,8 +255,6 @@ class RunHistory:
             trend, tone = "far", "warn"
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
-        iterations = max((scores.iterations for scores in last.values()), default=0)
-        is_early = is_young(self.settings, iterations)
         is_noise = is_early and verdict.trend(course) == "worse"
         if is_noise and trend == "worse":
             trend, tone, title = "unknown", "", verdict.VERDICTS["unknown"][0]
@@ -302,25 +307,10 @@ class RunHistory:
     def _mean_course(self, nodes: list[str], last: dict[str, Scores]) -> list[float]:
         """Returns a short series of FIDs, averaged over `nodes`, that shows the run's trend.
 
-        The series has the first score, one mean for each of the `STEPS` equal parts of the training
-        from there on, and the last score. Nodes differ in speed, so each node's training is divided
-        separately, up to the iteration of its latest scores in `last`.
-
-        A resumed run has scored its beginning more often than its end. From three scores, parts
-        without any are therefore interpolated, so that a third of the series is one of the run.
+        Nodes differ in speed, so each one's training is divided separately, up to the iteration of
+        its latest scores in `last`.
         """
-        steps: defaultdict[int, list[float]] = defaultdict(list)
-        begin = STEPS
-        for node in nodes:
-            *earlier, (total, fid) = self._up_to(node, last[node].iterations)
-            steps[STEPS + 1].append(fid)
-            for place, (iterations, fid) in enumerate(earlier):
-                step = iterations * STEPS // max(total, 1)
-                steps[step if place else -1].append(fid)
-                begin = min(begin, step)
-        places = [min(STEPS, max(begin, step)) for step in sorted(steps)]
-        means = [spread(steps[step]).mean for step in sorted(steps)]
-        return _without_gaps(places, means) if len(means) > 2 else means
+        return mean_course(self._up_to(node, last[node].iterations) for node in nodes)
 
     def _ranked(self, nodes: list[str], last: dict[str, Scores]) -> list[Ranked]:
         """Returns those of `nodes` that have not died, with their FIDs, best first.
@@ -335,16 +325,6 @@ class RunHistory:
             common = math.inf
         ranked = (Ranked(node, self._up_to(node, common)[-1][1]) for node in living)
         return sorted(ranked, key=lambda one: one.fid)
-
-
-def _without_gaps(places: list[int], values: list[float]) -> list[float]:
-    """Returns the values at these rising places, and a straight line at the places between."""
-    series = values[:1]
-    for (start, before), (end, after) in pairwise(zip(places, values, strict=True)):
-        length = end - start
-        series += [before + (after - before) * step / length for step in range(1, length)]
-        series.append(after)
-    return series
 
 
 def _is_finite(value: float | None) -> bool:

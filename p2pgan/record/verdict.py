@@ -124,6 +124,7 @@ def trend(
     *,
     initial: float | None = None,
     margin: float = 0.0,
+    _is_young: bool = False,
 ) -> Trend:
     """Classifies a series of FIDs as `learning`, `plateau`, `worse`, `diverged` and so on.
 
@@ -149,7 +150,8 @@ def trend(
     half = len(later) // 2
     is_level = half > 1 and sum(later[-half:]) > sum(later[:half]) * (1 - NOISE / 2)
     was_level = len(fids) > 1 and last > fids[0] * (1 - NOISE)
-    if not (is_level or was_level):
+    has_stalled = len(fids) > 2 and not _is_young and not _has_lately_gained(fids)
+    if not (is_level or was_level or has_stalled):
         return "learning"
     return "far" if real_fid and last - margin > FAR_FROM_REAL * real_fid else "plateau"
 
@@ -186,13 +188,14 @@ def judged(
     is_over: bool,
     initial: float | None = None,
     margin: float = 0.0,
+    _is_young: bool = False,
 ) -> tuple[Trend, str]:
     """Returns the trend of a series of FIDs, and its rating: `good`, `warn`, `bad` or empty.
 
     Unlike `trend`, it marks a run that has ended (`is_over`) as `far` or `failed` if its last FID
     is many times `real_fid`, the FID of real images, even if the FID was still falling.
     """
-    tendency = trend(fids, real_fid, initial=initial, margin=margin)
+    tendency = trend(fids, real_fid, initial=initial, margin=margin, _is_young=_is_young)
     ratio = (fids[-1] - margin) / real_fid if fids and real_fid else 0
     if is_over and ratio > _FAILED and tendency not in ("diverged", "unknown"):
         tendency = "failed"
@@ -210,7 +213,7 @@ def remedy(
     _is_young: bool = False,
 ) -> str:
     """Returns one line of advice for a run that trained badly, based on the most likely cause."""
-    tendency, robust = trend(fids), settings.get("robust")
+    tendency, robust = trend(fids, _is_young=_is_young), settings.get("robust")
     if has_attackers and isinstance(robust, Mapping) and robust.get("generator") == "mean":
         return "attackers take part: try `gossip` with `--set robust.generator=clipped-gossip`"
     if tendency in ("diverged", "worse"):
@@ -229,16 +232,21 @@ def remedy(
     if _is_young:  # its scores cannot show yet what more training would gain
         return f"try more `{length}`, another `--model` or another `train.learning_rate`"
     return (
-        "the last third of the training has gained nothing, so try more images, another `--model` "
+        "the last third of the training has gained little, so try more images, another `--model` "
         "or another `train.learning_rate`"
     )
 
 
 def _has_lately_gained(fids: Sequence[float]) -> bool:
-    """Returns whether a line through the last third of at least two FIDs falls beyond noise."""
-    latest = [fid for fid in fids if math.isfinite(fid)][-(1 + max(1, len(fids) // 3)) :]
+    """Returns whether a line through the last third of at least two FIDs falls beyond noise.
+
+    It must also end below the FIDs before it, or the run has only recovered from a rise.
+    """
+    fids = [fid for fid in fids if math.isfinite(fid)]
+    count = 1 + round(len(fids) / 3)
+    earlier, latest = fids[:-count], fids[-count:]
     change, start = np.polyfit(np.linspace(0, 1, len(latest)), latest, 1)
-    return bool(-change > start * NOISE / 2)
+    return bool(start + change < min([start, *earlier]) * (1 - NOISE / 2))
 
 
 def are_uneven(shards: Iterable[Shard]) -> bool:

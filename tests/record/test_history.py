@@ -214,6 +214,38 @@ def test_the_latest_stretch_is_one_of_iterations_however_a_run_was_resumed(
     assert "train longer" not in verdict(stall, 1.0).remedy
 
 
+@pytest.mark.parametrize("seed", range(20))
+def test_a_run_whose_last_third_is_level_is_not_said_to_keep_learning(history_of, seed):
+    rng = np.random.default_rng(seed)
+    times = int(rng.integers(3, 30))
+    stall = rng.uniform(0.4, 0.6)
+    shares = np.arange(1, times + 1) / times
+    fids = 300 + 900 * np.maximum(0, stall - shares)
+    scores = [score("a", float(fid), int(6000 * at)) for fid, at in zip(fids, shares, strict=True)]
+    assert history_of(*scores, stop("a"), stop("b"), real_fid=100.0).verdict().trend == "plateau"
+
+
+def test_three_scores_show_the_gain_of_the_last_third(history_of):
+    scores = [score("a", fid, 400 * n) for n, fid in enumerate([400.0, 330.0, 300.0], 1)]
+    said = history_of(*scores, stop("a"), stop("b"), real_fid=1.0).verdict()
+    assert "train longer" in said.remedy
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_level_nodes_show_no_trend_whenever_they_score(history_of, seed):
+    rng = np.random.default_rng(seed)
+    scores = [
+        score(node, fid, 1000 * n // times)
+        for node, fid, times in zip(
+            "ab", (400.0, 200.0), rng.integers(2, 25, 2).tolist(), strict=True
+        )
+        for n in range(1, times + 1)
+    ]
+    said = history_of(*scores, stop("a"), stop("b"), real_fid=50.0).verdict()
+    assert (said.trend, said.first_fid, said.lowest_fid) == ("flat", 300, 300)
+    assert "train longer" not in said.remedy
+
+
 def test_an_interrupted_run_is_not_said_to_have_failed(history_of):
     ends = stop("a", "interrupted"), stop("b")
     said = history_of(score("a", 900), score("a", 328, 20), *ends, real_fid=10.0).verdict()

@@ -20,13 +20,14 @@ UNEVEN = [Shard(images=100, classes=[100, 0]), Shard(images=100, classes=[0, 100
         ([math.nan, 100], None, "unknown"),
         ([100, math.inf, 50], None, "learning"),
         ([100, 20, 61], None, "worse"),
-        ([100, 20, 59], None, "learning"),  # less than half of the gain is lost
+        ([100, 20, 59], None, "plateau"),  # less than half of the gain is lost
         ([100, 121], None, "worse"),
         ([100, 119], None, "flat"),
         ([100, 91], None, "flat"),
         ([100, 89], None, "learning"),
         ([100, 100], 34, "plateau"),
         ([100, 100], 33, "flat"),
+        ([900, 90, 90, 120, 105, 90], None, "plateau"),  # it has only recovered
         (LEVEL, 13, "plateau"),
         (LEVEL, 11, "far"),
         ([900, 500, 60, 60, 56, 56], 11, "learning"),
