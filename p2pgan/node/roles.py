@@ -318,6 +318,7 @@ def peer_settings(
         is_couple=len(overlay.nodes) == 2,
         is_guarded=design.is_guarded,
         lengthens_rounds=design.model.kind.traits.is_paced and config._has.mature_rounds,
+        earlier_iterations=design.earlier_iterations,
     )
 
 

@@ -487,6 +487,8 @@ class PeerSettings(NodeSettings):
     """Whether merges pass the guard, and a partner that stays out of line is left out."""
     lengthens_rounds: bool = False
     """Whether timed rounds grow for a mature generator, so that transfers take little time."""
+    earlier_iterations: float = 0
+    """The iterations that the generator had made before this run."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)

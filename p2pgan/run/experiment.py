@@ -231,14 +231,25 @@ class Experiment(RunPlan):
             )
         return vectors
 
+    @property
+    def scored_start(self) -> Tensor:
+        first_P = self.first_vectors["G"]
+        if not (self.model.sites and self.config.start_from):
+            return first_P
+        saved_P = load(Path(self.config.start_from).expanduser(), self._given_model).generator
+        return saved_P if saved_P.shape == first_P.shape else first_P
+
+    @property
+    def earlier_iterations(self) -> float:
+        if not (self.model.sites and self.given_vectors):
+            return 0
+        return self.model.family.youngest(self.given_vectors["G"])[1]
+
     @cached_property
     def _averaged(self) -> int:
         """The iterations of earlier editions that the generator's moving average goes on from."""
         is_continued = self.config.edition and history_of(self.overlay).continues
-        if not (is_continued and self.model.sites and self.given_vectors):
-            return 0
-        _, iterations = self.model.family.youngest(self.given_vectors["G"])
-        return round(min(iterations, CARRIED_MAX))
+        return round(min(self.earlier_iterations, CARRIED_MAX)) if is_continued else 0
 
     def _carried_slots(self) -> tuple[list[int], list[int]]:
         """Returns the slots of a group's sites that go on, and of former ones that are kept."""

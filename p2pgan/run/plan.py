@@ -246,6 +246,16 @@ class RunPlan(ABC):
         return self.overlay.nodes
 
     @property
+    def scored_start(self) -> Tensor:
+        """The generator that a trend starts from. That of a checkpoint still has its sites."""
+        return self.first_vectors["G"]
+
+    @property
+    def earlier_iterations(self) -> float:
+        """The iterations that a site model had made before this run; infinite if unknown."""
+        return 0
+
+    @property
     def exchange_every(self) -> int:
         """The number of iterations in a round."""
         assert self.config.exchange_every is not None

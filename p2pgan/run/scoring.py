@@ -180,7 +180,7 @@ class Scoring:
         if not self._is_even or (plan.model.objective and plan.model.step == "own"):
             return None  # a task's `evaluate` may need the state that its steps build up
         if whose not in self._initial_fids:
-            first_P = plan.first_vectors["G"].to(self.device)
+            first_P = plan.scored_start.to(self.device)
             is_rough = plan.config.scorer not in TRAINED and plan.config.start_from is None
             count = min(self._samples, _UNTRAINED_SAMPLES) if is_rough else None
             self._initial_fids[whose] = (

@@ -57,6 +57,14 @@ def test_old_classes_keep_their_labels_and_a_new_one_gets_the_next(root, start, 
     assert (table.iterations(), table.clocks()) == (4, {})
 
 
+def test_a_continued_run_starts_from_the_score_and_the_age_of_its_checkpoint(root):
+    sources = Sources({"start_from": str(root / "run")}, None, ["score.scorer=random"])
+    sources = sources.with_sites([root / "a", root / "b"])
+    plan = prepare(new_config(sources.config(), sources, "lockstep", print), Path())
+    assert plan.scored_start.equal(Run.open(root / "run").checkpoint("0").generator)
+    assert plan.earlier_iterations == 4
+
+
 @pytest.mark.parametrize(
     ("setting", "what"),
     [

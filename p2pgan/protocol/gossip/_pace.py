@@ -47,8 +47,11 @@ CATCH_UP_MAX: Final = 4
 _TRANSFERS_IN_ROUND: Final = 3
 """A round should train for so many times the transfer on the node's best link."""
 
-MATURE_MAX, _MATURE_TRANSFERS, _MATURE_FROM = 8, 12, 480
-"""What replaces these two numbers for a mature generator, and the iterations until it is one."""
+MATURE_MAX, _MATURE_TRANSFERS = 8, 12
+"""What replaces these two numbers for a mature generator."""
+
+_MATURE_FROM: Final = 480
+"""The iterations after which a generator is mature, counting those of the run it starts from."""
 
 _FOR_A_NEIGHBOR_MAX: Final = 2
 """The longest round, in usual ones, that lets a slow neighbor make one iteration in it."""
@@ -104,13 +107,13 @@ class Pace:
             for_neighbors = [one for one in ratios if one <= _FOR_A_NEIGHBOR_MAX * usual]
             transfers = _MATURE_TRANSFERS if self._is_mature else _TRANSFERS_IN_ROUND
             for_link = transfers * self.transfer_s / self.iteration_s
-            length = math.ceil(min(max(usual, for_link, *for_neighbors), self._longest))
+            longest = self._longest(is_mature=self._is_mature)
+            length = math.ceil(min(max(usual, for_link, *for_neighbors), longest))
         return Speed(self._settings.identity.node, self._rounds, self.iteration_s, length)
 
-    @property
-    def _longest(self) -> int:
-        """The most iterations that a proposal may have."""
-        return (MATURE_MAX if self._is_mature else CATCH_UP_MAX) * self._settings.exchange_every
+    def _longest(self, *, is_mature: bool) -> int:
+        """Returns the most iterations that a proposal may have."""
+        return (MATURE_MAX if is_mature else CATCH_UP_MAX) * self._settings.exchange_every
 
     @property
     def agreed(self) -> Speed:
@@ -210,7 +213,8 @@ class Pace:
         if speed is None or not self.limit.is_set or not self._is_valid(speed):
             return
         if speed.round >= self._speeds.get(speed.node, speed).round:
-            length = min(max(self._settings.exchange_every, speed.length), self._longest)
+            longest = self._longest(is_mature=self._settings.lengthens_rounds)
+            length = min(max(self._settings.exchange_every, speed.length), longest)
             self._speeds[speed.node] = replace(speed, length=length)
         if len(self._speeds) > _SPEEDS_KEPT:
             del self._speeds[max(self._speeds.values(), key=_round_s).node]
@@ -225,7 +229,9 @@ class Pace:
         usual, left = settings.exchange_every, settings.iterations - iterations
         is_behind = settings.pairing is not None and iterations < rounds * usual
         self.is_regular &= not is_behind
-        self._is_mature = settings.lengthens_rounds and iterations >= _MATURE_FROM
+        # A newcomer or a slow machine has few iterations of its own, but the others' rounds.
+        age = settings.earlier_iterations + max(iterations, rounds * usual)
+        self._is_mature = settings.lengthens_rounds and age >= _MATURE_FROM
         if self.is_regular and self.limit.is_set:
             length = usual - iterations % usual
         elif self.is_regular:

@@ -133,6 +133,26 @@ def test_a_mature_generator_trains_twelve_times_as_long(lengthens, iterations, t
     assert pace.length(1, iterations) == length
 
 
+@pytest.mark.parametrize(
+    ("earlier", "rounds", "iterations", "length"),
+    [(0, 23, 5, 30), (0, 24, 5, 120), (400, 1, 79, 30), (400, 1, 80, 120)],
+)
+def test_the_age_of_a_generator_includes_others_rounds_and_an_earlier_run(
+    earlier, rounds, iterations, length
+):
+    pace = pace_of(0, lengthens_rounds=True, earlier_iterations=earlier)
+    pace.trained(1, 1.0)
+    pace.transfer_s = 10
+    assert pace.length(rounds, iterations) == length
+
+
+@pytest.mark.parametrize(("lengthens", "length"), [(True, 8 * PERIOD), (False, 4 * PERIOD)])
+def test_a_young_node_passes_on_a_mature_proposal_as_it_was_made(lengthens, length):
+    pace = pace_of(0, lengthens_rounds=lengthens)
+    pace.hear(Speed("1", 1, 1.0, 8 * PERIOD))
+    assert pace.fastest.length == length
+
+
 def test_a_round_in_which_the_node_hung_counts_as_three_times_slower_at_most():
     pace = pace_of(0)
     pace.trained(PERIOD, PERIOD * 1.0)
