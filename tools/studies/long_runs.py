@@ -144,6 +144,16 @@ def save(measures: dict[str, Any], path: Path) -> None:
     write_atomic(path, json.dumps(measures).encode(), p2pgan.RecordError)
 
 
+def keep_terms(folder: Path, source: Path, settings: list[str]) -> None:
+    """Refuses a trial's folder whose runs were made from another set or with other settings."""
+    path, terms = folder / "terms.json", {"set": str(source.resolve()), "settings": settings}
+    if not (path.exists() and any(folder.glob("*/*/nodes/*/checkpoint.safetensors"))):
+        folder.mkdir(parents=True, exist_ok=True)
+        save(terms, path)
+    elif (stored := json.loads(path.read_text())) != terms:
+        raise SystemExit(f"{folder} was made with {stored}; name another `--out`")
+
+
 def printed(name: str, path: Path) -> dict[str, Any]:
     """Prints the measures that a file holds, and returns them."""
     found = json.loads(path.read_text())
@@ -193,7 +203,10 @@ def parsed() -> argparse.Namespace:
     parser.add_argument("--seeds", type=int, nargs="+", default=[1])
     parser.add_argument("--iterations", type=int, nargs="+", help="other lengths, for all ways")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if missing := [str(path) for path in options.sets if not path.is_file()]:
+        parser.error(f"there is no file {missing[0]}; `tools.studies.prepare` makes the sets")
+    return options
 
 
 def main() -> None:
@@ -201,6 +214,7 @@ def main() -> None:
     out, results, sites_of = options.out, {}, cache(Sites)
     for point in points_of(options):
         folder = point.folder(out)
+        keep_terms(folder.parent, point.source, options.set)
         sites = partial(sites_of, point.source, point.trial, folder.parent)
         if not any(other.folder(out).parent == folder.parent for other in results):
             if not (real := folder.parent / "real.json").exists():

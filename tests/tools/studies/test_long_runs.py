@@ -27,6 +27,7 @@ def study(tmp_path, monkeypatch):
     monkeypatch.setattr(long_runs, "Sites", Sites)
     monkeypatch.setattr(long_runs, "draw_curves", lambda results, path: None)
     monkeypatch.setattr(long_runs.p2pgan, "open", Path)
+    (tmp_path / "set.npz").touch()
 
     def run_study(*options, interrupted_after=None):
         finished = []
@@ -41,7 +42,7 @@ def study(tmp_path, monkeypatch):
             finished.append((f"{run.parent.name}/{run.name}", int(words[-1]), resumes))
 
         monkeypatch.setattr(long_runs.subprocess, "run", train)
-        words = ["set.npz", "--out", str(tmp_path), "--trials", "labeled", *options]
+        words = [str(tmp_path / "set.npz"), "--out", str(tmp_path), "--trials", "labeled", *options]
         monkeypatch.setattr(sys, "argv", ["long_runs", *words])
         if interrupted_after is None:
             long_runs.main()
@@ -71,3 +72,9 @@ def test_a_length_that_a_run_has_passed_is_refused(study):
     study("--ways", "gossip", "--iterations", "9")
     with pytest.raises(SystemExit, match="trained further"):
         study("--ways", "gossip", "--iterations", "5")
+
+
+def test_other_settings_for_a_begun_study_are_refused(study):
+    study("--ways", "gossip", "--iterations", "5")
+    with pytest.raises(SystemExit, match="was made with"):
+        study("--ways", "gossip", "--iterations", "9", "--set", "batch_size=6")
