@@ -1,8 +1,9 @@
 """`p2pgan train`: trains one generator on the images of one or more sites."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -82,9 +83,16 @@ def train(
     ]
     if summary["interrupted"]:
         commands.append(f"  p2pgan train --resume {run}")
-    elif not stored_config(directory).privacy.is_on:  # a private run has spent its budget
+    elif _may_go_on(summary, is_private=stored_config(directory).privacy.is_on):
         commands.append(f"  p2pgan train --resume {run} --minutes 20")
     if not json:
         typer.echo(printable(f"{directory.path / COMPARISON}  (shows real images)"))
     print_ending(summary, directory.path, as_json=json, more=commands)
     exit_unless_well(summary, "train", directory.path, is_told=False)
+
+
+def _may_go_on(summary: Mapping[str, Any], *, is_private: bool) -> bool:
+    """Returns whether nothing speaks against more training. A private run has spent its budget."""
+    problems = {problem["code"] for problem in summary["outcome"]["problems"]}
+    has_declined = summary["verdict"]["trend"] in ("worse", "diverged")
+    return not (is_private or has_declined or "nears_images" in problems)

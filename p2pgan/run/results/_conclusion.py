@@ -18,9 +18,8 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.run.results._agreement import nodes_apart
 from p2pgan.run.results._gaps import gaps_of
 from p2pgan.run.results._mask_check import unlike_masks
-from p2pgan.run.results._nearing import GENERATORS_MAX, may_near, nearing
+from p2pgan.run.results._nearing import examined, inherited_nearing, may_near, nearing
 from p2pgan.run.results.collapse import failure
-from p2pgan.run.scoring import spread_out
 
 _OTHER_IMAGES = (
     "the slot of `{}` in the generator holds other images than its own, from an earlier start or "
@@ -59,10 +58,9 @@ def conclude(
             facts.problems += _gaps(plan, vector_P, node, facts.is_daemon) if is_result else ()
     if isinstance(plan, Experiment) and not facts.is_interrupted and may_near(plan, iterations):
         results = [node for node in saved if node in ended or node not in facts.nodes]
-        different = {facts.fingerprints[node]: node for node in reversed(results)}
-        if some := spread_out([*different.values()], GENERATORS_MAX):
-            vectors = {n: load(directory.checkpoint(n), plan.model).generator for n in some}
-            facts.problems += nearing(plan, vectors)
+        if some := examined(plan, {node: facts.fingerprints[node] for node in results}):
+            vectors = {n: load(directory.checkpoint(some[n]), plan.model).generator for n in some}
+            facts.problems += nearing(plan, vectors) or inherited_nearing(plan)
     if plan.config.final != "none" and not facts.is_interrupted:
         apart = nodes_apart(plan, directory, [node for node in saved if node in ended])
         text, remedy = _CUT if facts.is_cut else ("", "")

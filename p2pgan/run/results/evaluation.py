@@ -14,6 +14,7 @@ from p2pgan.gan.scoring._search import Matches, Search, are_duplicates, in_parts
 from p2pgan.gan.scoring.quality import NEAR, NEAREST_MAX, Copies, nearest_neighbors
 from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
 from p2pgan.pixels import Floats, ImagesU8, to_float, to_uint8
+from p2pgan.run.results._nearing import independent_tests
 from p2pgan.seeds import EVERYONE, stream
 
 COMPARED_MIN: Final = 100
@@ -190,8 +191,6 @@ def memorisation(
 
     count = count or usual
     images = np.concatenate([part for _, part in sampler.labelled({None: count})])
-    order = np.random.default_rng(abs(sampler.seed)).permutation(len(data.test_images))
-    if data.test_patients is not None:  # a patient's slices are no independent evidence
-        order = order[np.sort(np.unique(data.test_patients[order], return_index=True)[1])]
+    order = independent_tests(data, np.random.default_rng(abs(sampler.seed)))
     tests = to_float(data.test_images[np.sort(order[: max(count, usual)])])
     return Memorisation(neighbors(images), neighbors(tests), training)

@@ -5,12 +5,15 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import torch
+from sklearn.datasets import load_digits
+from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.pixels import to_float
-from p2pgan.run.results._nearing import may_near, nearing
+from p2pgan.run.results._nearing import examined, may_near, nearing
 from tools.studies.audit import patterns
 
 TRAINING, TESTS, NEW = np.split(
@@ -43,6 +46,33 @@ def test_the_images_of_one_patient_cannot_stand_in_for_held_out_ones():
     assert nearing(plan, {"0": None}) == []
 
 
+def test_the_slices_of_two_held_out_patients_are_too_few_to_judge_by():
+    labels = np.zeros(200, int)
+    patients = {"patients": labels, "test_patients": np.arange(200) % 2}
+    plan = SimpleNamespace(
+        dataset=Dataset("digits", TRAINING, labels, NEW, labels, 1, **patients),
+        config=SimpleNamespace(seed=0),
+        scoring=SimpleNamespace(part_of_all=lambda *_: torch.from_numpy(to_float(TRAINING))),
+    )
+    assert nearing(plan, {"0": None}) == []
+
+
+def test_a_small_site_that_is_copied_is_named_among_large_ones():
+    labels, sizes = np.zeros(200, int), {"0": 70, "1": 60, "2": 50, "3": 20}
+    plan = SimpleNamespace(
+        dataset=Dataset("sites", TRAINING, labels, TESTS, labels[:20], 1),
+        config=SimpleNamespace(seed=0),
+        shards={node: np.arange(size) for node, size in sizes.items()},
+        size_table=True,
+        for_site=lambda _, node: TRAINING[-20:] if node == "3" else NEW,
+        scoring=SimpleNamespace(part_of_all=lambda made, *_: torch.from_numpy(to_float(made))),
+    )
+    assert examined(plan, dict.fromkeys(sizes, "same")) == {"3": "3", "2": "2", "1": "1"}
+    assert examined(plan, {"hub": "one"}) == dict.fromkeys("321", "hub")
+    (problem,) = nearing(plan, dict.fromkeys("321", NEW))
+    assert problem.nodes == ["3"]
+
+
 @pytest.mark.parametrize(
     ("iterations", "images", "settings", "expected"),
     [
@@ -72,3 +102,17 @@ def test_a_run_that_learns_a_few_digits_by_heart_warns_and_still_succeeds(clock)
     with pytest.warns(UserWarning, match="begun to near"):
         run = p2pgan.simulate(iterations=500, clock=clock, progress=False, **settings)
     assert run.summary["outcome"]["status"] == 0
+
+
+@pytest.mark.slow
+def test_a_run_that_copies_is_not_told_to_go_on_and_passes_its_warning_on(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    digits = (load_digits().images * 15).astype(np.uint8)
+    np.savez("few.npz", x_train=digits[:24], x_test=digits[24:64])
+    np.savez("many.npz", images=digits[100:500])
+    first = CliRunner().invoke(app, "train few.npz --model mlp-digits -i 2500 --out first")
+    assert "begun to near the training images" in first.output
+    assert "p2pgan audit" in first.output
+    assert "--resume" not in first.output
+    second = CliRunner().invoke(app, "train many.npz --from first -i 20 --out second")
+    assert "continues one whose samples had begun to near" in second.output
