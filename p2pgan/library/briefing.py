@@ -140,7 +140,9 @@ class Forecast(NamedTuple):
         if sent:
             sent = sent * iterations // config.iterations
             rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
-            expected += f"; each node sends about {bytes_text(sent)} ({rate})"
+            # A timed run may make fewer iterations, and its rounds may grow.
+            about = "up to about" if is_timed else "about"
+            expected += f"; each node sends {about} {bytes_text(sent)} ({rate})"
             if config.final == "average":
                 expected += _final_traffic(experiment)
         lines.append(expected)

@@ -72,3 +72,10 @@ def test_a_node_that_sits_out_a_round_is_not_expected_to_send(sites):
         return float(re.search(r"sends about ([0-9.]+) MB", " ".join(lines))[1])
 
     assert megabytes("star") == pytest.approx(megabytes("complete") / 2, abs=0.1)
+
+
+@pytest.mark.parametrize(
+    ("length", "expected"), [({"minutes": 5}, "sends up to about"), ({}, "sends about")], ids=str
+)
+def test_the_traffic_of_a_timed_run_is_given_as_a_bound(sites, length, expected):
+    assert expected in " ".join(Forecast(plan_of(sites, **length), 0.1).lines())
