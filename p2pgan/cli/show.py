@@ -269,8 +269,13 @@ def _verdict_lines(summary: Mapping[str, Any]) -> list[str]:
 
 def _apart_lines(summary: Mapping[str, Any], directory: RunDirectory) -> list[str]:
     """Returns a line of advice if each node's generator has learned little beyond its own data."""
-    together, each = (summary["together"] or {}).get("fid"), summary["scores"]["fid"]["mean"]
-    margin = summary.get("uncertainty", {}).get("margin") or 0.0
+    if summary.get("consensus", {}).get("g") == 0:
+        return []
+    # The pooled images are scored on all test images, and fewer of those give a higher FID.
+    suffix = "_all" if "fid_all" in summary["scores"] else ""
+    together = (summary["together"] or {}).get("fid")
+    each = summary["scores"][f"fid{suffix}"]["mean"]
+    margin = summary.get("uncertainty", {}).get(f"margin{suffix}") or 0.0
     is_apart = None not in (together, each) and together < min(APART * each, each - margin)
     if not is_apart or not summary["traffic"]["messages"] or summary["algorithm"] in FOR_UNEVEN:
         return []
