@@ -93,6 +93,6 @@ def train(
 
 def _may_go_on(summary: Mapping[str, Any], *, is_private: bool) -> bool:
     """Returns whether nothing speaks against more training. A private run has spent its budget."""
-    problems = {problem["code"] for problem in summary["outcome"]["problems"]}
-    has_declined = summary["verdict"]["trend"] in ("worse", "diverged")
+    problems = {problem["code"] for problem in summary.get("outcome", {}).get("problems", ())}
+    has_declined = summary.get("verdict", {}).get("trend") in ("worse", "diverged")
     return not (is_private or has_declined or "nears_images" in problems)

@@ -59,6 +59,7 @@ def directory(tmp_path, monkeypatch):
     [
         ({}, 0, 0, (True, True)),
         ({}, 1, 0, (False, False)),
+        ({"verdict": {"trend": "worse"}}, 0, 0, (False, False)),
         ({"unusable": {"0": "collapsed"}}, 0, 1, (True, True)),
         ({"unusable": {"0": "diverged"}}, 0, 1, (True, True)),
         ({"unusable": {"0": "collapsed"}, "interrupted": True}, 1, 130, (True, False)),
