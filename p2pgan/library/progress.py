@@ -35,6 +35,13 @@ if TYPE_CHECKING:
 NOTEBOOK_EVERY_S = 0.2
 """Seconds between two updates of a notebook, whose server drops output that comes too fast."""
 
+_PARTS = {
+    "train_s": "training",
+    "exchange_s": "exchanges",
+    "score_s": "scores",
+    "log_s": "log and checkpoints",
+}
+"""The names of those `Costs` that add up to a simulation's time."""
 
 on_first_interrupt: ContextVar[Callable[[], None]] = ContextVar("interrupt", default=lambda: None)
 """Lets the command line decide what a second Ctrl-C does."""
@@ -125,7 +132,8 @@ class RoundBar(Bar):
         done, experiment = simulation.round, simulation.experiment
         speed = simulation.iterations * experiment.round_nodes / max(simulation.busy_s, 1e-9)
         costs = asdict(simulation.costs)
-        left = _left(time_left_s(done, experiment.rounds, sum(costs.values())))
+        spent_s = sum(costs[part] for part in _PARTS)
+        left = _left(time_left_s(done, experiment.rounds, spent_s))
         scores, has_ms = simulation.scores, experiment.scorer_name not in WITHOUT_CLASSES
         is_single = experiment.scorer_name in OF_SINGLE
         self._costs = split_line(costs)
@@ -287,10 +295,4 @@ def print_line(console: Console, line: str) -> None:
 
 def split_line(costs: Mapping[str, float]) -> str:
     """Formats the seconds spent on training, exchanges, scores and logging as one line."""
-    names = {
-        "train_s": "training",
-        "exchange_s": "exchanges",
-        "score_s": "scores",
-        "log_s": "log and checkpoints",
-    }
-    return ", ".join(f"{name} {costs[key]:.1f} s" for key, name in names.items())
+    return ", ".join(f"{name} {costs[key]:.1f} s" for key, name in _PARTS.items())

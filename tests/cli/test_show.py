@@ -215,7 +215,7 @@ class Standing:
     class score:  # noqa: N801
         fid, ms = 20.0, 3.0
 
-    costs = Costs(**COSTS)
+    costs = Costs(**COSTS, processor_s=9.0)  # which the parts include already
     busy_s = 0.01
     iterations = 20
 
