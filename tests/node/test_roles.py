@@ -383,3 +383,9 @@ def test_only_a_new_run_of_a_joint_model_lengthens_its_timed_rounds() -> None:
     assert settings_with(joint).lengthens_rounds
     assert not settings_with(f"{joint} revision=8").lengthens_rounds
     assert not settings_with("").lengthens_rounds
+
+
+def test_a_node_is_told_the_iterations_of_the_run_that_it_continues(monkeypatch) -> None:
+    assert settings_with("").earlier_iterations == 0
+    monkeypatch.setattr(Experiment, "earlier_iterations", 640)
+    assert settings_with("").earlier_iterations == 640
