@@ -27,7 +27,7 @@ from p2pgan.user_code import is_source
 if TYPE_CHECKING:
     from p2pgan.study.signing import Ticket
 
-app = group("Train one generator with other institutions: create, invite, join and run.")
+app = group("Train one generator by invitation, with signed updates and decisions.")
 
 Folder = Annotated[Path, typer.Argument(metavar="DIR", help="This site's folder of the study.")]
 SiteName = Annotated[str, typer.Argument(metavar="NAME", help="The other site's name.")]

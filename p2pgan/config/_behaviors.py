@@ -116,7 +116,7 @@ class Behaviors:
     """Virtual time reads the attributes of an overlay only if it is asked to."""
     patient_limit = _Since(7)
     """`site.min_patients` applies only with a `joint-` model. It counts the images of a site that
-    has one patient, and test images are chosen without regard to it. Small groups cannot be
+    has one patient, and test images are chosen without regard to it. Small classes cannot be
     pooled."""
     checked_classes = _Since(7)
     """Folders that may be patients pass for classes, and a site whose classes are all too small can

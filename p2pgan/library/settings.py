@@ -235,11 +235,11 @@ class SiteSettings(TypedDict, total=False):
     """How your own images are read: `data`, `folder:PATH`, or a subfolder of `sites:PATH`."""
 
     together: str
-    """How to group images, such as one patient's, so that no group is split between the training
+    """Which images belong together, such as one patient's, and are never split between the training
     and test sets. `patient`: by the patient id in tables, file names or scans. `auto`: the same, if
     there are such ids and privacy is off. `folder`: by the subfolders of each class, or else by the
     top folders. `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `file`: the
-    pages, frames or slices of each file. `none`: no groups.
+    pages, frames or slices of each file. `none`: each image stands alone.
     """
     labels: str | None
     """A table that gives each image's class and patient (`--labels`). `None`: the tables among
@@ -436,7 +436,7 @@ class RobustSettings(TypedDict, total=False):
 
 
 class PrivacySettings(TypedDict, total=False):
-    """Differential privacy for each image, or for each group of images (such as a patient's) that
+    """Differential privacy for each image, or for each set of images (such as a patient's) that
     `site.together` defines. Each node chooses its own values. Private GAN training needs the extra
     `p2pgan[privacy]`."""
 

@@ -38,9 +38,9 @@ from p2pgan.text.wording import count_text, names_text
 _KEY = "site.min_patients"
 
 _POOLING = (
-    "`--set site.small_groups=pool` learns small groups together with other sites: the export then "
-    "reveals about as much as of one group of their total size, but other members can tell from "
-    "a site's updates who was in its group"
+    "`--set site.small_groups=pool` learns small classes together with other sites: the export "
+    "then reveals about as much as of one class of their total size, but other members can tell "
+    "from a site's updates who was in its class"
 )
 
 Shards = Mapping[str, tuple[Dataset, Indices]]
