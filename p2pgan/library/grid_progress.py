@@ -19,7 +19,6 @@ from p2pgan.library._resolving import only_warnings
 from p2pgan.library._where import device_lines
 from p2pgan.library.progress import STOPPING, RoundBar, print_line
 from p2pgan.library.tracking import Tracking
-from p2pgan.record._comparable import summary_lacks_tests
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.text.wording import count_text, number_text
 
@@ -102,7 +101,9 @@ class GridProgress:
         took = f"{summary['speed']['wall_s']:.0f} s, about {timedelta(seconds=round(left_s))} left"
         title = titles_of(summary.get("scorer", ""))["fid"]
         score = f"{title} {number_text(fid.get('mean'))}{on}"
-        self._say(f"{head} {'no scores' if summary_lacks_tests(summary) else score}; {took}")
+        if (unsure := summary.get("uncertainty")) and unsure["margin"] is None:
+            score = "no scores"  # as in the table, which does not pool the sites' test images
+        self._say(f"{head} {score}; {took}")
 
     def noted(self, line: str) -> None:
         self._say(line)

@@ -64,6 +64,14 @@ def test_the_thorough_measurement_is_told_if_there_is_one(
     assert "FID 7 on 10,000 samples;" in text.getvalue()
 
 
+@pytest.mark.parametrize("margin_all", [None, 3.0])
+def test_no_fid_of_too_few_test_images_is_told(progress, text, margin_all):
+    progress.planned(RUNS, finished=0)
+    uncertainty = {"margin": None, "margin_all": margin_all}
+    play(progress, RUNS[0], {**summary(), "uncertainty": uncertainty})
+    assert "centralised-n1-s0: no scores;" in text.getvalue()
+
+
 def test_what_is_interrupted_or_replaced_is_told(progress: GridProgress, text: io.StringIO) -> None:
     progress.planned(RUNS, finished=0)
     progress.replaced(RUNS[0].cell)

@@ -76,6 +76,8 @@ def read(source: Path, side: int) -> tuple[Images, Images]:
     """Returns the shuffled images for training, and those for judging."""
     if source.suffix == ".npz":
         with np.load(source) as arrays:
+            if not {"images", "labels"} <= {*arrays}:
+                raise SystemExit(f"{source} lacks `images` or `labels`; `prepare` makes such files")
             resized = [Image.fromarray(one).resize((side, side)) for one in arrays["images"]]
             pixels = np.stack([np.atleast_3d(one) for one in resized]).transpose(0, 3, 1, 2)
             images = Images(pixels, arrays["labels"].astype(int))
