@@ -30,7 +30,7 @@ from p2pgan.errors import RemoteProtocolError as RemoteProtocolError
 from p2pgan.errors import TransportError as TransportError
 from p2pgan.moved import install
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 if TYPE_CHECKING:
     from p2pgan.gan.modules.learner import Learner as Learner

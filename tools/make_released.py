@@ -6,8 +6,8 @@ Run it once for every release, in that release's checkout:
 
 `VERSION.json` holds names, parameters, options and handshakes. `VERSION.tar.xz` holds small runs,
 and what the views showed of one of them. `VERSION-sites.tar.xz` holds a run and a study of the
-default model for own images, a run with masks, and a group file with its keys. Later versions keep
-all of it, which the tests in `tests/released/` check.
+default model for own images, a run with masks, and a group that has trained two editions. Later
+versions keep all of it, which the tests in `tests/released/` check.
 """
 
 import asyncio
@@ -46,6 +46,7 @@ from PIL import Image
 from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.daemon.up.supervisor import reserve_ports
 from tools import repeating
 
 FOLDER = Path(__file__).parents[1] / "tests" / "released"
@@ -435,8 +436,14 @@ def write_runs() -> None:
     for pattern in ("best.safetensors", "stderr.log"):
         for path in Path("daemons/nodes").glob(f"*/{pattern}"):
             path.unlink()
-    for log in Path("daemons/nodes").glob("*/events.jsonl"):  # a control socket is a local path
-        log.write_bytes(re.sub(rb',"control":"[^"]*"', b"", log.read_bytes()))
+    for log in Path("daemons/nodes").glob("*/events.jsonl"):
+        _remove_local_paths(log)
+
+
+def _remove_local_paths(path: Path) -> None:
+    """Removes a node's control socket from a text file, and renames the working directory."""
+    data = re.sub(rb',"control":"[^"]*"', b"", path.read_bytes())
+    path.write_bytes(data.replace(os.fsencode(Path.cwd()), b"/stored"))
 
 
 def _write_stopped_daemons() -> None:
@@ -489,20 +496,21 @@ def site_archive() -> bytes:
         path.parent.mkdir(parents=True, exist_ok=True)
         Image.fromarray((gray + rng.integers(-30, 30, (8, 8))).astype(np.uint8)).save(path)
     settings = ["exchange_every=2", "score.scorer=random", "score.samples=32", "score.times=1"]
-    settings += ["model=joint-8-gray", "device=cpu"]
-    small = ["--iterations", "8", *(word for one in settings for word in ("--set", one))]
+    settings += ["model=joint-8-gray"]
+    shared = ["--iterations", "8", *(word for one in settings for word in ("--set", one))]
+    small = [*shared, "--set", "device=cpu"]
     sites = ("--data", "images/a", "--data", "images/b")
     with repeating.everywhere():
         invoke("simulate", *sites, *small, "--no-pictures", "--out", "run")
         _write_study(small)
         _write_run_with_masks(small)
-    _write_group()
-    for folder in ("run", "study"):
+        _write_group(shared)
+    for folder in ("run", "study", "group/run-a"):
         invoke("sample", folder, "--count", "4", "--out", f"{folder}.npy")
-    for folder in ("run", "study", "a", "masks"):
+    for folder in ("run", "study", "a", "masks", "group"):
         for pattern in ("run.toml", "summary.json", "site.json", "events.jsonl"):
             for path in Path(folder).rglob(pattern):
-                path.write_bytes(path.read_bytes().replace(os.fsencode(Path.cwd()), b"/stored"))
+                _remove_local_paths(path)
         for path in Path(folder).rglob("best.safetensors"):
             path.unlink()
     names = ("images", "run", "run.npy", "study", "study.npy", "a", "masks", "group")
@@ -534,15 +542,28 @@ def _write_run_with_masks(options: list[str]) -> None:
     invoke("sample", "masks/run", "--count", "16", "--out", "masks/samples.npz")
 
 
-def _write_group() -> None:
-    """Writes the keys, the lines and the group file of two sites into the folder `group`."""
+def _write_group(options: list[str]) -> None:
+    """Trains two editions of a group in the folder `group`. Only the run of `a` is kept."""
+    held, ports = reserve_ports(2)
     lines = [
         invoke("keys", "new", site, "--host", f"127.0.0.1:{port}", "--out", f"group/{site}")
-        for port, site in enumerate("ab", 1)
+        for site, port in zip("ab", ports, strict=True)
     ]
     Path("group/sites.txt").write_text("".join(lines), encoding="utf-8")
-    settings = ("--iterations", "40", "--set", "dataset=digits")
-    invoke("overlay", "new", "--sites", "group/sites.txt", *settings, "--out", "group/group.json")
+    for reserved in held:
+        reserved.close()
+    for source in (("--sites", "group/sites.txt"), ("group/group.json",)):
+        invoke("overlay", "new", *source, *options, "--out", "group/group.json")
+        with _start_site("a") as a, _start_site("b") as b:
+            if a.wait() or b.wait():
+                raise RuntimeError("the group did not finish its edition")
+    shutil.rmtree("group/run-b")
+
+
+def _start_site(site: str) -> subprocess.Popen[bytes]:
+    words = ["node", "start", "--overlay", "group/group.json", "--keys", f"group/{site}"]
+    words += ["--data", f"images/{site}", "--device", "cpu", "--out", f"group/run-{site}"]
+    return subprocess.Popen([sys.executable, "-m", "p2pgan", *words])
 
 
 def _write_study(options: list[str]) -> None:

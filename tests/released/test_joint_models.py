@@ -13,7 +13,7 @@ from tests.released.archives import unpack
 from tests.study.processes import run_stored, status
 
 
-@pytest.fixture(autouse=True, params=["0.4.0", "0.5.0", "0.6.0"])
+@pytest.fixture(autouse=True, params=["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 def _stored(request, tmp_path, monkeypatch):
     unpack(f"{request.param}-sites", tmp_path)
     monkeypatch.chdir(tmp_path)

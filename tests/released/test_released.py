@@ -41,7 +41,7 @@ RELEASED: dict[str, Any] = {
     version: json.loads((HERE / f"{version}.json").read_text("utf-8")) for version in VERSIONS
 }
 LATER = [version for version in VERSIONS if version != "0.1.0"]
-REVISIONS = {"0.4.0": 6, "0.5.0": 7, "0.6.0": 8}
+REVISIONS = {"0.4.0": 6, "0.5.0": 7, "0.6.0": 8, "0.7.0": 9}
 """The revision with which a node pairs with one of each version. Earlier versions need 5."""
 
 
