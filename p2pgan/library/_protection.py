@@ -6,6 +6,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, value_of
@@ -32,7 +33,8 @@ _IS_WEAKER: Final[dict[str, Callable[[Any, Any], bool]]] = {
 }
 """For each setting that protects a site, whether a change from one value to another weakens it."""
 
-_ACCOUNT: Final = ("released.bin", _guarantee.NAME, _guarantee.LEDGER)
+_RELEASE: Final = "released.bin"
+_ACCOUNT: Final = (_RELEASE, _guarantee.NAME, _guarantee.LEDGER)
 """The files in a node's folder that record what it has spent."""
 
 Account = Mapping[str, bytes]
@@ -44,8 +46,8 @@ def weakenings(before: RunConfig, now: RunConfig) -> dict[str, str]:
     found = {}
     for key, is_weaker in _IS_WEAKER.items():
         was, value = value_of(before, key), value_of(now, key)
-        if key == "privacy.budget":  # a run stores its target ε as its budget
-            value = value or now.privacy.epsilon
+        if key == "privacy.budget" and (was or value):  # without a budget, ε is the budget
+            was, value = was or before.privacy.epsilon, value or now.privacy.epsilon
         is_switched_off = key == "privacy.noise" and not now.privacy.is_on
         if was != value and (is_weaker(was, value) or is_switched_off):
             found[key] = f"`{key}` is {value_text(value)} instead of {value_text(was)}"
@@ -78,6 +80,10 @@ def carried_account(
             paths = filter(Path.is_file, (folder / name for name in _ACCOUNT))
             account = {path.name: path.read_bytes() for path in paths}
             _check_account(experiment, node, account, config)
+            if _RELEASE in account:
+                family = optional.mixture_family.MixtureFamily(experiment.model)
+                slots = model_kind(config.model).slots
+                account[_RELEASE] = family.carried_release(account[_RELEASE], slots)
             return account
     return {}
 

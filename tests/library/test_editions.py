@@ -6,6 +6,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon._local import keep_local
@@ -234,3 +235,37 @@ def test_one_privacy_budget_covers_all_editions():
     done(f"{NEXT} --fresh --unset privacy.budget --unset privacy.epsilon")
     with pytest.raises(P2PGanError, match="this edition has none"):
         begun()
+
+
+def test_the_organizer_is_told_of_a_budget_above_the_last_epsilon():
+    done(f"{FIRST} {DIGITS} -i 20 --set model=mlp-digits --set privacy.epsilon=3")
+    assert "weaker" not in p2pgan(f"{NEXT} --set privacy.budget=3").output
+    done(f"{NEXT} --unset privacy.budget")
+    told = p2pgan(f"{NEXT} --set privacy.budget=6").output
+    assert "weaker protection: `privacy.budget` is 6 instead of 3" in told
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_private_site_sends_its_first_statistics_whoever_joins_or_leaves(is_damaged):
+    def sent():
+        """Returns the rows that `a` sends. Each call offers other values for a first release."""
+        _, experiment = begun()
+        generator = experiment.model.family.layer.module
+        offered = torch.zeros(generator.rows, 1 + sum(generator.parts))
+        offered[:3] = torch.rand(3, offered.shape[1]) + 1
+        rows = ledger_of(experiment, "a", RUN.checkpoint("a")).once(offered.flatten())
+        return generator.slots, rows.view_as(offered)[:4]
+
+    done(f"{FIRST} {DIGITS} --set privacy.epsilon=3")
+    _, first = sent()
+    if is_damaged:
+        path = RUN.checkpoint("a").with_name("released.bin")
+        path.write_bytes(path.read_bytes()[: path.stat().st_size // 2])
+        done(f"{NEXT} --fresh --add e.txt")
+        with pytest.raises(P2PGanError, match="missing or damaged"):
+            sent()
+        return
+    for change, sites in (("--add e.txt", 5), ("--remove b --remove c", 3)):
+        done(f"{NEXT} --fresh {change}")
+        slots, rows = sent()
+        assert (slots, torch.equal(rows, first)) == (sites, True)

@@ -10,9 +10,11 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from p2pgan.compression.formats import numbers, words
 from p2pgan.config._model_kind import ModelKind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.mixture import release
+from p2pgan.gan.mixture._resizing import resized
 from p2pgan.gan.mixture.generator import MixtureGenerator
 from p2pgan.gan.mixture.task import MixtureTask
 from p2pgan.gan.models import Model
@@ -43,13 +45,25 @@ class MixtureFamily(NamedFamily):
         units = shard if data.patients is None else data.patients[shard]
         _, patients, counts = np.unique(units, return_inverse=True, return_counts=True)
         return release.released(
-            MixtureGenerator(*model.image_shape[:2], model.classes, model.sites[1]),
+            self._shape(model.sites[1]),
             data.images[shard],
             data.labels[shard] * bool(model.classes),
             1 / counts[patients],
             setup.config.privacy.noise,
             SecretStream() if setup.is_secret else stream(setup.config.seed, node, "privacy-noise"),
         )
+
+    def _shape(self, slots: int) -> MixtureGenerator:
+        return MixtureGenerator(*self.model.image_shape[:2], self.model.classes, slots)
+
+    def carried_release(self, stored: bytes, slots: int) -> bytes:
+        """Returns the statistics that a site has released for `slots` sites, fitted to this model.
+
+        A damaged file stays as it is, so that the site's ledger refuses it.
+        """
+        if len(stored) != self._shape(slots).table[0, 0].nbytes:
+            return stored
+        return words(resized(numbers(stored), self._shape(self.model.sites[1])))
 
     def _components(self, generator_V: Tensor) -> Tensor:
         """Returns each slot's rows. A row starts with its presence, and then the sizes by class."""
