@@ -30,6 +30,7 @@ from tests.docs.pages import FILE_NAME, ROOT, blocks, files, prompts
 NOT_RUN = {
     "tools/demo": "installs packages",
     "pip install ": "downloads packages",
+    "pip wheel ": "downloads its build tools",
     "tools/test": "runs this test",
     "p2pgan data download ": "downloads a data set",
     "p2pgan simulate --clock virtual --train none -n 10000 ": "takes minutes",
