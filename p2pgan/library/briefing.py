@@ -99,9 +99,7 @@ class Forecast(NamedTuple):
         plan = self.experiment
         return not plan.config.start_from and bool(shortness(plan.model, plan.random_vectors["G"]))
 
-    def lines(
-        self, iterations: int | None = None, *, _done: int = 0, _with_notice: bool = True
-    ) -> list[str]:
+    def lines(self, iterations: int | None = None, *, _done: int = 0) -> list[str]:
         """Returns lines for the user on the model and the expected time and traffic.
 
         The estimates are for `iterations` iterations, by default those of the whole run.
@@ -151,7 +149,7 @@ class Forecast(NamedTuple):
         if is_timed and self._starts_untrained:
             fitting = self._fitting(_TRAINING_SHARE * experiment.limit_s)
             lines += too_short(experiment.limit_s / 60, fitting)
-        return [*lines, *notice(experiment)] if _with_notice else lines
+        return [*lines, *notice(experiment)]
 
 
 def _partners(experiment: Experiment) -> float:

@@ -92,8 +92,7 @@ def _brief(experiment: Experiment, node: str, say: Say, *, resumes: bool) -> Non
     for line in (*experiment._place.lines(), plan_line(experiment, node, neighbors)):
         say(line)
     if node in experiment.shards and not resumes and experiment.data_name not in DATASETS:
-        # The daemon shows the notice on privacy itself, once it has recorded its guarantee.
-        for line in Forecast.of(experiment, is_one_node=True).lines(_with_notice=False):
+        for line in Forecast.of(experiment, is_one_node=True).lines():
             say(line)
 
 
