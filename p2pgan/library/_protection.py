@@ -7,6 +7,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from p2pgan import optional
+from p2pgan.compression.formats import words
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, value_of
@@ -56,8 +57,11 @@ def weakenings(before: RunConfig, now: RunConfig) -> dict[str, str]:
 
 def check_not_weaker(config: RunConfig, terms: Mapping[str, Any]) -> None:
     """Raises `ConfigError` if a site's own settings undo a protection in its group's `terms`."""
+    enforced = {*flat(terms)}
+    if "privacy.epsilon" in enforced:
+        enforced.add("privacy.budget")
     for key, text in weakenings(config_from(terms, at=config.overlay), config).items():
-        if key in flat(terms):
+        if key in enforced:
             raise ConfigError(
                 message=f"a site may be stricter than its group file, but not weaker: {text}",
                 at=key,
@@ -74,16 +78,17 @@ def carried_account(
         past: the node's folder and its settings in each earlier run, the latest first.
     Raises:
         ConfigError: if what is left of the budget does not cover the new run.
+        CheckpointError: if the statistics that the node has released are lost.
     """
     for folder, config in past:
         if _guarantee.read_ledger(folder / _guarantee.LEDGER):
             paths = filter(Path.is_file, (folder / name for name in _ACCOUNT))
             account = {path.name: path.read_bytes() for path in paths}
-            _check_account(experiment, node, account, config)
-            if _RELEASE in account:
-                family = optional.mixture_family.MixtureFamily(experiment.model)
-                slots = model_kind(config.model).slots
-                account[_RELEASE] = family.carried_release(account[_RELEASE], slots)
+            with TemporaryDirectory() as trial:
+                write_account(account, Path(trial))
+                ledger = _checked_ledger(experiment, node, Path(trial), config)
+                if ledger.is_once:
+                    account[_RELEASE] = _resized_release(experiment, ledger, config, folder)
             return account
     return {}
 
@@ -93,7 +98,20 @@ def write_account(account: Account, folder: Path) -> None:
         write_atomic(folder / name, content, CheckpointError)
 
 
-def _check_account(experiment: Experiment, node: str, account: Account, before: RunConfig) -> None:
+def _resized_release(
+    experiment: Experiment, ledger: Ledger, before: RunConfig, folder: Path
+) -> bytes:
+    """Returns the statistics of the run in `folder`, fitted to the present number of sites."""
+    family = optional.mixture_family.MixtureFamily(experiment.model)
+    try:
+        release = ledger.once(family.blank_release(model_kind(before.model).slots))
+    except CheckpointError as error:
+        raise error.changed(at=str(folder / _RELEASE)) from None
+    return words(family.resized_release(release))
+
+
+def _checked_ledger(experiment: Experiment, node: str, trial: Path, before: RunConfig) -> Ledger:
+    """Opens the copy of an account in the folder `trial`, if the account allows the new run."""
     config, anew = experiment.config, "a new group file begins a new account, whose ε adds to this"
     if not config.privacy.is_on:
         message = "this site has trained with differential privacy, and this edition has none"
@@ -105,12 +123,10 @@ def _check_account(experiment: Experiment, node: str, account: Account, before: 
             at="privacy",
             hint=f"keep the model `{before.model}` and its classes; {anew}",
         )
-    with TemporaryDirectory() as trial:
-        write_account(account, Path(trial))
-        try:
-            ledger = Ledger(experiment, node, Path(trial, _guarantee.LEDGER))
-        except ConfigError as error:
-            raise error.changed(at="privacy", hint=f"set `privacy` as before; {anew}") from None
+    try:
+        ledger = Ledger(experiment, node, trial / _guarantee.LEDGER)
+    except ConfigError as error:
+        raise error.changed(at="privacy", hint=f"set `privacy` as before; {anew}") from None
     if not ledger.is_once and ledger.left < config.iterations:
         raise ConfigError(
             message=f"earlier editions have spent ε = {ledger.epsilon:.3g} at this site, and the "
@@ -118,3 +134,4 @@ def _check_account(experiment: Experiment, node: str, account: Account, before: 
             at="privacy.budget",
             hint="raise `privacy.budget`, which is the ε of all editions together",
         )
+    return ledger

@@ -250,7 +250,13 @@ def _with_privacy(
 def _check_room(pair: Model, nodes: int, chosen: Algorithm) -> None:
     """Raises `ConfigError` unless a model with a slot for each site fits the number of nodes."""
     most = pair.sites[1]
-    check(nodes <= most, "--nodes", f"at most {most} nodes for the model `{pair.name}`", nodes)
+    if nodes > most:
+        raise ConfigError(
+            expected=f"at most {most} nodes for the model `{pair.name}`",
+            got=str(nodes),
+            at="--nodes",
+            hint="take fewer nodes, or leave `model` unset",
+        )
     if chosen.swapped and nodes < most:
         raise ConfigError(
             message=f"the rotation waits for a site for each of the {most} parts of "

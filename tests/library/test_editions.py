@@ -245,6 +245,12 @@ def test_the_organizer_is_told_of_a_budget_above_the_last_epsilon():
     assert "weaker protection: `privacy.budget` is 6 instead of 3" in told
 
 
+def test_a_site_cannot_raise_its_budget_above_the_files_epsilon():
+    done(f"{FIRST} {DIGITS} -i 20 --set model=mlp-digits --set privacy.epsilon=3")
+    with pytest.raises(P2PGanError, match=r"not weaker: `privacy\.budget` is 100 instead of 3"):
+        begun("privacy.budget=100")
+
+
 @pytest.mark.parametrize("is_damaged", [False, True])
 def test_a_private_site_sends_its_first_statistics_whoever_joins_or_leaves(is_damaged):
     def sent():
@@ -260,11 +266,13 @@ def test_a_private_site_sends_its_first_statistics_whoever_joins_or_leaves(is_da
     _, first = sent()
     if is_damaged:
         path = RUN.checkpoint("a").with_name("released.bin")
-        path.write_bytes(path.read_bytes()[: path.stat().st_size // 2])
-        done(f"{NEXT} --fresh --add e.txt")
-        with pytest.raises(P2PGanError, match="missing or damaged"):
+        backup = path.read_bytes()
+        path.write_bytes(backup[: len(backup) // 2])
+        done(f"{NEXT} --fresh --remove d")
+        with pytest.raises(P2PGanError, match=f"missing or damaged - at .*{path}"):
             sent()
-        return
+        path.write_bytes(backup)
+        Path("e.txt").write_text(line_of("e") + line_of("f", 10))
     for change, sites in (("--add e.txt", 5), ("--remove b --remove c", 3)):
         done(f"{NEXT} --fresh {change}")
         slots, rows = sent()

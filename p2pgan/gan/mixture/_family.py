@@ -10,7 +10,6 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from p2pgan.compression.formats import numbers, words
 from p2pgan.config._model_kind import ModelKind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.mixture import release
@@ -56,14 +55,13 @@ class MixtureFamily(NamedFamily):
     def _shape(self, slots: int) -> MixtureGenerator:
         return MixtureGenerator(*self.model.image_shape[:2], self.model.classes, slots)
 
-    def carried_release(self, stored: bytes, slots: int) -> bytes:
-        """Returns the statistics that a site has released for `slots` sites, fitted to this model.
+    def blank_release(self, slots: int) -> Tensor:
+        """Returns as many zeros as a site releases for a model with room for `slots` sites."""
+        return self._shape(slots).table[0, 0]
 
-        A damaged file stays as it is, so that the site's ledger refuses it.
-        """
-        if len(stored) != self._shape(slots).table[0, 0].nbytes:
-            return stored
-        return words(resized(numbers(stored), self._shape(self.model.sites[1])))
+    def resized_release(self, earlier: Tensor) -> Tensor:
+        """Fits what a site has released for any number of sites into this model."""
+        return resized(earlier, self._shape(self.model.sites[1]))
 
     def _components(self, generator_V: Tensor) -> Tensor:
         """Returns each slot's rows. A row starts with its presence, and then the sizes by class."""

@@ -38,13 +38,15 @@ def _most_alike(rows: Tensor, shape: MixtureGenerator) -> tuple[int, int]:
 
 
 def _merged(rows: Tensor, shape: MixtureGenerator) -> Tensor:
-    """Returns one Gaussian with the size, the mean and the main axes of some of one class."""
+    """Returns one Gaussian with the size, the mean and the main axes of several together."""
     sizes_NK, means, factors, knots = torch.split(rows[:, 1:], shape.parts, 1)
     shares_N = sizes_NK.sum(1) / sizes_NK.sum()
     mean = shares_N @ means
-    offsets_NCFF = (means - mean).unflatten(1, (-1, shape.fine, shape.fine))
+    offsets_NCFF = torch.unflatten(means - mean, 1, (-1, shape.fine, shape.fine))
     offsets_ND = offsets_NCFF[..., : shape.coarse, : shape.coarse].flatten(1)
-    spreads_NRD = torch.cat([factors.unflatten(1, (shape.NOISE, -1)), offsets_ND[:, None]], 1)
+    spreads_NRD = torch.cat(
+        [torch.unflatten(factors, 1, (shape.NOISE, -1)), offsets_ND[:, None]], 1
+    )
     weighted = (shares_N.sqrt()[:, None, None] * spreads_NRD).flatten(0, 1)
     _, lengths, axes = torch.linalg.svd(weighted, full_matrices=False)
     factors_RD = torch.zeros_like(spreads_NRD[0, : shape.NOISE])
