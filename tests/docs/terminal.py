@@ -29,7 +29,8 @@ from tests.docs.pages import FILE_NAME, ROOT, blocks, files, prompts
 
 NOT_RUN = {
     "tools/demo": "installs packages",
-    "pip install ": "downloads packages",
+    "pip install -c ": "downloads packages",
+    "pip install 'p2pgan": "downloads packages",
     "pip wheel ": "downloads its build tools",
     "tools/test": "runs this test",
     "p2pgan data download ": "downloads a data set",
