@@ -13,7 +13,7 @@ from p2pgan import optional
 from p2pgan.config._editions import DIALS_OUT, edition_number
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.errors import ConfigError, TransportError
+from p2pgan.errors import ConfigError, P2PGanError, TransportError
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links._handover import Giver, Taker
 from p2pgan.protocol.links._meeting import NO_IMAGES, Meeting
@@ -27,6 +27,9 @@ READING_PATIENCE: Final = 20
 
 _SETTLE_S: Final = 3.0
 """A wait is told once the same nodes have been awaited so long, which lets calls get through."""
+
+_PARTING_S: Final = 3.0
+"""How long after its last reply a node that fails keeps its connections open."""
 
 _REMINDER_S, _REMINDER_MAX_S = 60.0, 600.0
 """It is told again after the first of these times, which then doubles up to the second."""
@@ -66,6 +69,7 @@ class Attendance:
         self._taker: Taker | None = None
         self._steps = SimpleQueue[tuple[_Step, Future[None]]]()
         self._leaving, self._ended = threading.Event(), Future[None]()
+        self._has_failed, self._replied_s = False, -math.inf
         self._thread = threading.Thread(
             target=self._attend, args=[open_transport], name="p2pgan-meeting", daemon=True
         )
@@ -74,7 +78,8 @@ class Attendance:
         self._thread.start()
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        self._has_failed = isinstance(error, P2PGanError)
         self._leaving.set()
         self._thread.join()
 
@@ -170,17 +175,37 @@ class Attendance:
     def _attend(self, open_transport: Callable[[], Transport]) -> None:
         try:
             with closing(open_transport()) as transport:
-                while not self._leaving.is_set():
-                    if not self._steps.empty():
-                        step, done = self._steps.get()
-                        self._follow(step, transport)
-                        done.set_result(None)
-                    self._answer(transport)
+                try:
+                    self._serve(transport)
+                except P2PGanError:
+                    self._part(transport)
+                    raise
+                if self._has_failed:
+                    self._part(transport)
         except BaseException as error:  # noqa: BLE001 - the waiting thread raises it
             self._ended.set_exception(error)
 
+    def _serve(self, transport: Transport) -> None:
+        while not self._leaving.is_set():
+            if not self._steps.empty():
+                step, done = self._steps.get()
+                self._follow(step, transport)
+                done.set_result(None)
+            self._answer(transport)
+
+    def _part(self, transport: Transport) -> None:
+        """Gives the neighbors time to read what this node has told them, before it fails.
+
+        ZeroMQ drops a reply that is unread when its connection closes. A node that goes on to train
+        is asked again, but one that fails would seem never to have come.
+        """
+        until_s = self._replied_s + _PARTING_S
+        while time.monotonic() < until_s:
+            for event in transport.poll(_POLL_S):
+                self._send(transport, self.meeting.handle(event))
+
     def _follow(self, step: _Step, transport: Transport) -> None:
-        send_all(transport, step.tell())
+        self._send(transport, step.tell())
         began_s, reminder = time.monotonic(), Reminder()
         is_long = step.is_told and self._settings.start_wait_s > 0
         while (awaited := step.awaited()) and not self._leaving.is_set():
@@ -198,16 +223,22 @@ class Attendance:
                     self._say(line)
             self._answer(transport)
         if not self._leaving.is_set():
-            send_all(transport, step.end())
+            self._send(transport, step.end())
 
     def _answer(self, transport: Transport) -> None:
         for event in transport.poll(_POLL_S):
-            send_all(transport, self.meeting.handle(event))
-            send_all(transport, self.giver.part_for(event) if self.giver else [])
-            send_all(transport, self._taker.handle(event, time.monotonic()) if self._taker else [])
+            self._send(transport, self.meeting.handle(event))
+            self._send(transport, self.giver.part_for(event) if self.giver else [])
+            if self._taker is not None:
+                self._send(transport, self._taker.handle(event, time.monotonic()))
         if self._taker is not None:
-            send_all(transport, self._taker.search(self.meeting.connections, time.monotonic()))
+            self._send(transport, self._taker.search(self.meeting.connections, time.monotonic()))
         check_latest(self.meeting)
+
+    def _send(self, transport: Transport, orders: Orders) -> None:
+        send_all(transport, orders)
+        if any(isinstance(order, Reply) for order in orders):
+            self._replied_s = time.monotonic()
 
 
 def check_latest(meeting: Meeting) -> None:
