@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from contextlib import nullcontext
 from pathlib import Path
 
 import numpy as np
@@ -243,6 +244,32 @@ def test_the_organizer_is_told_of_a_budget_above_the_last_epsilon():
     done(f"{NEXT} --unset privacy.budget")
     told = p2pgan(f"{NEXT} --set privacy.budget=6").output
     assert "weaker protection: `privacy.budget` is 6 instead of 3" in told
+
+
+@pytest.mark.parametrize(
+    ("change", "is_refused"),
+    [
+        ("--set privacy.epsilon=2", True),
+        ("--set privacy.delta=1e-7", True),
+        ("--unset privacy.epsilon", True),
+        ("--set model=mlp-digits", True),
+        ("--add e.txt", False),
+        ("--set seed=5", False),
+    ],
+)
+def test_the_organizer_is_warned_of_just_the_changes_that_a_privacy_account_refuses(
+    change, is_refused
+):
+    done(f"{FIRST} {DIGITS} --set privacy.epsilon=3")
+    _, experiment = begun()
+    generator = experiment.model.family.layer.module
+    release = torch.ones(generator.rows * (1 + sum(generator.parts)))
+    ledger_of(experiment, "a", RUN.checkpoint("a")).once(release)
+    told = p2pgan(f"{NEXT} --fresh {change}")
+    assert told.exit_code == 0
+    assert ("even with `--fresh`" in told.output) == is_refused
+    with pytest.raises(P2PGanError, match="new account") if is_refused else nullcontext():
+        begun()
 
 
 def test_a_site_cannot_raise_its_budget_above_the_files_epsilon():
