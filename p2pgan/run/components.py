@@ -204,7 +204,7 @@ COMPONENTS: Final = (
     _C("a last step",
        "final & final=agree or algorithm!=gossip|gossip-ind or " + lacks("tuned_pushes"),
        needs="member_table"),
-    _C("a vote", "final=agree", ALL, loses="private_outputs"),
+    _C("an election", "final=agree", ALL, loses="private_outputs"),
     _C("a last step at the nodes' own pace", f"final & {_OWN_PACE}", reads="daemon.final_"),
     _C("early stopping before a last step",
        "score.patience & final & final=agree or exchange.draw!=pairs", needs="common_clock"),
