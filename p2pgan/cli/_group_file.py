@@ -6,12 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from p2pgan.cli.terminal import say
-from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, merge, nested
 from p2pgan.daemon.network._site_lines import place_text, read_sites
 from p2pgan.errors import ConfigError, OverlayError, unknown_name
 from p2pgan.library._group import new_settings
-from p2pgan.library._protection import fixed_by_accounts, weakenings
+from p2pgan.library._protection import weakenings
 from p2pgan.library._servers import machine_of
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import _editions as editions
@@ -167,19 +166,14 @@ def warn_of(group: Overlay, last: Overlay | None) -> None:
         was, now = (config_from(settings_in(one, one.name), at=one.name) for one in (last, group))
         for text in weakenings(was, now).values():
             say(f"warning: this edition gives the sites a weaker protection: {text}")
-        if was.privacy.is_on:
-            _warn_of_accounts(was, now)
+        if was.privacy.is_on and editions.code_of(last) != editions.code_of(group):
+            say(
+                "note: sites that have trained keep their privacy accounts, even with `--fresh`. "
+                "With a `mixture-` model, they accept only the ε, δ, model and classes that they "
+                "trained with. Under DP-SGD, they need the same δ and a larger `privacy.budget`."
+            )
         if editions.history_of(group).continues:
             _warn_of_shapes(*(flat(settings_in(one, one.name)) for one in (last, group)))
-
-
-def _warn_of_accounts(was: RunConfig, now: RunConfig) -> None:
-    """Warns of changes that a site refuses once it has spent any of its privacy budget."""
-    for key, sites in fixed_by_accounts(was, now).items():
-        say(
-            f"warning: {sites} refuse another `{key}`, even with `--fresh`; "
-            "in that case, set it as before, or make a new group file, whose ε adds to theirs"
-        )
 
 
 def _warn_of_shapes(before: dict[str, Any], now: dict[str, Any]) -> None:
@@ -189,6 +183,5 @@ def _warn_of_shapes(before: dict[str, Any], now: dict[str, Any]) -> None:
             f"warning: a trained generator cannot change {SHAPING[key]}, so the sites refuse "
             f"another `{key}` than theirs; in that case, take it out again with `--unset {key}`"
         )
-    is_private = any(key.startswith("privacy.") for key in before)
-    if "classes" in now and now["classes"] != before.get("classes") and not is_private:
+    if "classes" in now and now["classes"] != before.get("classes"):
         say("note: a trained generator keeps all its classes, so `classes` can only add to them")

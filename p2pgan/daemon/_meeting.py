@@ -29,7 +29,7 @@ _SETTLE_S: Final = 3.0
 """A wait is told once the same nodes have been awaited so long, which lets calls get through."""
 
 _PARTING_S: Final = 3.0
-"""How long after its last reply a node that fails keeps its connections open."""
+"""How long a node that fails stays connected, from the last reply before its failure."""
 
 _REMINDER_S, _REMINDER_MAX_S = 60.0, 600.0
 """It is told again after the first of these times, which then doubles up to the second."""

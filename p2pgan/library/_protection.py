@@ -34,9 +34,6 @@ _IS_WEAKER: Final[dict[str, Callable[[Any, Any], bool]]] = {
 }
 """For each setting that protects a site, whether a change from one value to another weakens it."""
 
-_OF_RELEASE: Final = ("privacy.epsilon", "privacy.noise", "classes", "model", "size", "site.color")
-"""The settings that a site's statistics depend on, which a `mixture-` model releases only once."""
-
 _RELEASE: Final = "released.bin"
 _ACCOUNT: Final = (_RELEASE, _guarantee.NAME, _guarantee.LEDGER)
 """The files in a node's folder that record what it has spent."""
@@ -70,20 +67,6 @@ def check_not_weaker(config: RunConfig, terms: Mapping[str, Any]) -> None:
                 at=key,
                 hint="leave your own value out, or ask the organizer for a next edition",
             )
-
-
-def fixed_by_accounts(before: RunConfig, now: RunConfig) -> dict[str, str]:
-    """Returns the changed settings that a privacy account holds fixed, and at which sites.
-
-    The organizer sees only the group files, and cannot tell whether a site has trained.
-    """
-    of_all = "sites that have trained with differential privacy"
-    if not now.privacy.is_on:
-        return {"privacy": of_all}
-    fixed = {"privacy.delta": of_all}
-    if not before.model or model_kind(before.model).traits.is_private:
-        fixed |= dict.fromkeys(_OF_RELEASE, "sites that have trained a `mixture-` model")
-    return {key: who for key, who in fixed.items() if value_of(before, key) != value_of(now, key)}
 
 
 def carried_account(
@@ -133,12 +116,16 @@ def _checked_ledger(experiment: Experiment, node: str, trial: Path, before: RunC
     if not config.privacy.is_on:
         message = "this site has trained with differential privacy, and this edition has none"
         raise ConfigError(message=message, at="privacy", hint=f"set `privacy` as before; {anew}")
-    was, now = ((model_kind(one.model).with_slots(0), one.classes) for one in (before, config))
+    was, now = (
+        (model_kind(one.model).with_slots(0), one.classes, one.train.conditional)
+        for one in (before, config)
+    )
     if (was[0].traits.is_private or experiment.price.is_once) and was != now:
         raise ConfigError(
             message="this site has spent its privacy budget on another model or other classes",
             at="privacy",
-            hint=f"keep the model `{before.model}` and its classes; {anew}",
+            hint=f"keep the model `{before.model}` and its classes, and unset any new setting of "
+            f"training that has changed them; {anew}",
         )
     try:
         ledger = Ledger(experiment, node, trial / _guarantee.LEDGER)

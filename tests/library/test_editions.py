@@ -253,13 +253,14 @@ def test_the_organizer_is_told_of_a_budget_above_the_last_epsilon():
         ("--set privacy.delta=1e-7", True),
         ("--unset privacy.epsilon", True),
         ("--set model=mlp-digits", True),
+        ("--set batch_size=16", True),
+        ("--set train.conditional=false", True),
+        ("--set train.conditional=true", False),
         ("--add e.txt", False),
         ("--set seed=5", False),
     ],
 )
-def test_the_organizer_is_warned_of_just_the_changes_that_a_privacy_account_refuses(
-    change, is_refused
-):
+def test_the_organizer_is_told_what_a_privacy_account_holds_fixed(change, is_refused):
     done(f"{FIRST} {DIGITS} --set privacy.epsilon=3")
     _, experiment = begun()
     generator = experiment.model.family.layer.module
@@ -267,7 +268,7 @@ def test_the_organizer_is_warned_of_just_the_changes_that_a_privacy_account_refu
     ledger_of(experiment, "a", RUN.checkpoint("a")).once(release)
     told = p2pgan(f"{NEXT} --fresh {change}")
     assert told.exit_code == 0
-    assert ("even with `--fresh`" in told.output) == is_refused
+    assert "keep their privacy accounts" in told.output
     with pytest.raises(P2PGanError, match="new account") if is_refused else nullcontext():
         begun()
 
