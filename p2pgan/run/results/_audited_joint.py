@@ -15,6 +15,7 @@ from torch.nn import functional
 from p2pgan.config.run import RunConfig
 from p2pgan.data._small_classes import patients_by_class
 from p2pgan.data.datasets import Dataset
+from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.leaks import Attack
@@ -210,8 +211,10 @@ class JointAuditor:
             sight = examples.sight(Described._make(one[batch] for one in real), iter(centered))
             features = examples.whitened(sight)
             if masks is not None and examples.recipe.judges_masks:
-                _, views = segmented(heads, sight, torch.from_numpy(masks[places[batch]]).long())
-                features = with_masks(examples.generator, features, views, sight.orientation)
+                masks_BHW = torch.from_numpy(masks[places[batch]]).long()
+                with arithmetic(self._config.train.precision, examples.device):
+                    _, views = segmented(heads, sight, masks_BHW)
+                    features = with_masks(examples.generator, features, views, sight.orientation)
             seen.append(features)
         codes = torch.cat([real.descriptions_BD, self._examples.generator.code(real.labels_B)], 1)
         return [*(torch.cat(maps).float() for maps in zip(*seen, strict=True)), codes]
