@@ -4,6 +4,7 @@ import math
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
@@ -100,7 +101,7 @@ def start(tiny_work: Callable[..., Any]) -> Iterator[Callable[..., list[Node]]]:
     def start_(names: str, run: str = "", **changes: Any) -> list[Node]:
         held, ports = reserve_ports(len(names))
         addresses = {n: f"tcp://127.0.0.1:{p}" for n, p in zip(names, ports, strict=True)}
-        starts = changes.pop("starts", {})
+        starts, gate = changes.pop("starts", {}), changes.pop("gate", None)
         nodes = [
             Node(name, addresses, tiny_work(starts.get(name, 0.0)), **changes)
             for name in run or names
@@ -109,6 +110,8 @@ def start(tiny_work: Callable[..., Any]) -> Iterator[Callable[..., list[Node]]]:
         for reserved in held:
             reserved.close()
         for node in nodes:
+            if gate is not None:
+                node.work.gate = partial(gate, node, nodes)
             node.thread.start()
         return nodes
 
@@ -385,7 +388,12 @@ def test_traffic_is_written_after_rounds_and_before_the_last_word(
 ) -> None:
     """Each record holds what came since the last, so their sum is what was sent in all. A round in
     which nothing came or went has none."""
-    nodes = start("ab", iterations=20)
+
+    def gate(node, both):
+        """Keeps each node training until both have sent, since a finished one gets no vector."""
+        until(lambda: node.work.iterations < 10 or all(one.kinds("vector_sent") for one in both))
+
+    nodes = start("ab", iterations=20, gate=gate)
     until(lambda: all(node.ended is not None for node in nodes))
     for node in nodes:
         kinds = [record.kind for record in node.log]
