@@ -179,12 +179,11 @@ def old_parts(log: Path) -> dict[int, Path]:
         if name.startswith(begin) and name.endswith((end, *(end + one for one in SUFFIXES))):
             number = name[len(begin) :].partition(".")[0]
             is_part = name.removeprefix(begin + number + end) in ("", *SUFFIXES)
-            if (
-                is_part
-                and re.fullmatch("[0-9]{4,}", number)
-                and (path := log.with_name(name)).is_file()
-            ):
-                parts[int(number)] = path
+            if is_part and re.fullmatch("[0-9]{4,}", number):
+                # The writer may have compressed the part since the folder was listed.
+                forms = log.with_name(name), packed(log.with_name(name))
+                if path := next(filter(Path.is_file, forms), None):
+                    parts[int(number)] = path
     return dict(sorted(parts.items())) if parts else parts
 
 

@@ -266,6 +266,8 @@ class LogFile:
         self._next_seq: dict[str, int] = {}
         self._unseen: list[Path] = []
         """Rotated parts not yet searched for `seq`, the newest last."""
+        self._last_part = 0
+        """The last part rotated here, which a listing may miss while it is being compressed."""
         self._packer = Packer(path)
 
     def next_seq(self, node: str) -> int:
@@ -360,8 +362,9 @@ class LogFile:
         file.close()  # Windows renames no open file
         self._file = None
         with suppress(OSError):
-            self._path.rename(old_part(self._path, max(old_parts(self._path), default=0) + 1))
-            self._end = 0
+            number = max([self._last_part, *old_parts(self._path)]) + 1
+            self._path.rename(old_part(self._path, number))
+            self._end, self._last_part = 0, number
         with suppress(OSError):  # the next write retries and reports the error
             self._file = self._make()
         if not self._end:
