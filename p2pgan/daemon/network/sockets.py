@@ -44,6 +44,8 @@ CONNECT_TIMEOUT_MS: Final = 5_000
 MESSAGES_AT_ONCE: Final = 64
 """Messages read from one socket before the others get their turn."""
 
+_PORT_TRIES: Final = 8
+"""Ports that are tried for a node that may listen on any."""
 
 BACKLOG: Final = 1024
 """Size of the accept queue. It is large because all workers of a coordinator connect at once."""
@@ -112,27 +114,39 @@ def listen(
         bound.setsockopt(zmq.ZAP_ENFORCE_DOMAIN, 1)
     listening = Listening(bound, _arrivals(context, bound))
     bound.setsockopt(zmq.BACKLOG, BACKLOG)
-    errors = []
-    for place in (*reversed(others), address):  # the last one bound becomes `endpoint`
-        try:
-            _bind(bound, place)
-        except zmq.ZMQError as error:
-            errors.append(error)
-            if error.errno == zmq.EADDRINUSE or len(errors) > len(others):
-                listening.close()
-                raise _cannot_bind(place, error) from None
+    # A port that is free at one address may be taken at another.
+    tries = _PORT_TRIES if address.endswith((":*", ":0")) else 1
+    while failure := _bind_all(bound, [*reversed(others), address]):
+        tries -= 1
+        if not tries:
+            listening.close()
+            raise failure
     return listening
 
 
-def _bind(bound: Socket, address: str) -> None:
-    """Makes a socket listen at `address`; if it already listens elsewhere, that port is reused.
+def _bind_all(bound: Socket, places: Sequence[str]) -> TransportError | None:
+    """Listens on one port at all `places` that the machine has, or else nowhere.
 
-    The host `*` covers both IPv4 and IPv6.
+    The last place that is bound becomes `endpoint`. Returns the error if it fails.
     """
+    endpoints: list[str] = []
+    for place in places:
+        port = (endpoints[0] if endpoints else place).rpartition(":")[2]
+        try:
+            _bind(bound, f"{place.rpartition(':')[0]}:{port}")
+            endpoints.append(endpoint(bound))
+        except zmq.ZMQError as error:
+            if error.errno == zmq.EADDRINUSE or (not endpoints and place == places[-1]):
+                for one in endpoints:
+                    bound.unbind(one)
+                return _cannot_bind(place, error)
+    return None
+
+
+def _bind(bound: Socket, address: str) -> None:
+    """Makes a socket listen at `address`. The host `*` covers both IPv4 and IPv6."""
     if host_of(address) not in interface_names():
         address = next(iter(look_up(address).addresses), address)
-    if before := endpoint(bound):
-        address = f"{address.rpartition(':')[0]}:{before.rpartition(':')[2]}"
     bound.setsockopt(zmq.IPV6, "[" in address or host_of(address) == "*")
     bound.bind(address)
 

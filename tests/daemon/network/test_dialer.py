@@ -1,10 +1,13 @@
 """Calls by name, over IPv6, and of many peers."""
 
+import socket
 from contextlib import ExitStack
 from unittest.mock import Mock
 
 import pytest
+import zmq
 
+from p2pgan.daemon.network import sockets
 from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.names import Found
 from p2pgan.daemon.network.sockets import allow_descriptors, has_room
@@ -56,6 +59,23 @@ def test_a_name_of_both_families_is_listened_at_in_both(ipv6, zone, node, until)
     at = node("localhost").address
     a = node("[::1]", four=with_host(at, "127.0.0.1"), six=with_host(at, "::1"))
     until(lambda: reached(a) == {"four", "six"})
+
+
+def test_any_port_is_one_that_is_free_in_both_families(ipv6, zone, node, monkeypatch):
+    zone["localhost"], taken, bind = ["::1", "127.0.0.1"], [], sockets._bind
+
+    def contested(bound, address):
+        if "127.0.0.1" in address and len(taken) < 2:
+            taken.append(address)
+            raise zmq.ZMQError(zmq.EADDRINUSE)
+        bind(bound, address)
+
+    monkeypatch.setattr(sockets, "_bind", contested)
+    port = int(node("localhost").address.rpartition(":")[2])
+    assert len(taken) == 2
+    for family, host in ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")):
+        with socket.socket(family) as caller:
+            assert caller.connect_ex((host, port)) == 0
 
 
 def test_there_may_be_more_neighbors_than_zeromq_has_sockets_by_default(node, until):
