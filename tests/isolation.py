@@ -93,7 +93,7 @@ def repeatable_secrets():
     )
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("p2pgan.seeds.os", SimpleNamespace(urandom=SECRETS.randbytes))
-        for module in ("run.prepare", "daemon.process", "study.replica"):
+        for module in ("run.prepare", "daemon.process"):
             patch.setattr(f"p2pgan.{module}.secrets", secrets)
         yield
 

@@ -11,7 +11,6 @@ MODULES = (
     "p2pgan.cli.app",
     "p2pgan.cli.show",
     "p2pgan.library.node_plan",
-    "p2pgan.library.study",
     "p2pgan.node.tape",
     "scipy.sparse.csgraph",
     "tests.daemon.forked",

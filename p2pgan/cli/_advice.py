@@ -15,19 +15,16 @@ _KEYS: Final = {f"--{key.replace('_', '-')}": key for key in RUN_OPTIONS} | {
 _OF_RUNS: Final = ("sample", "score", "audit", "export", "personalise", "personalize")
 """The commands that use the stored settings of a run."""
 
-_OF_STUDIES: Final = ("join", "run", "end", "extend")
-"""The commands that use the terms of a study, and can set only what concerns one site."""
-
 _ADVICE: Final = re.compile(r"`(?:--set ([a-z_.]+)=([^`]*)|(--?[a-z-]+)(?: ([^` ]+))?)`")
 _PLACE: Final = re.compile(r"(?<= - at )--[a-z-]+(?:, --[a-z-]+)*")
-_OTHER_COMMAND: Final = re.compile(r"`(p2pgan|study) |new run")
+_OTHER_COMMAND: Final = re.compile(r"`p2pgan |new run")
 
 
 def for_command(command: Any, text: str) -> str:
     """Returns `text` with each run option or setting in it as `command` can take it.
 
     An option that the command lacks becomes `--set KEY=VALUE`, or its key as the place of an error.
-    A setting that the command cannot change is said to need a new run or study.
+    A setting that the command cannot change is said to need a new run.
     """
     offered = {flag for parameter in command.params for flag in parameter.opts}
 
@@ -42,15 +39,7 @@ def for_command(command: Any, text: str) -> str:
         value = value or ("true" if key == "allow_disconnected" else "…")
         if command.name in _OF_RUNS:
             return f"`{key}={value}` in a new run"
-        if command.name in _OF_STUDIES and not _is_of_site(key):
-            return f"`{key}={value}` in a new study"
         return f"`--set {key}={value}`" if "--set" in offered else match[0]
 
     text = _PLACE.sub(place, text)
     return text if _OTHER_COMMAND.search(text) else _ADVICE.sub(rewritten, text)
-
-
-def _is_of_site(key: str) -> bool:
-    from p2pgan.library._study_settings import is_free  # slow to import
-
-    return is_free(key)

@@ -30,7 +30,6 @@ from p2pgan.cli import (
     results,
     runs,
     simulate,
-    study,
     train,
     up,
 )
@@ -90,7 +89,6 @@ app.add_typer(data.app, name="data", rich_help_panel=PREPARE)
 app.add_typer(overlay.app, name="overlay", rich_help_panel=PREPARE)
 app.add_typer(overlay.app, name="topology", hidden=True)
 
-app.add_typer(study.app, name="study", rich_help_panel=DEPLOY)
 app.command(rich_help_panel=DEPLOY)(doctor.doctor)
 app.add_typer(keys.app, name="keys", rich_help_panel=DEPLOY)
 app.add_typer(node.app, name="node", rich_help_panel=DEPLOY)

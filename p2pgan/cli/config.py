@@ -28,7 +28,6 @@ class _Command(StrEnum):
     compare = "compare"
     up = "up"
     node = "node"
-    study = "study"
 
 
 def config(
@@ -66,7 +65,7 @@ def config(
     The values are those that `simulate`, or the command named by --for, would use with the same
     options. The column "plain" shows the untuned defaults, which `--set defaults=plain` selects.
     KEY also shows why a run gets its value. For `node`, the first --data is that node's, and the
-    others are those of the other nodes. For `study`, `--set nodes=N` stands for `--sites N`.
+    others are those of the other nodes.
     A run with a time limit measures its speed first, and may then take a smaller batch.
 
     Example: p2pgan config train --data ./north --data ./south

@@ -76,8 +76,6 @@ class CommandGroup(TyperGroup):
         for flag in flags:
             if flag in _MISTAKEN and flag not in options and {"--set", "-i"} <= options.keys():
                 own.fail(f"No such option: {flag} (hint: {_MISTAKEN[flag]})")
-            if name == "run" and flag in ("--iterations", "-i", "--minutes"):
-                own.fail(f"No such option: {flag} (hint: `p2pgan study extend` takes it)")
         if flags.count("--labels") > 1:
             own.fail(
                 "--labels takes one table (hint: start each row's path with its site's folder, or "

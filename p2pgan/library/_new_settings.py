@@ -8,25 +8,21 @@ from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, to_tables
 from p2pgan.daemon.up._one_machine import among_neighbors
-from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.gan.hardware import cores
+from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.library._group import with_group
 from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library._servers import WHY, server_defaults
-from p2pgan.library._study_settings import founding_classes, resolved_study, rounds_of
 from p2pgan.library.grids import base_of
 from p2pgan.library.paths import PathLike, data_dir, temporary
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run._resolver import Resolved
 from p2pgan.run._situation import has_own_images, surveys_of
-from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import Say
 from p2pgan.run.prepare import prepare, with_model
-from p2pgan.study._classes import united
 
-Command = Literal["simulate", "train", "compare", "up", "node", "study"]
+Command = Literal["simulate", "train", "compare", "up", "node"]
 
 
 def settings_of_new_run(
@@ -44,7 +40,7 @@ def settings_of_new_run(
     config = with_model(result.config)
     try:
         if has_own_images(config):
-            config = _prepared(config, command, sources, say)
+            config = _prepared(config, say)
     except P2PGanError as error:
         if data:  # otherwise the images may be on other machines
             say(f"warning: a run with these settings would be refused: {error}")
@@ -53,8 +49,6 @@ def settings_of_new_run(
     usual = {"batch_size": config.batch_size or model(config.model or "").batch_size}
     if config.exchange_epochs is None:
         usual["exchange_every"] = config.exchange_every or algorithm(config.algorithm).usual_period
-    if command == "study" and "daemon.threads" not in given:
-        usual["daemon.threads"] = cores()
     values = flat(to_tables(config)) | usual | {"score.scorer": config.scorer}
     plain = flat(to_tables(RunConfig()))
     values = {key: value for key, value in values.items() if value != plain.get(key)}
@@ -65,11 +59,6 @@ def settings_of_new_run(
 def _resolved_for(
     command: Command, sources: Sources, data: Sequence[PathLike], say: Say
 ) -> Resolved:
-    if command == "study":
-        if len(data) > 1:
-            message = f"a study takes the images of its founder, but {len(data)} paths were given"
-            raise ConfigError(message=message, at="--data", hint="give one, or use `--for train`")
-        return _of_study(sources, str(data[0]) if data else None, say)
     if command == "node":
         facts: dict[str, Any] = {}
         if len(data) > 1:  # the daemons tell each other about their images
@@ -93,16 +82,7 @@ def _resolved_for(
     return result
 
 
-def _of_study(sources: Sources, data: str | None, say: Say) -> Resolved:
-    """Returns the settings of a study that only its founder has entered so far."""
-    result = resolved_study(sources, data, _sites(sources), say)
-    if classes := united([founding_classes(result.config, flat(sources.given()), data)]):
-        why = "the study gathers the classes of its sites, and these are yours"
-        result.take({"classes": [*classes], "train.conditional": True}, why)
-    return result
-
-
-def _prepared(config: RunConfig, command: Command, sources: Sources, say: Say) -> RunConfig:
+def _prepared(config: RunConfig, say: Say) -> RunConfig:
     """Returns the settings with those filled in that follow from reading the images.
 
     Of the notes on the images, `say` gets the warnings about too few patients.
@@ -112,13 +92,4 @@ def _prepared(config: RunConfig, command: Command, sources: Sources, say: Say) -
         if line.startswith("warning: ") and "`site.min_patients`" in line:
             say(line)
 
-    if command != "study":
-        return prepare(config, data_dir(), tell).config
-    plan = prepare(with_settings(config, {"nodes": 1}), data_dir(), tell)  # a site runs only itself
-    every = rounds_of(plan, flat(sources.given()), _sites(sources), 0)[1]
-    return with_settings(plan.config, {"exchange_every": every})
-
-
-def _sites(sources: Sources) -> int:
-    """Returns the number of sites that a study begins with, for which `nodes` stands here."""
-    return sources.config().nodes or 2
+    return prepare(config, data_dir(), tell).config

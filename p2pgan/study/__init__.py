@@ -1,1 +1,1 @@
-"""Studies: separate sites that train one generator at their own pace, without a server."""
+"""The name under which `audit` and `withdraw` read a stored study."""

@@ -1,0 +1,197 @@
+"""Reads the folder of a study, in which sites trained together from 0.2.0 to 0.7.0.
+
+    DIR/keys/NAME.key_secret      the site's key pair
+    DIR/study/site.json           this site's name, images, address and own settings
+    DIR/study/terms.msgpack       the signed terms
+    DIR/study/members/ID.msgpack  a signed admission, removal or order
+
+A site verified each signature before it wrote the file. Nothing here changes these files.
+"""
+
+import hashlib
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from p2pgan.config._model_kind import model_kind
+from p2pgan.errors import RecordError
+
+Content = TypeVar("Content")
+
+_SITES_MAX: Final = 64
+_HASHES: Final = 16
+"""The number of places at which the search for a site's slot could begin."""
+
+
+class _Signed(msgspec.Struct):
+    body: bytes
+    key: bytes
+
+    @property
+    def id(self) -> str:
+        return hashlib.sha256(self.key + self.body).hexdigest()
+
+
+class _Terms(msgspec.Struct):
+    founder: str
+    curve: bytes
+    settings: str
+    protocol: int = 1
+    withdrawn_slots: tuple[int, ...] = ()
+    continues: bool = False
+    rotates: bool = False
+
+
+class _Entry(msgspec.Struct):
+    """An admission, a removal (which has no keys), or an order (which has no name)."""
+
+    number: int
+    name: str = ""
+    key: bytes | None = None
+    curve: bytes | None = None
+    is_steward: bool = False
+    after: tuple[str, ...] = ()
+    """The entries that the author of a removal knew."""
+
+
+class _Site(msgspec.Struct):
+    name: str
+
+
+@dataclass(frozen=True)
+class Member:
+    """A site that was admitted to a study."""
+
+    signing_key: bytes
+    curve: bytes
+    """Its public CURVE key."""
+    is_steward: bool
+
+
+@dataclass(frozen=True, kw_only=True)
+class Study:
+    """What the signed record of a study says."""
+
+    id: str
+    site: str
+    """The site whose folder this is."""
+    admitted: dict[str, Member]
+    """Every site that was ever admitted, in that order."""
+    removed: frozenset[str]
+    settings: dict[str, Any]
+    """The tables of the settings that the sites had in common."""
+    terms: _Terms
+
+    @property
+    def current(self) -> list[str]:
+        """The sites that were not removed."""
+        return [name for name in self.admitted if name not in self.removed]
+
+    @property
+    def has_rotated(self) -> bool:
+        """Whether parts may have trained on other sites' images than their own."""
+        return self.terms.rotates or self.terms.continues
+
+    @property
+    def has_keyed_slots(self) -> bool:
+        """Whether the slots follow from the sites' keys, and not from their names."""
+        return self.terms.protocol > 1
+
+    def slots(self, count: int) -> dict[str, int]:
+        """Returns the slot of each admitted site in a generator with `count` slots."""
+        slots: dict[str, int] = {}
+        for name, member in [*self.admitted.items()][: _room(self.settings)]:
+            hashed = member.signing_key.hex() if self.has_keyed_slots else name
+            first = int.from_bytes(hashlib.sha256(hashed.encode()).digest()[:4]) % _HASHES
+            places = [(first + step) % count for step in range(count)]
+            free = (place for place in places if place not in slots.values())
+            slots[name] = min(free, key=self.terms.withdrawn_slots.__contains__, default=places[0])
+        return slots
+
+
+def study_in(run: Path) -> Study | None:
+    """Returns the study in a run's folder, or `None` if it holds none.
+
+    Raises:
+        RecordError: if a file of the study is damaged.
+    """
+    folder = run / "study"
+    if not (folder / "site.json").is_file():
+        return None
+    founding = _read(folder / "terms.msgpack", _Signed)
+    terms = _decoded(founding.body, _Terms, folder / "terms.msgpack")
+    settings = tomllib.loads(terms.settings)
+    admitted, removed = _members(folder, founding.key, terms, _room(settings))
+    return Study(
+        id=founding.id,
+        site=_read(folder / "site.json", _Site).name,
+        admitted=admitted,
+        removed=frozenset(removed - {terms.founder}),
+        settings=settings,
+        terms=terms,
+    )
+
+
+def _room(settings: dict[str, Any]) -> int:
+    return model_kind(str(settings.get("model"))).slots or _SITES_MAX
+
+
+def _members(
+    folder: Path, founder: bytes, terms: _Terms, room: int
+) -> tuple[dict[str, Member], set[str]]:
+    """Returns the admitted sites and the names of the removed ones.
+
+    The result does not depend on the order in which the site received the entries.
+    """
+    entries, signers = dict[str, _Entry](), dict[str, bytes]()
+    for path in folder.glob("members/[!.]*.msgpack"):
+        signed = _read(path, _Signed)
+        if (entry := _decoded(signed.body, _Entry, path)).name:
+            entries[signed.id], signers[signed.id] = entry, signed.key
+    entries = dict(sorted(entries.items(), key=lambda pair: (pair[1].number, pair[0])))
+    void = _void(entries, signers, founder)
+    taken = {entry.name for place, entry in entries.items() if entry.key and place not in void}
+    admitted, removed = {terms.founder: Member(founder, terms.curve, True)}, set[str]()
+    keys = {founder, terms.curve}
+    for place, entry in entries.items():
+        is_founders, target = signers[place] == founder, admitted.get(entry.name)
+        if entry.key is None or entry.curve is None:
+            if place not in void and (is_founders or not (target and target.is_steward)):
+                removed.add(entry.name)
+            continue
+        is_free = target is None and keys.isdisjoint((entry.key, entry.curve))
+        if not is_free or len(admitted) >= _SITES_MAX or (place in void and entry.name in taken):
+            continue
+        if place in void or len(admitted) >= room:
+            removed.add(entry.name)
+        admitted[entry.name] = Member(entry.key, entry.curve, entry.is_steward and is_founders)
+        keys |= {entry.key, entry.curve}
+    return admitted, removed
+
+
+def _void(entries: dict[str, _Entry], signers: dict[str, bytes], founder: bytes) -> set[str]:
+    """Returns the entries that a steward made unknown to the founder, who has removed it."""
+    founders = [entry for place, entry in entries.items() if signers[place] == founder]
+    dismissals = {entry.name: entry.after for entry in founders if entry.key is None}
+    known = {entry.key: dismissals[entry.name] for entry in founders if entry.name in dismissals}
+    return {place for place, key in signers.items() if place not in known.get(key, (place,))}
+
+
+def _read(path: Path, kind: type[Content]) -> Content:
+    try:
+        return _decoded(path.read_bytes(), kind, path)
+    except OSError as error:
+        message = f"cannot read this file of the study: {error.strerror}"
+        raise RecordError(message=message, at=str(path)) from None
+
+
+def _decoded(data: bytes, kind: type[Content], path: Path) -> Content:
+    form = msgspec.json if path.suffix == ".json" else msgspec.msgpack
+    try:
+        return form.decode(data, type=kind)
+    except (ValueError, msgspec.DecodeError) as error:
+        message = f"this file of the study is damaged: {error}"
+        raise RecordError(message=message, at=str(path)) from None
