@@ -28,7 +28,6 @@ from p2pgan.errors import RankLostError as RankLostError
 from p2pgan.errors import RecordError as RecordError
 from p2pgan.errors import RemoteProtocolError as RemoteProtocolError
 from p2pgan.errors import TransportError as TransportError
-from p2pgan.moved import install
 
 __version__ = "0.7.0"
 
@@ -80,6 +79,3 @@ else:  # hidden from type checkers, which would accept any name because of `__ge
 
     def __dir__() -> list[str]:
         return sorted([*__all__, "open", "__version__"])
-
-
-install()

@@ -20,9 +20,9 @@ ROOT = Path(__file__).parents[1]
 PACKAGE = "p2pgan"
 
 GROUND = {
-    *("__init__", "moved", "optional", "paper"),
+    *("__init__", "optional", "paper"),
     *("errors", "types", "seeds", "pixels", "files", "text", "user_code", "_devices"),
-    *("_temporary", "_system"),
+    *("_temporary", "_system", "stored"),
 }
 PURE = {"protocol", "overlay", "data", "compression"}
 """They know nothing but the ground; siblings never import each other."""
@@ -39,12 +39,11 @@ MAY_IMPORT: dict[str, set[str]] = {
     "node": RUN,
     "sim": RUN | {"node"},
     "daemon": RUN | {"node"},
-    "study": RUN | {"node", "sim", "daemon"},
     "comparison": RUN | {"sim"},
     "dashboard": RUN | {"comparison", "library"},
-    "library": RUN | {"node", "sim", "daemon", "study", "comparison"},
-    "cli": RUN | {"node", "sim", "daemon", "study", "comparison", "dashboard", "library"},
-    "retired": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "library"},
+    "library": RUN | {"node", "sim", "daemon", "comparison"},
+    "cli": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "library"},
+    "stored": RUN,  # any part asks it for today's form of what it opens
     "__main__": {"cli"},
 }
 """For each part of the package, the other parts that it may import."""
@@ -549,8 +548,8 @@ def test_help_waits_for_nothing_slow() -> None:
 
 
 CORE = """
-    __init__ _devices _temporary errors files moved optional pixels seeds types user_code
-    _system.* text.* config.*
+    __init__ _devices _temporary errors files optional pixels seeds types user_code
+    _system.* stored.* text.* config.*
     compression.codec compression.formats data.batches data.datasets data.partition data.sheets
     data._places data.types gan.* gan.scoring.* gan.sites.* gan.sites.*.*
     mixing.* node.* node.work.* overlay.*

@@ -11,13 +11,13 @@ from typing import Any, Final, Literal, get_args, get_origin
 import msgspec
 import tomli_w
 
-from p2pgan.config._behaviors import last_without
 from p2pgan.config._told_form import form_to_tell
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
 from p2pgan.config.values import LATER, LOCAL, declared
 from p2pgan.errors import ConfigError, nearest
+from p2pgan.stored.settings import current
 from p2pgan.text.decoding import decode, syntax_hint
 from p2pgan.text.numbers import GROUPED
 from p2pgan.user_code import OWN, identity, is_own
@@ -308,12 +308,7 @@ def read_settings(path: Path) -> dict[str, Any]:
     Raises:
         ConfigError: if the file cannot be read or is not TOML.
     """
-    tables = read_tables(path)
-    if tables.pop(RUN_TABLE, None) is None:
-        return tables
-    if str(tables.get("dataset")).startswith("folder:"):  # 0.1.0 splits a folder differently
-        tables.setdefault("revision", last_without("site_reader"))
-    return as_continued(tables)
+    return current(read_tables(path), str(path))
 
 
 def to_toml(config: RunConfig, **extra: Any) -> str:

@@ -29,6 +29,7 @@ from p2pgan.run._guarantee import recorded
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
 from p2pgan.run.plan import RunPlan
+from p2pgan.stored.settings import FORMAT
 
 SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2")
 """Scorers so slow that a daemon skips scoring real images at its start, to not delay its peers."""
@@ -63,6 +64,7 @@ def _describe(
     """Writes a new run's configuration, overlay and privacy guarantee."""
     config = design.config
     about = {
+        "format": FORMAT,
         "name": directory.path.name,
         "versions": versions(),
         "commit": commit() or "",

@@ -21,7 +21,7 @@ import sys
 from p2pgan.cli.app import app
 words = "simulate -n 2 -i 1 --no-pictures --set score.samples=8 --set score.times=1"
 app(words.split(), standalone_mode=False)
-import p2pgan.library.training, p2pgan.retired
+import p2pgan.library.training
 print([name for name in sys.modules if name.startswith(("zmq", "p2pgan.daemon", "p2pgan.study"))])
 """
 

@@ -1,0 +1,60 @@
+"""Converts settings that an earlier version wrote, in a `run.toml` or in a user's TOML file."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from p2pgan.errors import ConfigError
+
+FORMAT: Final = 10
+"""The version of a new run's folder, stored as `format` in the table `[run]` of `run.toml`.
+
+Up to 0.7.0, the setting `revision` held this number, from 1 to 9. Version 0.1.0 wrote neither.
+"""
+
+_TABLE_NODES_MAX: Final = 1000
+"""Above this many nodes, a run without `membership.views` tracked all members; now it would not."""
+
+
+def revision_of(tables: Mapping[str, Any]) -> int:
+    """Returns the format in which a run was begun, given all tables of its `run.toml`."""
+    about = tables.get("run")
+    if not isinstance(about, Mapping):
+        return _whole(tables.get("revision"), FORMAT)
+    return _whole(about.get("format"), _whole(tables.get("revision"), 1))
+
+
+def _whole(value: object, otherwise: int) -> int:
+    return value if isinstance(value, int) else otherwise
+
+
+def current(tables: Mapping[str, Any], at: str = "run.toml") -> dict[str, Any]:
+    """Returns the settings in a TOML file's tables as they are spelled today, without `[run]`.
+
+    Raises:
+        ConfigError: if a newer version wrote them.
+    """
+    revision = revision_of(tables)
+    if revision > FORMAT:
+        raise ConfigError(
+            message=f"a newer version of p2pgan wrote this file, in format {revision}; "
+            f"this one reads up to format {FORMAT}",
+            at=at,
+            hint="upgrade p2pgan",
+        )
+    settings = {key: value for key, value in tables.items() if key not in ("run", "revision")}
+    if "run" not in tables:
+        return settings
+    if revision <= 8 and settings.get("masks") and settings.get("mask_shapes", "auto") == "auto":
+        settings["mask_shapes"] = "drawn"  # what `auto` meant
+    nodes = settings.get("nodes")
+    if isinstance(nodes, int) and nodes > _TABLE_NODES_MAX:
+        _fill_in(settings, "membership", views="table")
+    if settings.get("algorithm") == "md-gan":
+        _fill_in(settings, "md", logarithm="natural")
+    return settings
+
+
+def _fill_in(settings: dict[str, Any], table: str, **values: Any) -> None:
+    """Gives a table the values that a run had before there were keys for them."""
+    if isinstance(settings.get(table), Mapping):
+        settings[table] = {**values, **settings[table]}
