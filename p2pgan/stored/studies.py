@@ -22,7 +22,7 @@ from p2pgan.errors import RecordError
 Content = TypeVar("Content")
 
 _SITES_MAX: Final = 64
-_HASHES: Final = 16
+_HASHES: Final = 256
 """The number of places at which the search for a site's slot could begin."""
 
 
