@@ -7,7 +7,7 @@ from p2pgan.config.values import (
     AMOUNT,
     BELOW_ONE,
     COUNT,
-    LATER,
+    IF_SET,
     POSITIVE,
     SOME,
     UP_TO_ONE,
@@ -65,7 +65,7 @@ class FederatedConfig(Table, frozen=True, kw_only=True):
     momentum: Annotated[float, BELOW_ONE] = 0.0
     """Server momentum β in the coordinator's step `v ← βv + mean change`, `x ← x + ηv` (Hsu et al.
     2019); 0: plain averaging. Lower `fl.step_size` when you raise it."""
-    step_size: Annotated[float, POSITIVE, LATER] = 1.0
+    step_size: Annotated[float, POSITIVE, IF_SET] = 1.0
     """Step size η of the coordinator. With momentum β, the effective step size is `η/(1-β)`; above
     1, generators tend to collapse."""
     secure: bool = False
@@ -74,18 +74,18 @@ class FederatedConfig(Table, frozen=True, kw_only=True):
     secure_limit: Annotated[float, POSITIVE] = 256.0
     """Largest absolute value that `fl.secure` can blind; larger values are clipped and logged. The
     mean is exact to about 2⁻³¹ times this limit."""
-    elastic: Annotated[float, BELOW_ONE, LATER] = 0.0
+    elastic: Annotated[float, BELOW_ONE, IF_SET] = 0.0
     """Fraction of its own weights that a worker keeps when it receives the coordinator's (β in
     EASGD, with `fl.step_size` as α); 0: it replaces them, as in FL-GAN."""
-    fairness: Annotated[float, _POWER, LATER] = 0.0
+    fairness: Annotated[float, _POWER, IF_SET] = 0.0
     """The exponent q of q-FFL: a worker's weight is multiplied by its loss to this power. For a
     GAN, the loss is the FID on the worker's shard."""
-    staleness: Annotated[Literal["auto", "none", "delay", "parameter"], LATER] = "auto"
+    staleness: Annotated[Literal["auto", "none", "delay", "parameter"], IF_SET] = "auto"
     """How a late update is scaled down. `delay` (used by `asgd`) divides it by the number of steps
     since the worker received its model. `parameter` (used by `adacomp`) counts, for each parameter,
     only the steps that changed it.
     """
-    buffer: Annotated[int, SOME, LATER] = 1
+    buffer: Annotated[int, SOME, IF_SET] = 1
     """Number of updates that `asgd` and `adacomp` average into one step (softsync)."""
 
 
@@ -119,7 +119,7 @@ class SplitConfig(Table, frozen=True, kw_only=True):
     share: Annotated[float, UP_TO_ONE] = 1.0
     """Fraction of its gradient's values that a worker sends as feedback, largest magnitudes first.
     Their indices are sent too, so only a fraction below 0.5 saves traffic."""
-    images: Annotated[Literal["float32", "bytes"], LATER] = "float32"
+    images: Annotated[Literal["float32", "bytes"], IF_SET] = "float32"
     """Generated batches travel as `float32`, or rounded to `bytes`, which halves the traffic
     between coordinator and workers. A `joint-` model then rounds dense feedback too, which leaves
     about a third."""

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Final, Literal
 
-from p2pgan.config.values import AMOUNT, COUNT, LATER, POSITIVE, SOME, Range, Table, between
+from p2pgan.config.values import AMOUNT, COUNT, IF_SET, POSITIVE, SOME, Range, Table, between
 from p2pgan.errors import ConfigError
 
 PORT_MAX: Final = 65_535
@@ -17,7 +17,7 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
 
     wait_s: Annotated[float, _WAIT] = 30.0
     """Seconds to wait for all neighbors before training starts without the missing ones."""
-    start_wait_s: Annotated[float, _WAIT, LATER] = 0.0
+    start_wait_s: Annotated[float, _WAIT, IF_SET] = 0.0
     """Seconds that the nodes of a new run wait until all of them are ready, so that they begin
     together; 0: only `daemon.wait_s` applies. With a group file, or an overlay of several hosts, a
     new daemon takes 4200, unless you set `daemon.wait_s`. It ends once any neighbor has begun."""
@@ -39,7 +39,7 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: Annotated[float, AMOUNT] = 60.0
     """A peer saves a checkpoint at the end of a round once this many seconds have passed since the
-    last one; 0: never. With `minutes` and in a study, it waits longer if saving would take over
+    last one; 0: never. With `minutes`, it waits longer if saving would take over
     5 % of the time. Ignored in virtual time."""
     stalled_s: Annotated[float, _PATIENCE] = 5.0
     """Seconds without training progress after which a node reports itself as degraded. The first
@@ -51,10 +51,10 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
     """Size limit in MB of the recording of a node's protocol events that `p2pgan logs replay`
     reads; 0: no recording. A busy node writes about 1 MB a minute."""
 
-    may_differ: Annotated[tuple[str, ...], LATER] = ()
+    may_differ: Annotated[tuple[str, ...], IF_SET] = ()
     """Settings or tables, such as `train.learning_rate_g`, in which this node's neighbors may
     differ from it on purpose. Both ends of a link need them."""
-    inherit: Annotated[bool, LATER] = False
+    inherit: Annotated[bool, IF_SET] = False
     """Whether a node that starts in an empty folder may take the result of a run that its neighbors
     have finished. It always catches up with a run that is still training."""
     readers: tuple[str, ...] = ()
@@ -121,14 +121,14 @@ class MembershipConfig(Table, frozen=True, kw_only=True):
     """Repair the overlay by connecting the neighbors of a lost member."""
     joins: bool = True
     """Admit new members that are not in the overlay file."""
-    views: Annotated[Literal["auto", "table", "partial"], LATER] = "auto"
+    views: Annotated[Literal["auto", "table", "partial"], IF_SET] = "auto"
     """`table`: every node knows all members. `partial`: every node knows a few (HyParView), and the
     overlay only gives its initial neighbors. `auto`: `partial` above 1,000 nodes, if the other
     settings allow it. All nodes need the same value.
     """
-    active: Annotated[int, between(*VIEW_SIZES["active"]), LATER] = 5
+    active: Annotated[int, between(*VIEW_SIZES["active"]), IF_SET] = 5
     """Maximum number of neighbors of a node, with `membership.views=partial`."""
-    passive: Annotated[int, between(*VIEW_SIZES["passive"]), LATER] = 30
+    passive: Annotated[int, between(*VIEW_SIZES["passive"]), IF_SET] = 30
     """Maximum number of other members that a node remembers as replacements for lost neighbors,
     with `membership.views=partial`."""
 

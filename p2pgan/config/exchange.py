@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from p2pgan.config.values import (
     AMOUNT,
     BELOW_ONE,
-    LATER,
+    IF_SET,
     POSITIVE,
     SOME,
     UP_TO_ONE,
@@ -57,15 +57,15 @@ class CodecConfig(Table, frozen=True, kw_only=True):
     feedback: bool = False
     """Error feedback: add the compression error of each message to the next, so that errors cancel.
     It does not apply to swapped discriminators, and is built into sparse gossip."""
-    sparse: Annotated[str, LATER] = "auto"
+    sparse: Annotated[str, IF_SET] = "auto"
     """Send changes instead of whole networks. `top:SHARE`: that share of each tensor's changes,
     largest first; `rank:R`: a rank-R approximation; `none`: off. `auto`: `top:0.01` for `adacomp`,
     else `none`, except that peers of a `joint-` model may send changes on a slow link. Whole
     networks still use `codec.format`.
     """
-    bits: Annotated[int, between(2, 8), LATER] = 5
+    bits: Annotated[int, between(2, 8), IF_SET] = 5
     """Bits per value of a `top:` or `rank:` codec, 2 to 8, before entropy coding."""
-    copies: Annotated[int, SOME, LATER] = 16
+    copies: Annotated[int, SOME, IF_SET] = 16
     """Number of neighbors to which a `top:` or `rank:` codec sends only changes; a node keeps a
     copy of the weights for each. The other neighbors receive whole networks."""
 
@@ -120,7 +120,7 @@ class ExchangeConfig(Table, frozen=True, kw_only=True):
     """How `gossip` and `gossip-ind` discount outdated networks. `polynomial:A`: a network that is s
     rounds older than the receiver's counts `(1+s)^-A` times as much; `none`: no discount. In
     lockstep, no network is ever older."""
-    weighting: Annotated[Literal["auto", "samples", "uniform"], LATER] = "auto"
+    weighting: Annotated[Literal["auto", "samples", "uniform"], IF_SET] = "auto"
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
     `samples` for your own images, unless a `robust` setting is on."""
     threshold: Annotated[float, AMOUNT] = 0.0

@@ -14,7 +14,7 @@ from typing import Annotated, Final, Literal
 from p2pgan.config.distributions import number
 from p2pgan.config.values import (
     AMOUNT,
-    LATER,
+    IF_SET,
     SOME,
     Range,
     Table,
@@ -103,9 +103,9 @@ class RobustConfig(Table, frozen=True, kw_only=True):
     than the node's own on 100 local images; 0: off. Honest networks pass at 3. The test costs a few
     forward passes per network.
     """
-    guard: Annotated[bool, LATER] = True
-    """From revision 8 on, paired nodes limit how far a partner can move their networks, and name
-    and leave out one that is out of line again and again. Coordinators and studies only name it."""
+    guard: Annotated[bool, IF_SET] = True
+    """Paired nodes limit how far a partner can move their networks, and name
+    and leave out one that is out of line again and again. A coordinator only names it."""
 
     def _check(self) -> None:
         rule_text(self.generator, "robust.generator")

@@ -27,7 +27,7 @@ from p2pgan.config.training import (
     SiteConfig,
     TrainConfig,
 )
-from p2pgan.config.values import LATER, LOCAL, POSITIVE, SOME, Range, Table, between, check
+from p2pgan.config.values import IF_SET, LOCAL, POSITIVE, SOME, Range, Table, between, check
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
 
@@ -63,23 +63,23 @@ class RunConfig(Table, frozen=True, kw_only=True):
     data: Annotated[str | None, LOCAL] = None
     """A daemon's own images: a folder, `.npz`, `.npy`, or the files of a known data set. Peers
     never learn the path. `None`: the daemon's shard of `dataset`."""
-    classes: Annotated[tuple[str, ...], LATER] = ()
+    classes: Annotated[tuple[str, ...], IF_SET] = ()
     """The class names of your own images, in order; a node may lack some classes. Empty: those of
     the overlay file or the first node."""
-    masks: Annotated[bool, LATER] = False
+    masks: Annotated[bool, IF_SET] = False
     """Read a segmentation mask with each of your own images, and generate both (`--masks`)."""
-    mask_labels: Annotated[tuple[str, ...], LATER] = ()
+    mask_labels: Annotated[tuple[str, ...], IF_SET] = ()
     """The values in the masks that are labels, one entry for each of up to 16: a number such as
     `2`, a color such as `#ff0000`, several that are joined (`255|1`), or `any`. Empty: a new run
     takes all values of all sites but those of `mask_background` and `mask_void`."""
-    mask_background: Annotated[tuple[str, ...], LATER] = ()
+    mask_background: Annotated[tuple[str, ...], IF_SET] = ()
     """The values in the masks that are background; generated masks have the first. `rest` stands
     for all values that no setting names, so that `mask_labels` can choose some of many. Empty: 0,
     or 255 if 0 is a label."""
-    mask_void: Annotated[tuple[str, ...], LATER] = ()
+    mask_void: Annotated[tuple[str, ...], IF_SET] = ()
     """The values in the masks that mark pixels whose label is not known, such as `255`. These
     pixels count in no loss and in no Dice, and generated masks have none."""
-    mask_shapes: Annotated[Literal["auto", "learned", "drawn"], LATER] = "auto"
+    mask_shapes: Annotated[Literal["auto", "learned", "drawn"], IF_SET] = "auto"
     """Where the shapes in generated masks come from. `auto`: a site draws those of a label as
     ellipses or outlines if such draws are like its own masks, and learns all others. `learned`: all
     are learned. `drawn`: roundish ones are drawn, without that comparison. Only a model's sole
@@ -93,23 +93,23 @@ class RunConfig(Table, frozen=True, kw_only=True):
     model: str | None = None
     """The networks to train. On the command line it may also be your own, `FILE.py:FUNCTION`.
     `None`: chosen to fit the data."""
-    size: Annotated[int | None, between(8, 256), LOCAL, LATER] = None
+    size: Annotated[int | None, between(8, 256), LOCAL, IF_SET] = None
     """Image side in pixels, 8 to 256, of the model that a new run chooses for your own images.
     It is the shorter side of the samples. `None`: that of the images, up to 128."""
     start_from: Annotated[str | None, LOCAL] = None
     """A checkpoint that all nodes start from; `--from` also takes a run's folder. The optimizers
     and the iteration count start afresh."""
-    start_fingerprint: Annotated[str, LATER] = ""
+    start_fingerprint: Annotated[str, IF_SET] = ""
     """The fingerprint of the generator that daemons start from. `node start` sets it."""
-    edition: Annotated[str, LATER] = ""
+    edition: Annotated[str, IF_SET] = ""
     """The code of the edition of a daemon's group file. `node start` sets it."""
-    withdrawn_slots: Annotated[tuple[int, ...], LATER] = ()
+    withdrawn_slots: Annotated[tuple[int, ...], IF_SET] = ()
     """The generator's slots of sites that have withdrawn from an earlier run, which no node takes
     while others are free. `--from` sets it."""
     iterations: Annotated[int, SOME] = 3000
     """Generator steps per node. With `fl.fraction`, only a worker that is chosen in every round
     takes that many."""
-    minutes: Annotated[float | None, _MINUTES, LATER] = None
+    minutes: Annotated[float | None, _MINUTES, IF_SET] = None
     """The time to train for, instead of `iterations`. Each daemon makes as many iterations as its
     machine can, and all end together. With `--clock virtual`, the minutes are virtual."""
     exchange_every: Annotated[int | None, SOME] = None
@@ -119,8 +119,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     exchange_epochs: Annotated[float | None, POSITIVE] = None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: Annotated[int | None, SOME] = None
-    """Images per training step; `None`: the model's default. A `parts-` model doubles the batch
-    once its pairs have ended."""
+    """Images per training step; `None`: the model's default."""
     final: Literal["none", "agree", "average"] = "none"
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs."""
@@ -134,7 +133,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     `auto`: the run's `keys` folder if it exists; `p2pgan up` creates it."""
     defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
-    config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
+    config` shows them. `plain`: it gets the defaults listed here."""
     revision: Annotated[int, between(1, LATEST), LOCAL] = LATEST
     """Selects the behavior of the version that began a stored run. Set it to 8 to pair a node with
     one of release 0.6.0, to 7 for 0.5.0, to 6 for 0.4.0, and to 5 for 0.3.0 or for that release's

@@ -15,7 +15,7 @@ from p2pgan.config._told_form import form_to_tell
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
-from p2pgan.config.values import LATER, LOCAL, declared
+from p2pgan.config.values import IF_SET, LOCAL, declared
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.stored.settings import current
 from p2pgan.text.decoding import decode, syntax_hint
@@ -100,9 +100,7 @@ LOCAL_KEYS: Final = tuple(key for key, _, marks in declared(RunConfig) if LOCAL 
 CODE_KEYS: Final = ("model", "algorithm", "train.loss", "robust.generator", "robust.discriminator")
 """The keys that take a user's code."""
 
-ADDED: Final = tuple(key for key, _, marks in declared(RunConfig) if LATER in marks)
-"""Keys that 0.1.0 does not have. They are included only when set, so that other runs keep the names
-and handshakes of that version."""
+_IF_SET_KEYS: Final = tuple(key for key, _, marks in declared(RunConfig) if IF_SET in marks)
 
 
 def common_settings(config: RunConfig) -> dict[str, Any]:
@@ -117,7 +115,7 @@ def common_settings(config: RunConfig) -> dict[str, Any]:
     del tables["md"]["logarithm"]  # a worker gets two batches, however many are generated
     for key, name in own_code(config).items():
         tables = merge(tables, nested(key, OWN if key == "model" else identity(name)))
-    _drop_unset(tables, config, ADDED)
+    _drop_unset(tables, config)
     tables["train"].pop("precision", None)
     return {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
 
@@ -125,31 +123,28 @@ def common_settings(config: RunConfig) -> dict[str, Any]:
 def told_settings(config: RunConfig) -> str:
     """Returns the run's settings as the TOML text that is sent to a node that joins.
 
-    Private paths are removed. Version 0.1.0 rejects unknown keys, so newer keys are included only
-    if the run needs them.
+    Private paths are removed, and so are the settings that each machine chooses for itself.
     """
     tables = to_tables(without_places(config))
-    _drop_unset(tables, config, ADDED)
-    for key in ("site",) if config._has.told_revision else ("site", "defaults", "revision"):
-        del tables[key]
-    if (config._has.kept_form or config.site.aspect) and (form := form_to_tell(config.site)):
+    _drop_unset(tables, config)
+    del tables["site"]
+    if form := form_to_tell(config.site):
         tables["site"] = form
     tables.pop("start_from", None)
-    # Versions without this key cannot join `gossip-sites` anyway.
     if config.algorithm != "gossip-sites":
         tables["train"].pop("precision", None)
     for key in ("budget", "from_images"):
         tables["privacy"].pop(key, None)
     tables["engine"].pop("checkpoint_s", None)
-    # A GPU's number is local, and version 0.6.0 rejects `mps`.
+    # A GPU's number is local, and only some machines have Apple's.
     tables["device"] = "auto" if config.device == "mps" else config.device.partition(":")[0]
     if config.algorithm != "md-gan":
         del tables["md"]["logarithm"]
     return tomli_w.dumps(tables)
 
 
-def _drop_unset(tables: dict[str, Any], config: RunConfig, keys: tuple[str, ...]) -> None:
-    for key in keys:
+def _drop_unset(tables: dict[str, Any], config: RunConfig) -> None:
+    for key in _IF_SET_KEYS:
         if value_of(config, key) == value_of(RunConfig(), key):
             *table, name = key.split(".")
             (tables[table[0]] if table else tables).pop(name, None)

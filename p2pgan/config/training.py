@@ -9,8 +9,8 @@ from p2pgan.config.values import (
     BELOW_ONE,
     COUNT,
     DAY,
+    IF_SET,
     INSIDE_ONE,
-    LATER,
     POSITIVE,
     SOME,
     Range,
@@ -53,7 +53,7 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     keep_masks: bool = False
     """Also train on files that seem to be segmentation masks, by their content and by their names
     or the images that they are paired with."""
-    missing_masks: Annotated[Literal["refuse", "skip", "empty"], LATER] = "refuse"
+    missing_masks: Annotated[Literal["refuse", "skip", "empty"], IF_SET] = "refuse"
     """What a run with `masks` does about an image that has no mask. `refuse`: it stops. `skip`: it
     leaves the image out. `empty`: it takes the image to show no label."""
     skip: tuple[str, ...] = ()
@@ -87,11 +87,11 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     folder, or a column."""
     test_share: Annotated[float, INSIDE_ONE] = 0.1
     """Fraction of the images that is held out for scoring."""
-    min_patients: Annotated[int, SOME, LATER] = 16
+    min_patients: Annotated[int, SOME, IF_SET] = 16
     """The fewest patients, or images if there are no patient ids, that a site or one of its classes
     needs. It holds for every generator that sites train without differential privacy, and for other
     runs if you set it."""
-    small_groups: Annotated[Literal["auto", "omit", "pool"], LATER] = "auto"
+    small_groups: Annotated[Literal["auto", "omit", "pool"], IF_SET] = "auto"
     """What a site does below `site.min_patients`. `omit`: it leaves out a small class, and stops if
     nothing is left. `auto`: the same, in runs for which the limit holds unasked. `pool`: a `joint-`
     model learns the class once all sites together reach the limit. The export then mixes the sites'
@@ -152,7 +152,7 @@ class PrivacyConfig(Table, frozen=True, kw_only=True):
     budget: Annotated[float | None, POSITIVE] = None
     """The ε that a node never exceeds; `None`: that of the planned run. To extend a private run
     with `--resume`, set a larger budget."""
-    from_images: Annotated[tuple[str, ...], LATER] = ()
+    from_images: Annotated[tuple[str, ...], IF_SET] = ()
     """Which of `size`, `color` and `classes` the run chose by looking at the images, so that ε does
     not cover them. A new run fills it in; leave it unset."""
 
@@ -264,14 +264,14 @@ class TrainConfig(Table, frozen=True, kw_only=True):
     `FILE.py:NAME`."""
     discriminator_steps: Annotated[int, SOME] = 1
     """Discriminator steps per generator step (L in the thesis)."""
-    learning_rate: Annotated[float | None, POSITIVE, LATER] = None
+    learning_rate: Annotated[float | None, POSITIVE, IF_SET] = None
     """The learning rate of a single network, or of both networks of a GAN; `None`: the model's
     default."""
     learning_rate_g: Annotated[float | None, POSITIVE] = None
     """The generator's learning rate; `None`: `train.learning_rate`."""
     learning_rate_d: Annotated[float | None, POSITIVE] = None
     """The discriminator's learning rate; `None`: `train.learning_rate`."""
-    optimizer: Annotated[Literal["adam", "sgd"], LATER] = "adam"
+    optimizer: Annotated[Literal["adam", "sgd"], IF_SET] = "adam"
     """`adam`, or `sgd` for plain gradient descent without momentum."""
     beta1: Annotated[float, BELOW_ONE] = 0.5
     """Adam's first-moment decay; GANs need less than 0.9."""
@@ -294,16 +294,16 @@ class TrainConfig(Table, frozen=True, kw_only=True):
     proximal: Annotated[float, BELOW_ONE] = 0.0
     """FedProx: each iteration pulls both networks this fraction of the way back to their weights at
     the last exchange. Nodes stay closer together and learn more slowly."""
-    augment: Annotated[bool, LATER] = False
+    augment: Annotated[bool, IF_SET] = False
     """Adaptive discriminator augmentation (ADA), for small shards: flip, shift and change the
     brightness of the discriminator's inputs, more often as it overfits. The generator's output is
     not augmented.
     """
-    projection: Annotated[bool, LATER] = False
+    projection: Annotated[bool, IF_SET] = False
     """With `train.conditional`, use a projection discriminator, which judges an image given its
     class instead of classifying it. The images then vary more. It needs a built-in model and a loss
     without gradient penalty."""
-    precision: Annotated[Literal["float32", "bfloat16"], LATER] = "float32"
+    precision: Annotated[Literal["float32", "bfloat16"], IF_SET] = "float32"
     """Precision of matrix products and convolutions; weights stay float32. `bfloat16` falls back to
     float32 on hardware without it, and nodes may differ in this key."""
 
@@ -322,7 +322,7 @@ class ScoreConfig(Table, frozen=True, kw_only=True):
     """The network whose features are scored. `None`: the data set's classifier, or else `random`,
     which is untrained and shows only large differences. `dinov2` and `resnet18` are downloaded once
     from huggingface.co; `inception` needs `p2pgan[inception]`."""
-    all_sites: Annotated[bool, LATER] = False
+    all_sites: Annotated[bool, IF_SET] = False
     """Score so that a generator gains nothing by forgetting other sites. A simulation scores it
     against the test images of all sites. A daemon scores the images that it generates for its own
     site, and picks the best checkpoint by the shared score if there is one."""
@@ -337,7 +337,7 @@ class ScoreConfig(Table, frozen=True, kw_only=True):
     images as the scorer has features."""
     discriminators: bool = False
     """Test discriminators on each class at every score, for `p2pgan logs discriminators`."""
-    patience: Annotated[int, COUNT, LATER] = 0
+    patience: Annotated[int, COUNT, IF_SET] = 0
     """Stop after this many scores in a row without a new lowest FID; 0: never. Lockstep simulations
     use the nodes' mean FID, and a daemon uses its own. In virtual time, only coordinators stop
     early.
@@ -360,10 +360,10 @@ class EngineConfig(Table, frozen=True, kw_only=True):
     checkpoint_every: Annotated[int, COUNT] = 0
     """Rounds between a simulation's checkpoints; 0: only `engine.checkpoint_s` applies. Daemons use
     `daemon.checkpoint_every`."""
-    checkpoint_s: Annotated[float, AMOUNT, LATER] = 60.0
+    checkpoint_s: Annotated[float, AMOUNT, IF_SET] = 60.0
     """Seconds between the checkpoints of a resumable simulation, or more if saving would take over
     5 % of the time; 0: never."""
-    resumable: Annotated[bool, LATER] = True
+    resumable: Annotated[bool, IF_SET] = True
     """Save `state.zip` in lockstep simulations, so that `--resume` works. It is about three times
     the size of all networks."""
     rank_timeout_s: Annotated[float, DAY] = 300.0

@@ -37,11 +37,13 @@ UP_TO_ONE: Final = Range("a number in (0, 1]", lambda value: 0 < value <= 1)
 INSIDE_ONE: Final = Range("a number in (0, 1)", lambda value: 0 < value < 1)
 DAY: Final = Range("more than 0 and at most 86400 seconds", lambda value: 0 < value <= 86_400)
 
+IF_SET: Final = "if set"
+"""Marks a key that enters a run's name only if it differs from its default. Every new key gets this
+mark, so that adding it renames no run."""
+
 LOCAL: Final = "local"
 """Marks a key or table that may differ between the nodes of one run."""
 
-LATER: Final = "later"
-"""Marks a key that 0.1.0 does not have."""
 
 _PREFIXES: Final = {"run": "", "federated": "fl.", "split": "md."}
 

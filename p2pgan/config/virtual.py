@@ -7,7 +7,7 @@ links take no time and nothing fails, as in the lockstep simulator.
 from typing import Annotated, Literal
 
 from p2pgan.config.distributions import bandwidth, latency, sessions, speeds
-from p2pgan.config.values import AMOUNT, CHANCE, DAY, LATER, POSITIVE, SOME, Range, Table
+from p2pgan.config.values import AMOUNT, CHANCE, DAY, IF_SET, POSITIVE, SOME, Range, Table
 
 SPLIT_SHARE = 0.5
 """The part of an iteration that a step of MD-GAN takes: workers and coordinator each do about half
@@ -43,7 +43,7 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
     end, all are scored."""
     check: bool = True
     """Check the protocol's invariants after every simulated event, to detect bugs."""
-    check_nodes: Annotated[int, SOME, LATER] = 100
+    check_nodes: Annotated[int, SOME, IF_SET] = 100
     """Maximum number of nodes whose own invariants are checked, evenly spaced among all nodes. If
     the run has more nodes, the whole overlay is checked once a minute instead of every five
     seconds.

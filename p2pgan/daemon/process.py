@@ -50,10 +50,10 @@ from p2pgan.record._problems import INCOMPLETE, INTERRUPTED, SUCCEEDED, warnings
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.writer import RecordWriter
-from p2pgan.run._guarantee import recorded
 from p2pgan.run._start_file import StartFile
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
+from p2pgan.run.promise import recorded
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.types import COORDINATOR
 

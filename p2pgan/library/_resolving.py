@@ -28,7 +28,7 @@ def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: A
 
     Args:
         config: the user's settings, which come from `sources`.
-        say: is warned of each fallback to a weaker model or scorer.
+        say: is told if the run does without its classes or the best scorer.
         facts: further fields of the run's `Situation`.
     """
     facts = {"given": flat(sources.given())} | facts

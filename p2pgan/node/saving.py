@@ -22,10 +22,11 @@ from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
 from p2pgan.node.wire import NodeKeys
 from p2pgan.record.schema import SamplesSaved
-from p2pgan.run._guarantee import LEDGER, recorded_in, stored
+from p2pgan.run._guarantee import LEDGER, stored
 from p2pgan.run._guarantee import read_ledger as read_ledger
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.promise import recorded_in
 from p2pgan.seeds import go_to, position
 
 # -- resuming --------------------------------------------------------------------------------------

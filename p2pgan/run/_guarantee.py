@@ -1,11 +1,10 @@
 """The record of a run's differential-privacy guarantee: ε, δ, its unit, and its limits.
 
 The record is worked out here alone. It is written to `guarantee.json` before anything is released:
-beside a node's privacy ledger, or at the top of a simulation's directory. Notices, studies, audits
-and exports only print it.
+beside a node's privacy ledger, or at the top of a simulation's directory. Notices, audits and
+exports only print it.
 """
 
-import math
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, get_args
@@ -18,7 +17,6 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import DATASETS, Dataset
 from p2pgan.errors import CheckpointError, ConfigError
-from p2pgan.files import write_atomic
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunStarted
@@ -32,8 +30,6 @@ _UNITS: Final = get_args(Unit)
 NAME: Final = "guarantee.json"
 LEDGER: Final = "privacy.json"
 _LINES_MAX: Final = 24
-_ROUNDING: Final = 1e-6
-"""The relative amount by which two machines may differ in the same ε."""
 
 ALWAYS_UNCOVERED: Final = (
     "the held-out test images, and all that reads them: scores, `best`, early stopping, an audit",
@@ -42,7 +38,6 @@ ALWAYS_UNCOVERED: Final = (
 )
 ELSEWHERE: Final = "the images of sites that run elsewhere, which choose their own ε"
 _STARTING_WEIGHTS: Final = "the images behind any starting weights that were given with `--from`"
-_OPEN_STARTS: Final = "all that this node has learned and sent while differential privacy was off"
 
 _CHOICES: Final = {
     "size": "the size of the generator's images, which was taken from the real ones",
@@ -51,13 +46,6 @@ _CHOICES: Final = {
 }
 """The limit that follows from each value of `privacy.from_images`."""
 
-_OLD_READING: Final = (
-    "the class names, and the model's size and color, if they were taken from the images",
-    "images that share a file, such as TIFF pages or NIfTI slices, unless they are one unit",
-    "the value range of an array of floats, or of images that a program hands over",
-    "the split, where fewer than two images, or over half of them, would be held out",
-)
-"""The limits of runs of revision 4 or less, whose images were not all read independently."""
 
 _Line = Annotated[str, msgspec.Meta(max_length=200)]
 
@@ -95,20 +83,16 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
     """Returns the guarantee of this `epsilon` and `unit`, with the limits that `config` implies."""
     is_public = config.dataset in DATASETS and config.data is None
     lines = [_CHOICES[choice] for choice in config.privacy.from_images]
-    if not config._has.strict_privacy and not is_public:
-        lines = [*_OLD_READING]
     if not is_public:
         lines.append("the layout of the folders, the columns of tables, and the headers of files")
     if not model_kind(config.model).traits.is_private:
         lines.append("the number of images or patients at a site, on which DP-SGD depends")
         lines.append(_STARTING_WEIGHTS)
-    elif not config._has.strict_privacy and config.algorithm == "gossip":
-        lines.append("the number of images at a site, which was its weight in averages")
     if unit == "patient":
         lines.append("a patient's images at several sites, for whom the ε of each site adds up")
     elif not is_public:
         lines.append("an image that several sites hold, for which the ε of each site adds up")
-    if is_public or not config._has.secret_noise:
+    if is_public:
         lines.append("anyone who knows the seed of a simulation, which has drawn its noise")
     limits = (*lines, *ALWAYS_UNCOVERED)
     return Guarantee(epsilon=epsilon, delta=config.privacy.delta, unit=unit, not_covered=limits)
@@ -132,14 +116,13 @@ def unit_in(config: RunConfig, data: Dataset) -> Unit:
     """Returns the unit into which all images of `data` are grouped."""
     if data.unit == "patient":
         return "patient"
-    # Up to revision 4, the pages of a file without an id may have been units of their own.
-    return "file" if data.unit == "file" and config._has.strict_privacy else "image"
+    return "file" if data.unit == "file" else "image"
 
 
 def check_unit(config: RunConfig, data: Dataset) -> None:
     """Refuses a new private run whose images do not all belong to a unit of the kind asked for."""
     together = config.site.together
-    if config._has.strict_privacy and _is_weaker_unit(unit_in(config, data), unit_of(together)):
+    if is_weaker_unit(unit_in(config, data), unit_of(together)):
         raise ConfigError(
             message=f"differential privacy cannot protect every {unit_of(together)}, because "
             f"`site.together={together}` finds no id for some of the images",
@@ -195,80 +178,14 @@ def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
         ) from None
 
 
-def recorded(plan: Experiment, node: str | None, directory: RunDirectory) -> Guarantee | None:
-    """Returns the record of `node`, or with `None` of a whole simulation; see `recorded_in`."""
-    folder = directory.path if node is None else directory.checkpoint(node).parent
-    return recorded_in(folder, plan, node)
-
-
-def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee | None:
-    """Returns the record in `folder`, and writes it if this is the first start.
-
-    A later start keeps the record. Only a larger `privacy.budget`, by which a user extends a run of
-    DP-SGD, raises its ε.
-
-    Raises:
-        ConfigError: if `plan` asks for another guarantee than the recorded one, or for one
-            although the run began without.
-        CheckpointError: if the record cannot be read or written.
-    """
-    asked, kept = promised(plan, node), stored(folder)
-    if asked is None:
-        return None
-    config = plan.config
-    record = kept or _migrated(asked, folder, plan)
-    if kept is None and has_open_start(folder / "events.jsonl"):
-        if config._has.strict_privacy:
-            raise ConfigError(
-                message="this run began without differential privacy, and a restart cannot protect "
-                "what it has already learned and sent",
-                at=str(folder),
-                hint="leave `privacy` unset, or start a new run in another directory",
-            )
-        record = record.limited(_OPEN_STARTS)
-    if not config._has.strict_privacy and _is_weaker_unit(record.unit, asked.unit):
-        asked = replace(asked, unit=record.unit)  # it resumes, under the unit that holds
-    is_same = (asked.delta, asked.unit) == (record.delta, record.unit)
-    # A stored run sends its first statistics again, whatever noise its later starts have asked for.
-    if plan.price.is_once and (config._has.strict_privacy or not read_ledger(folder / LEDGER)):
-        is_same = is_same and math.isclose(record.epsilon, asked.epsilon, rel_tol=_ROUNDING)
-    if not is_same:
-        raise ConfigError(
-            message=f"this run began with {record.text}, and a restart cannot change that to "
-            f"{asked.text.removeprefix('differential privacy of ')}",
-            at=str(folder / NAME),
-            hint="leave `privacy` and `site.together` as they were, or start a new run",
-        )
-    if not plan.price.is_once:
-        record = replace(record, epsilon=max(record.epsilon, config.privacy.budget or 0))
-    if record != kept:
-        write_atomic(folder / NAME, msgspec.json.encode(record), CheckpointError)
-    return record
-
-
-def _migrated(asked: Guarantee, folder: Path, plan: Experiment) -> Guarantee:
-    """Returns the first record for `folder`, counting what starts without a record have spent."""
-    spent = read_ledger(folder / LEDGER)
-    if not spent:
-        return asked
-    epsilon = optional.privacy.epsilon(spent, asked.delta)
-    if not plan.price.is_once:
-        epsilon = max(epsilon, asked.epsilon)
-    return described(plan.config, epsilon, logged_unit([folder / "events.jsonl"], asked.unit))
-
-
-def logged_unit(logs: Iterable[Path], unit: Unit) -> Unit:
-    """Returns `unit` if all starts in `logs` grouped their images alike, and otherwise `image`."""
-    groupings = {site.get("together", "auto") for site in _logged(logs, "site")}
-    return unit if len(groupings) <= 1 and {*map(unit_of, groupings)} <= {unit} else "image"
-
-
 def has_open_start(log: Path) -> bool:
     """Whether a node's `log` shows a start without differential privacy."""
-    return any(not one.get("noise") and not one.get("epsilon") for one in _logged([log], "privacy"))
+    return any(
+        not one.get("noise") and not one.get("epsilon") for one in logged_settings([log], "privacy")
+    )
 
 
-def _logged(logs: Iterable[Path], table: str) -> Iterator[dict[str, Any]]:
+def logged_settings(logs: Iterable[Path], table: str) -> Iterator[dict[str, Any]]:
     """Yields one table of the settings of each start in `logs`."""
     for log in filter(Path.is_file, logs):
         for record in read(log):
@@ -279,7 +196,8 @@ def _logged(logs: Iterable[Path], table: str) -> Iterator[dict[str, Any]]:
 # -- several sites ---------------------------------------------------------------------------------
 
 
-def _is_weaker_unit(unit: Unit, other: Unit) -> bool:
+def is_weaker_unit(unit: Unit, other: Unit) -> bool:
+    """Whether protecting every `unit` promises less than protecting every `other`."""
     return _UNITS.index(unit) < _UNITS.index(other)
 
 
@@ -296,54 +214,4 @@ def weakest(guarantees: Iterable[Guarantee]) -> Guarantee | None:
         delta=max(one.delta for one in sites),
         unit=min((one.unit for one in sites), key=_UNITS.index),
         not_covered=tuple(lines),
-    )
-
-
-def of_study(guarantees: Iterable[Guarantee | None], *, is_private: bool) -> Guarantee | None:
-    """Returns the guarantee of a study's result, given that of each site that has contributed.
-
-    `None` stands for a site that has published none. If the study's terms ask for privacy
-    (`is_private`), that is a site of an older version, whose images are then listed as not covered.
-    Otherwise it trains without privacy, and the result has no guarantee.
-    """
-    sites = list(guarantees)
-    common = weakest(one for one in sites if one is not None)
-    if common is None or None not in sites:
-        return common
-    return common.limited(ELSEWHERE) if is_private else None
-
-
-def of_settings(config: RunConfig) -> Guarantee | None:
-    """Returns the guarantee that `config` asks for, if its settings name an ε."""
-    epsilon = config.privacy.epsilon or config.privacy.budget
-    return None if epsilon is None else described(config, epsilon, unit_of(config.site.together))
-
-
-def with_unit(config: RunConfig, bound: Guarantee | None) -> RunConfig:
-    """Returns `config` with the unit of a study's terms, unless it sets `site.together` itself."""
-    if bound is None or bound.unit == "image" or config.site.together != "auto":
-        return config
-    return replace(config, site=replace(config.site, together=bound.unit))
-
-
-def check_within(own: Guarantee | None, bound: Guarantee | None) -> None:
-    """Refuses a site whose guarantee is in any way weaker than `bound`, that of a study's terms."""
-    if bound is None:
-        return
-    if own is None:
-        at, hint = "privacy", "leave `privacy` unset"
-    elif _is_weaker_unit(own.unit, bound.unit):
-        at, hint = "site.together", f"set `site.together={bound.unit}`"
-    elif own.epsilon > bound.epsilon * (1 + _ROUNDING):
-        at, hint = "privacy.epsilon", "leave `privacy` unset, or choose a smaller ε"
-    elif own.delta > bound.delta:
-        at, hint = "privacy.delta", "leave `privacy.delta` unset, or choose a smaller δ"
-    else:
-        return
-    has = "no differential privacy" if own is None else own.text
-    raise ConfigError(
-        message=f"the study requires {bound.text}, and a site may only be stricter, but this one "
-        f"would have {has}",
-        at=at,
-        hint=hint,
     )

@@ -49,9 +49,7 @@ def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say)
     listed = system.overlay()
     simulated = system.with_hubs(listed)
     usable, why = unset, ""
-    if not config._has.overlay_defaults:
-        usable, why = set(), f"`revision={config.revision}` does not read them unasked"
-    elif system.hubs:
+    if system.hubs:
         usable = unset - {"virtual.loss"}
         why = "a coordinator uses only the edges of a node `coordinator`, and without loss"
     taken = _settings_of(simulated, usable)

@@ -11,13 +11,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from p2pgan import optional
 from p2pgan.config._model_kind import TRAITS, model_kind
 from p2pgan.config._sample_form import SQUARE
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import value_of
-from p2pgan.data.datasets import FOLDER, OWN, SITES, kind_of
+from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.data.images._mask_agreement import agreed_labels
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import fitting_site_model, is_single, model
@@ -46,32 +45,17 @@ from p2pgan.run._situation import (
 )
 from p2pgan.run.components import Clock
 from p2pgan.run.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
-from p2pgan.run.prepare import check_images, prepare_all
-from p2pgan.types import NETS
+from p2pgan.run.prepare import check_images
 
 Fetch = Callable[[resnet.HubFile, str], object]
 """Downloads a file of pretrained weights for the named model or scorer, or raises `ConfigError`."""
 
-_NEEDY: Final = {"model": "makes less realistic images", "score.scorer": "is a coarser measure"}
-"""The keys for which a later row is a weaker fallback, and what that costs."""
-
-_NO_LAST_STEP: Final = ("early stopping", "study")
-"""The traits of runs that have no last step even with the default model."""
-
-_DIAGNOSTICS: Final = ("score.", "samples.", "log.")
-"""The settings that only observe a run, and so must not choose its model."""
 
 _OF_ONE_MACHINE: Final = {"daemon.threads", "samples.nodes"}
 """The keys that even a run without tuned training settings takes from the table."""
 
 _OF_THE_EXCHANGE: Final = {"exchange.draw", "final"}
-"""The keys that DP-SGD takes from it too, from revision 8 on. They do not affect its ε."""
-
-_PAIRED: Final = (
-    *("algorithm", "codec.format", "final", "exchange_every", "score.scorer"),
-    *("train.conditional", "train.projection"),
-)
-"""Keys whose tuned defaults would keep a daemon from connecting to one of an earlier release."""
+"""The keys that DP-SGD takes from it too. They do not affect its ε."""
 
 
 @dataclass
@@ -82,10 +66,8 @@ class Resolved:
     values: dict[str, Any] = field(default_factory=dict)
     """The defaults, by dotted key."""
     reasons: dict[str, str] = field(default_factory=dict)
-    obstacles: dict[str, str] = field(default_factory=dict)
-    """Why the run could not take the best model or scorer, by key."""
-    conflicting: set[str] = field(default_factory=set)
-    """The keys of the settings that have ruled out a default."""
+    lost_scorer: str = ""
+    """Why the run could not take the best scorer."""
     lost_classes: str = ""
     """Why the run does not use the classes of its images, if they are too small."""
 
@@ -95,21 +77,21 @@ class Resolved:
 
     @property
     def warnings(self) -> list[str]:
-        """A line for each fallback to a weaker model or scorer or to no classes, and its cause."""
-        lost = "warning: this run trains without classes (`site.min_patients`): "
-        return ([lost + self.lost_classes] if self.lost_classes else []) + [
-            f"warning: this run falls back to `{key}={self.values[key]}`, which {_NEEDY[key]}"
-            + (self._further_losses() if key == "model" else "")
-            + f": {why}"
-            for key, why in self.obstacles.items()
-            if key in self.values
-        ]
+        """A line each if the run does without its classes or the best scorer, with the cause."""
+        lines = []
+        if self.lost_classes:
+            lost = "this run trains without classes (`site.min_patients`)"
+            lines.append(f"warning: {lost}: {self.lost_classes}")
+        if self.lost_scorer:
+            lost = f"this run falls back to `score.scorer={RANDOM}`, which is a coarser measure"
+            lines.append(f"warning: {lost}: {self.lost_scorer}")
+        return lines
 
     @property
     def notes(self) -> list[str]:
         """A line on the settings for whose sake the nodes push, if they could meet in pairs."""
         config = self.config
-        if config.defaults == "plain" or not self.run.traits >= {"tuned_pushes", "pushes"}:
+        if config.defaults == "plain" or "pushes" not in self.run.traits:
             return []
         paired = with_settings(config, {"exchange.draw": "pairs"})
         keys = {key for _, key in _conflicts(paired) - _conflicts(config)}
@@ -120,21 +102,6 @@ class Resolved:
         if not (names := ", ".join(f"`{key}`" for key in sorted(keys))):
             return []
         return [f"note: because of {names}, nodes push their networks, and have no guard"]
-
-    def _further_losses(self) -> str:
-        """Words what else the default model would have given this run."""
-        traits = self.run.traits
-        unset = self.open(dict.fromkeys(("train.conditional", "final")))
-        losses = {
-            "does not use your classes (`train.conditional`)": "class folders" in traits
-            and "train.conditional" in unset,
-            "has no last step, so that each node ends with its own generator (`final`)": (
-                "peers" in traits and "final" in unset and traits.isdisjoint(_NO_LAST_STEP)
-            ),
-            "keeps the discriminators local (`algorithm`)": "algorithm" in self.values,
-            "cannot withdraw a site": "site model" not in traits,
-        }
-        return "".join(f", and {loss}" for loss, holds in losses.items() if holds)
 
     def open(self, values: Mapping[str, Any]) -> dict[str, Any]:
         """Returns those of `values` whose keys neither the user nor an earlier default has set."""
@@ -147,26 +114,6 @@ class Resolved:
         self.run = replace(self.run, config=with_settings(self.config, values))
         self.values |= values
         self.reasons |= dict.fromkeys(values, why)
-
-
-def resolve(run: Situation, fetch: Fetch | None = None) -> Resolved:
-    """Returns the settings of a new run, with tuned defaults for the keys that the user left unset.
-
-    Args:
-        run: the user's settings. Their images are surveyed, unless it has `sites` already.
-        fetch: gets the pretrained weights that the defaults need; `None` takes them for granted.
-    Raises:
-        P2PGanError: if the model, the algorithm or the images do not exist.
-    """
-    resolved = _by_table(run, fetch)
-    if _gains_from_rotation(resolved):
-        swapping = with_settings(run.config, {"algorithm": "gossip-swap"})
-        rotation = _by_table(replace(run, config=swapping), fetch)
-        if rotation.config.model == resolved.config.model and not _conflicts(rotation.config):
-            rotation.values["algorithm"] = "gossip-swap"
-            rotation.reasons["algorithm"] = "some sites have alike images"
-            return rotation
-    return resolved
 
 
 def best_settings(
@@ -183,11 +130,20 @@ def best_settings(
         P2PGanError: if the model, the algorithm or the images do not exist.
     """
     way: Final = "all nodes" if shell == "all nodes" else "daemon"
-    values = _by_table(Situation(config=config, given=given, way=way, data_dir=data_dir)).values
+    values = resolve(Situation(config=config, given=given, way=way, data_dir=data_dir)).values
     return {key: value for key, value in values.items() if key not in _OF_ONE_MACHINE}
 
 
-def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
+def resolve(run: Situation, fetch: Fetch | None = None) -> Resolved:
+    """Returns the settings of a new run, with tuned defaults for the keys that the user left unset.
+
+    Args:
+        run: the user's settings. Their images are surveyed, unless it has `sites` already.
+        fetch: gets the pretrained weights that the defaults need; `None` takes them for granted.
+    Raises:
+        P2PGanError: if the model, the algorithm or the images do not exist, or if the run cannot
+            have the default model.
+    """
     resolved = Resolved(replace(run, given=_settled_keys(run.config, run.given)))
     check_fits(run.config, run.given)
     resolved.take(_of_start(run), "the checkpoint of `--from` has it")
@@ -210,40 +166,31 @@ def _by_table(run: Situation, fetch: Fetch | None = None) -> Resolved:
     is_settled = run.config.classes or not resolved.open({"train.conditional": True})
     if not (is_settled or is_single(run.config.model)):
         check_folders(run.config, resolved.run.sites, run.data_dir)
-    if (kind := model_kind(resolved.values.get("model"))).traits.starts_by_site:
-        # The run of `start_from` may have had other sites.
-        name = kind.with_slots(min(resolved.run.slots(kind), kind.slots_max) or kind.slots).name
-        del resolved.values["model"]
-        resolved.take({"model": name}, resolved.reasons["model"])
     if run.config.privacy.is_on:
         _take_private(resolved, fetch)
     elif run.config.md.asynchronous:
         _take_asynchronous(resolved, fetch)
-    if run.config._has.kept_form and (resolved.run.sites or run.config.dataset == OWN):
+    if resolved.run.sites or run.config.dataset == OWN:
         _take_form(resolved, is_unaware=run.is_unaware)
     is_tuned = not _is_untuned(resolved.config) or is_single(resolved.config.model)
-    held, untuned = _held_back(resolved.run), _OF_ONE_MACHINE
     is_dp_sgd = run.config.privacy.is_on and not resolved.run.model.kind.traits.is_private
-    if is_dp_sgd and run.config._has.versatile_pairs:
-        untuned = _OF_ONE_MACHINE | _OF_THE_EXCHANGE
+    untuned = _OF_ONE_MACHINE | _OF_THE_EXCHANGE if is_dp_sgd else _OF_ONE_MACHINE
     for row in TABLE:
         traits = resolved.run.traits
         if not traits.issuperset(row.when) or not traits.isdisjoint(row.unless):
             continue
         if is_tuned or row.values.keys() <= untuned:
-            _apply(resolved, row.values, row.why, held, fetch)
-    _note_swaps(resolved)
-    _check_diagnostics(run, resolved)
+            _apply(resolved, row.values, row.why, fetch)
     _keep_limit(resolved)
     # Without pooling, a small site stops the run. Daemons that have met have allowed for theirs.
     if run.config.site._pools and resolved.run.sites[1:] and not (run.small or run.has_met):
         are_small = small_sites(resolved.config)
         if any(are_small) and not all(are_small):
             surveyed = replace(run, sites=resolved.run.sites)
-            return _by_table(surveyed.led_by_large_sites(are_small), fetch)
+            return resolve(surveyed.led_by_large_sites(are_small), fetch)
     if why := _why_no_large_class(resolved):
         sites = [site._replace(labels=Counter()) for site in resolved.run.sites]
-        resolved = _by_table(replace(run, sites=sites), fetch)
+        resolved = resolve(replace(run, sites=sites), fetch)
         resolved.lost_classes = resolved.reasons["train.conditional"] = why
     return resolved
 
@@ -300,7 +247,7 @@ def _take_form(resolved: Resolved, *, is_unaware: bool) -> None:
     config, sites = resolved.config, resolved.run.sites
     if config.site.fit == "crop":
         # A network that makes no images cannot show the borders.
-        fit = "auto" if config._has.automatic_fit and not is_single(config.model) else "pad"
+        fit = "pad" if is_single(config.model) else "auto"
         resolved.take({"site.fit": fit}, "nothing is cropped away")
     are_alike = not is_unaware or config.site.window != "auto" or config.site.plan
     if (
@@ -323,34 +270,11 @@ def _take_form(resolved: Resolved, *, is_unaware: bool) -> None:
     resolved.take({"site.aspect": aspect}, why)
 
 
-def _note_swaps(resolved: Resolved) -> None:
-    """Notes that `gossip-swap` has cost the run the default model, whose row comes too late."""
-    if "model" in resolved.values and resolved.run.traits >= {*JOINT_ROW.when, "gossip-swap"}:
-        why = "the default model cannot swap its discriminators (`algorithm=gossip-swap`)"
-        if not (resolved.config.start_from or resolved.config.masks):
-            resolved.obstacles.setdefault("model", why)
-
-
-def _check_diagnostics(run: Situation, resolved: Resolved) -> None:
-    """Raises `ConfigError` if the run has a weaker model for the sake of a diagnostic."""
-    if "model" not in resolved.obstacles or not run.config._has.checked_diagnostics:
-        return
-    for key in sorted(key for key in resolved.conflicting if key.startswith(_DIAGNOSTICS)):
-        without = with_settings(run.config, {key: value_of(RunConfig(), key)})
-        usual = _by_table(replace(run, config=without)).config.model
-        if usual != resolved.config.model:
-            raise ConfigError(
-                message=f"the model for these images, `{usual}`, does not support this diagnostic",
-                at=key,
-                hint=f"leave it out, or take a weaker one with `--model {resolved.config.model}`",
-            )
-
-
 def _keep_limit(resolved: Resolved) -> None:
-    """Makes `site.min_patients` hold if the user has set it, or the default model would have it."""
+    """Makes `site.min_patients` hold if the user has set it."""
     config = resolved.config
-    is_meant = "site.min_patients" in resolved.run.given or "model" in resolved.obstacles
-    if is_meant and config._has.patient_limit and patient_limit(config) < config.site.min_patients:
+    is_meant = "site.min_patients" in resolved.run.given
+    if is_meant and patient_limit(config) < config.site.min_patients:
         resolved.take({"site.small_groups": "omit"}, "the limit on patients holds for this model")
 
 
@@ -381,32 +305,46 @@ def _settled_keys(config: RunConfig, given: Collection[str]) -> set[str]:
     return keys
 
 
-def _apply(
-    resolved: Resolved, row: Mapping[str, Any], why: str, held: set[str], fetch: Fetch | None
-) -> None:
-    """Takes a row's values, unless the run cannot have them. `held` is from `_held_back`."""
-    config, values = resolved.config, resolved.open(row)
-    is_same = {key for key in values if values[key] == value_of(config, key)}
-    if held & values.keys() - is_same - {"train.beta1"}:
-        return
+def _apply(resolved: Resolved, row: Mapping[str, Any], why: str, fetch: Fetch | None) -> None:
+    """Takes a row's values, unless the run cannot have them.
+
+    Raises:
+        ConfigError: if it cannot have the row's model. Only the user may choose a weaker one.
+    """
+    values = resolved.open(row)
     try:
         values = {
             key: value.find(resolved.run) if isinstance(value, Found) else value
             for key, value in values.items()
-            if key not in held
         }
         values = {key: value for key, value in values.items() if value not in (None, [])}
-        changed = with_settings(config, values)
+        changed = with_settings(resolved.config, values)
         has_its_loss = row.get("train.loss", changed.train.loss) == changed.train.loss
-        if not (values and has_its_loss) or model_kind(values.get("model")).family in held:
+        if not (values and has_its_loss):
             return
-        _check_conflicts(resolved, changed)
+        _check_conflicts(resolved.config, changed)
         _fetch_weights(values, fetch)
     except ConfigError as error:
-        for key in _NEEDY.keys() & values.keys():
-            resolved.obstacles.setdefault(key, str(error))
+        if model_kind(name := str(values.get("model"))).is_joint:
+            raise _without_default_model(resolved.run, name, error) from None
+        if "score.scorer" in values:
+            resolved.lost_scorer = resolved.lost_scorer or str(error)
     else:
         resolved.take(values, why)
+
+
+def _without_default_model(run: Situation, name: str, cause: ConfigError) -> ConfigError:
+    """Returns the error for a run that cannot have the model `name`, with a plain one to name."""
+    remedy = cause.hint or "leave out that setting"
+    with suppress(ConfigError):  # no plain model fits every size
+        plain = run.small_model_name()
+        remedy += f"; or name a plain model, which makes less realistic images: `--model {plain}`"
+    what = cause.changed(at="", hint="")
+    return ConfigError(
+        message=f"this run cannot have `{name}`, the default model for its images: {what}",
+        at=cause.at,
+        hint=remedy,
+    )
 
 
 def _fetch_weights(values: Mapping[str, Any], fetch: Fetch | None) -> None:
@@ -417,37 +355,21 @@ def _fetch_weights(values: Mapping[str, Any], fetch: Fetch | None) -> None:
         fetch(dino.WEIGHTS, DINO)
 
 
-def _check_conflicts(resolved: Resolved, changed: RunConfig) -> None:
-    """Notes the conflicts that are new in `changed`, and raises a `ConfigError` for the first."""
+def _check_conflicts(config: RunConfig, changed: RunConfig) -> None:
+    """Raises `ConfigError` for the first conflict that `changed` has and `config` has not."""
     if not (found := _conflicts(changed)):
         return
-    new = sorted(found - _conflicts(resolved.config))
-    resolved.conflicting |= {key for _, key in new}
-    rules = [compatibility.ROWS[place] for place, _ in new]
+    rules = [compatibility.ROWS[place] for place, _ in sorted(found - _conflicts(config))]
     try:
         compatibility.refuse(rules, changed, algorithm(changed.algorithm), _clock(changed))
     except ConfigError as error:  # its hint is for those who have named the model
-        raise error.changed(hint="", at="") from None
-
-
-def _gains_from_rotation(resolved: Resolved) -> bool:
-    """Returns whether the run is free to rotate its parts, and some sites have alike images."""
-    run, config = resolved.run, resolved.config
-    is_free = run.way == "all nodes" and "algorithm" not in run.given
-    if not (is_free and run.model.kind.suits_rotation and config.algorithm == "gossip-sites"):
-        return False
-    with suppress(P2PGanError):  # starting the run reports it, with the notes that lead up to it
-        plan = prepare_all(config, run.data_dir)
-        if 1 < len(plan.shards) == plan.model.kind.slots:  # a rotation waits for every slot
-            family = optional.parts_family.PartsFamily(plan.model)
-            return family.has_alike_sites(plan.setup(plan.shards))
-    return False
+        raise error.changed(hint="") from None
 
 
 def _take_asynchronous(resolved: Resolved, fetch: Fetch | None) -> None:
     """Takes the model of asynchronous MD-GAN, for which only the `joint-` models are tuned."""
     if resolved.run.traits.issuperset(JOINT_ROW.when):
-        _apply(resolved, JOINT_ROW.values, JOINT_ROW.why, set(), fetch)
+        _apply(resolved, JOINT_ROW.values, JOINT_ROW.why, fetch)
     if small := resolved.run.small_model_name():
         resolved.take({"model": small}, "it fits your images")
 
@@ -455,12 +377,12 @@ def _take_asynchronous(resolved: Resolved, fetch: Fetch | None) -> None:
 def _take_private(resolved: Resolved, fetch: Fetch | None) -> None:
     """Takes the defaults of a private run, and notes which of them came from the images."""
     config, sites, before = resolved.config, resolved.run.sites, {*resolved.values}
-    if config.privacy.epsilon and not resolved.run.is_earlier_daemon:
+    if config.privacy.epsilon:
         values = _for_mixture(resolved)
         try:
             _fetch_weights(values, fetch)
         except ConfigError as error:  # only the scorer is pretrained
-            resolved.obstacles["score.scorer"] = str(error)
+            resolved.lost_scorer = str(error)
             resolved.take({"score.scorer": RANDOM}, "it needs no pretrained weights")
         resolved.take(values, "the best model under differential privacy")
     if resolved.config.model is None:
@@ -486,9 +408,7 @@ def _for_mixture(resolved: Resolved) -> dict[str, Any]:
     """
     run, config, is_own = resolved.run, resolved.config, has_own_images(resolved.config)
     of_gans = ("model", "batch_size", "privacy.clip", "train.", "exchange_epochs", "virtual.train")
-    chosen = run.given
-    if config._has.dp_sgd_by_value:
-        chosen = [key for key in chosen if value_of(config, key) != value_of(RunConfig(), key)]
+    chosen = [key for key in run.given if value_of(config, key) != value_of(RunConfig(), key)]
     is_for_gan = any(key.startswith(of_gans) and key != "train.conditional" for key in chosen)
     name = config.model or ""
     if not model_kind(name).is_fitted and not is_for_gan:
@@ -515,7 +435,7 @@ def _for_mixture(resolved: Resolved) -> dict[str, Any]:
     if _conflicts(changed) and not is_own:
         return {}
     # Averaging spreads each site's statistics to all nodes.
-    if algorithm(changed.algorithm).groups and run.way != "study":
+    if algorithm(changed.algorithm).groups:
         values["final"] = "average"
     if changed.train.conditional and not config.classes:
         names = run.class_names() if is_own else list(DIGITS)
@@ -538,30 +458,6 @@ def _conflicts(config: RunConfig) -> set[tuple[int, str]]:
     Each is the index of a rule in `compatibility.ROWS`, with the key that it rejects.
     """
     return compatibility.conflicts(config, _clock(config), algorithm(config.algorithm))
-
-
-def _held_back(run: Situation) -> set[str]:
-    """Returns the keys and model families that a daemon of revision 5 or less does not take.
-
-    It thus has the settings that the same options gave in releases before 0.4.
-    """
-    config, chosen, kind = run.config, algorithm(run.config.algorithm), run.model.kind
-    if not run.is_earlier_daemon or is_single(config.model):
-        return set()
-    if kind.has_parts:
-        return {"train.conditional"}
-    if chosen.name == "gossip-sites" or kind.is_site_model:
-        return {"train.conditional", "final", "batch_size", "exchange_every", "parts"}
-    if chosen.has_coordinator:  # its handshake holds all settings
-        return {*KEYS} - _OF_ONE_MACHINE
-    held = {*_PAIRED, "parts", "projected", "pixel"}
-    if config.data is None and kind_of(config.dataset) == FOLDER:
-        held |= {"model", "classes"}
-    if not chosen.traits.is_tuned:
-        held |= {"model", "train.loss"}
-    if any(chosen.moments(net, config) == "travel" for net in NETS):
-        held.add("train.beta1")  # with 0, the first moment would not be sent
-    return held
 
 
 def _of_start(run: Situation) -> dict[str, Any]:
@@ -593,7 +489,7 @@ def _of_start(run: Situation) -> dict[str, Any]:
     elif not pair.classes:
         values["train.conditional"] = False
     # Only weights that all sites share remember a slot that was erased.
-    if withdrawn and not pair.kind.slots and config._has.inherited_history:
+    if withdrawn and not pair.kind.slots:
         values["withdrawn_slots"] = sorted(withdrawn)
     return values
 
@@ -601,12 +497,12 @@ def _of_start(run: Situation) -> dict[str, Any]:
 def _add_classes(resolved: Resolved) -> None:
     """Gives the classes of the checkpoint `start_from` their labels, and new ones the next."""
     run, config = resolved.run, resolved.config
-    earlier = earlier_config(config.start_from) if config._has.inherited_settings else None
+    earlier = earlier_config(config.start_from)
     if not (earlier and earlier.train.conditional and earlier.classes and config.train.conditional):
         return
     found = [*config.classes]
     if "classes" in resolved.values:
-        is_one_of_several = run.way == "study" or (run.is_unaware and run.nodes > 1)
+        is_one_of_several = run.is_unaware and run.nodes > 1
         names = {name for site in run.sites for name in site.labels}
         found = [] if is_one_of_several else sorted(names)
     elif renames_classes(config, earlier.classes, found):

@@ -1,6 +1,6 @@
 """The facts about a new run on which its defaults depend: its settings, images and way to run."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -10,7 +10,7 @@ from typing import Final, Literal
 import msgspec
 
 from p2pgan import optional
-from p2pgan.config._model_kind import TRAITS, Family, ModelKind, model_kind
+from p2pgan.config._model_kind import TRAITS, Family, model_kind
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
@@ -28,8 +28,6 @@ from p2pgan.data.own import site_places
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.models import Model, fitting_model, fitting_site_model, is_single, model
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.mixing.peer_selection import permutation
-from p2pgan.overlay.analysis import overlay_gap
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
@@ -38,10 +36,9 @@ from p2pgan.run._reading import reading_rules
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import device_of, with_model
 from p2pgan.run.systems import system_of
-from p2pgan.seeds import EVERYONE, stream
 
-Way = Literal["all nodes", "daemon", "study"]
-"""What a command starts: all nodes of a run, one daemon, or the founding site of a study."""
+Way = Literal["all nodes", "daemon"]
+"""What a command starts: all nodes of a run, or one daemon."""
 
 SMALL_SIDE: Final = 16
 """Images of at most this side get a model without a pretrained network."""
@@ -56,11 +53,6 @@ LONG_MINUTES: Final = 15
 """The time that one core takes for `LONG_ITERATIONS` at up to 64 pixels. Daemons go by it, and not
 by their own speed, so that all sites choose the same batch."""
 
-_OF_PUSHES: Final = (
-    *("exchange.fanout", "exchange.fixed_points", "exchange.probability", "exchange.staleness"),
-    *("exchange.threshold", "train.tracking", "attack.", "robust."),
-)
-"""Keys that select pushes at any value before revision 8."""
 
 _FEW_NODES: Final = 10
 """The default number of nodes, for which the usual period was tuned."""
@@ -68,8 +60,6 @@ _FEW_NODES: Final = 10
 _MANY_NODES: Final = 20
 """With more nodes, pairwise averaging mixes too slowly at the default `exchange_every`."""
 
-_SLOW_GAP: Final = 0.15
-"""The spectral gap below which an overlay mixes slowly, as a ring of ten nodes does."""
 
 _DIGITS: Final = 10
 
@@ -89,17 +79,10 @@ class Situation:
     """The places in `sites` of those below `site.min_patients`, if others reach it."""
     has_met: bool = False
     """Whether `sites` describes the images of all daemons of the run, and not only this one's."""
-    room: Callable[[ModelKind], int] | None = None
-    """How many sites a model with slots should have room for, if not for the run's nodes."""
 
     @cached_property
     def model(self) -> Model:
         return model(with_model(self.config).model or "")
-
-    @property
-    def is_earlier_daemon(self) -> bool:
-        """Whether it is a daemon that must pair with those of releases before 0.4."""
-        return self.way == "daemon" and not self.config._has.tuned_daemons
 
     @property
     def is_unaware(self) -> bool:
@@ -125,24 +108,14 @@ class Situation:
             if site.labels or place not in self.small
         }
         sees_all = config.partition == "iid" or chosen.is_pooled or bool(chosen.swapped)
-        # The founder of a study does not know the other sites' classes.
-        knows_classes = self.way != "study" or bool(config.classes or config.start_from)
         is_gossip = chosen.name in ("gossip", "gossip-ind")
         holds = {
             "own images": has_own_images(config),
             "built-in data": not has_own_images(config),
             "over 16 pixels": kind.is_site_model or bool(config.size) or side > SMALL_SIDE,
-            "class folders": knows_classes
-            and not why_no_classes(labels, by_site=config._has.checked_classes),
-            "named classes": bool(config.classes),
+            "class folders": not why_no_classes(labels, by_site=True),
             "all classes seen": sees_all and len(config.classes) in (0, _DIGITS),
-            "site model": kind.is_site_model,
             "named model": config.model is not None,
-            "parts_by_default": config._has.parts_by_default,
-            "joint_by_default": config._has.joint_by_default,
-            "pairs_by_default": config._has.pairs_by_default,
-            "common_average": config._has.common_average,
-            "tuned_pushes": config._has.tuned_pushes,
             "single network": is_alone,
             "built-in GAN": not is_own and not is_alone,
             "own code": is_own,
@@ -151,8 +124,7 @@ class Situation:
             "averaging coordinator": chosen.is_federated,
             "peers": bool(chosen.mixed) and not chosen.has_coordinator,
             "alone": not chosen.groups and not chosen.has_coordinator,
-            "partners for all": kind.is_joint and self.way != "study" and self._has_partners,
-            "slow mixing": kind.is_joint and self.way != "study" and self._mixes_slowly,
+            "partners for all": config.overlay == "complete" and self.nodes != 1,
             "may pair": is_gossip and self._may_pair,
             "pairs": config.exchange.draw == "pairs" and chosen.family == "average",
             "pushes": is_gossip and config.exchange.draw != "pairs" and self._may_pair,
@@ -177,7 +149,7 @@ class Situation:
     @property
     def _is_long(self) -> bool:
         """Whether the run is long, or continues one that has had the large batch of such a run."""
-        earlier = self.config._has.inherited_settings and earlier_config(self.config.start_from)
+        earlier = earlier_config(self.config.start_from)
         if earlier and (earlier.batch_size or 0) >= LONG_BATCH:
             return True
         if self.config.minutes is None:
@@ -188,9 +160,7 @@ class Situation:
     def _has_gpu(self) -> bool:
         """Whether it trains on a GPU, and no other machine must take over its batch size."""
         config = self.config
-        if self.way == "study" or (
-            self.way == "daemon" and algorithm(config.algorithm).has_coordinator
-        ):
+        if self.way == "daemon" and algorithm(config.algorithm).has_coordinator:
             return False
         if config.device != "auto":  # a job may be submitted on a machine without its GPU
             return config.device != "cpu"
@@ -218,35 +188,8 @@ class Situation:
     @property
     def _may_pair(self) -> bool:
         """Whether every node can know the whole overlay, and that has no schedule of its own."""
-        if not self.config._has.versatile_pairs and any(
-            key.startswith(_OF_PUSHES) for key in self.given
-        ):
-            return False
         is_group = self.nodes != 1 and self.nodes <= TABLE_NODES_MAX
         return is_group and not _has_other_draw(self.config)
-
-    @property
-    def _has_partners(self) -> bool:
-        """Whether each node can send to one neighbor and receive from one, unlike in a star."""
-        config = self.config
-        if config.overlay == "complete":
-            is_counted = kind_of(config.dataset) == SITES and config.nodes is None
-            return (len(self.sites) if is_counted else config.nodes) != 1
-        # Without fixed points, the permutations of a sparse overlay may leave out its bridges.
-        if self._sparse_overlay is not None and not config._has.pairs_by_default:
-            neighbors = self._sparse_overlay.neighbor_indices()
-            with suppress(OverlayError):
-                permutation(fixed_points=False)(neighbors, stream(0, EVERYONE, "draws"))
-                return True
-        return False
-
-    @property
-    def _mixes_slowly(self) -> bool:
-        """Whether peers that send both their networks are far apart in the overlay."""
-        chosen = algorithm(self.config.algorithm)
-        if "D" not in chosen.mixed or chosen.has_coordinator or self._sparse_overlay is None:
-            return False
-        return 0 < overlay_gap(self._sparse_overlay).value < _SLOW_GAP
 
     def led_by_large_sites(self, are_small: Sequence[bool]) -> "Situation":
         """Returns this run with the image shape that it would have without its small sites."""
@@ -274,7 +217,7 @@ class Situation:
         kind = model_kind(fitting_site_model(shapes, self.config.size)).in_family(family)
         if not kind.slots_max:
             return kind.name
-        slots = self.slots(kind)
+        slots = self._slots()
         if not 0 < slots <= kind.slots_max:
             message = f"a `{family}-` model has no room for so many sites"
             raise ConfigError(message=f"{message} (at most {TRAITS[family].slots_max})", at="nodes")
@@ -286,10 +229,8 @@ class Situation:
         sized = [(shape[0], size or shape[1], size or shape[2]) for shape in shapes]
         return fitting_model(sized) if sized else None
 
-    def slots(self, kind: ModelKind) -> int:
-        """Returns the number of sites for which a generator of this kind needs room."""
-        if self.room is not None:
-            return self.room(kind)
+    def _slots(self) -> int:
+        """Returns the number of sites for which the generator needs room."""
         if algorithm(self.config.algorithm).is_pooled:
             return 1
         if kind_of(self.config.dataset) == SITES:
@@ -328,7 +269,7 @@ def mask_marks_of(config: RunConfig, data_dir: Path) -> set[str]:
 
 def check_folders(config: RunConfig, surveys: Sequence[Survey], data_dir: Path) -> None:
     """Raises `DataError` if the classes in `surveys` are folders that may as well be patients."""
-    if config._has.checked_classes and any(may_be_patients(one.labels) for one in surveys):
+    if any(may_be_patients(one.labels) for one in surveys):
         with reading_rules(config):
             for place in _places(config, data_dir):
                 source = sources.images_at(place) if isinstance(place, Path) else None

@@ -12,9 +12,7 @@ from fnmatch import fnmatchcase
 from functools import cache
 from typing import Final, NamedTuple
 
-from p2pgan.config._behaviors import lacks, last_without
-from p2pgan.config._model_kind import TRAITS as MODEL_TRAITS
-from p2pgan.config._model_kind import Family, model_kind
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.robust import DATA_KINDS, SAME, rule_text
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import value_of
@@ -57,7 +55,6 @@ _IN_WORDS: Final = {
     "clock=torchrun": "`torchrun`",
     "clock=virtual": "virtual time",
     "clock=daemons": "daemons",
-    "clock=study": "a study",
     "task=single": "a single network",
     "task=sites": "a site model",
     "task=mixture": "a mixture model",
@@ -305,14 +302,6 @@ def _rule(patterns: str) -> str:
     return " or ".join(f"{key}={patterns}" for key in RULE_KEYS)
 
 
-def _only_its_algorithms(family: Family, reason: str, hint: str = "") -> Refusal:
-    """Returns the rule that a family of models takes no algorithms but those that it lists."""
-    *others, last = names = MODEL_TRAITS[family].algorithms
-    expected = f"`{'`, `'.join(others)}` or `{last}` because {reason}"
-    when = f"algorithm!={'|'.join(names)} & model={family}"
-    return Refusal(ALL, when, expected, hint, "model={config.model}")
-
-
 # fmt: off
 _WRITTEN: Final = (
     Refusal(ALL, "minutes & privacy.noise or privacy.epsilon",
@@ -321,24 +310,18 @@ _WRITTEN: Final = (
     Refusal({"images"}, "minutes & replay.alone>0",
             "`--iterations` because `replay.alone` is a share of the iterations",
             "set `replay.alone=0` to send images from the first round"),
-    Refusal(ALL, "minutes & " + lacks("time_limit"),
-            "`--iterations` because nodes before revision 7 have no time limit"),
-    Refusal(ALL, "minutes & clock=lockstep|torchrun|study",
+    Refusal(ALL, "minutes & clock=lockstep|torchrun",
             "the option `--minutes` because this command does not read the setting"),
     Refusal({"swap", "feedback", "images", "sum-weights", "push-sum"}, "exchange.draw=pairs",
             "`auto` or `push` because only plain averaging has pairs", beside="{name}"),
     Refusal({"average"}, "exchange.fanout or exchange.probability or exchange.threshold or "
             "exchange.staleness or exchange.fixed_points or train.tracking or "
-            "model=parts|mixture & exchange.draw=pairs",
+            "model=mixture & exchange.draw=pairs",
             "`auto` because a paired node averages with one partner after every round",
             "set `exchange.draw=auto`", "exchange.draw=pairs"),
     Refusal({"average"}, f"{_VOTING} & exchange.draw=pairs",
             "`clipped-gossip` because a paired node has one arrival, and cannot outvote it",
             "set `exchange.draw=push`", "exchange.draw=pairs"),
-    Refusal({"average"}, f"attack.kind or robust.score_gate or {RULE} or {SPARSE} & "
-            "exchange.draw=pairs & " + lacks("versatile_pairs"),
-            "`auto` because pairs take a plain mean of whole networks before revision 8",
-            "set `exchange.draw=auto`", "exchange.draw=pairs"),
     Refusal({"own draw", "own mixer"}, "exchange.draw=pairs",
             "`auto` because the algorithm has a rule of exchange of its own", beside="{name}"),
     Refusal({"images"}, "final=average",
@@ -422,13 +405,14 @@ _WRITTEN: Final = (
     Refusal({"swap"}, "swap.moments=travel & train.optimizer=sgd",
             "`stay` because SGD has no moments",
             "set `swap.moments=stay`", "train.optimizer=sgd"),
-    Refusal(ALL, "privacy.budget & privacy.noise=0 & privacy.epsilon=None & "
-            f"revision>{last_without('checked_defenses')}",
+    Refusal(ALL, "privacy.budget & privacy.noise=0 & privacy.epsilon=None",
             "`privacy.epsilon` as well because a budget alone does not turn privacy on"),
     Refusal(ALL, "privacy.epsilon=None & privacy.noise=0 & task=mixture",
             "a target ε because a mixture model is built from private statistics",
             beside="model={config.model}"),
-    _only_its_algorithms("mixture", "no other algorithm supports mixture models"),
+    Refusal(ALL, "algorithm!=gossip-sites|gossip|centralised|standalone & model=mixture",
+            "`gossip-sites`, `gossip`, `centralised` or `standalone` because no other algorithm "
+            "supports mixture models", beside="model={config.model}"),
     Refusal(ALL, f"train.ema or train.tracking or train.proximal or start_from or {SPARSE} or "
             "robust.score_gate or attack.kind or final=agree & task=mixture",
             "`{default}` because a mixture model is not trained by gradient steps",
@@ -446,41 +430,18 @@ _WRITTEN: Final = (
     Refusal({"split"}, "train.precision & model!=joint",
             "`float32` because this run does not support it",
             "your own networks can use `torch.autocast` themselves"),
-    _only_its_algorithms("parts", "other algorithms average what only one site may write",
-                         "use a `joint-` model"),
-    Refusal({"swap"}, "swap.kept!=0 & model=parts",
-            "0 because a part of the generator travels whole with each discriminator",
-            "set `swap.kept=0`", "model={config.model}"),
-    Refusal({"swap"}, "swap.moments!=stay & model=parts",
-            "`stay` because each site keeps its optimizers while the parts travel",
-            "set `swap.moments=stay`", "model={config.model}"),
-    Refusal(ALL, f"train.ema or train.tracking or train.proximal or train.augment or "
-            f"train.optimizer or exchange.moments or {SPARSE} or codec.feedback or {RULE} or "
-            "robust.score_gate or attack.kind or final=agree & model=parts",
-            "`{default}` because each site trains and writes its own part of this generator",
-            "use a `projected-` model", "model={config.model}"),
     Refusal(ALL, "train.augment or train.optimizer or exchange.moments & model=joint",
             "`{default}` because this model has its own augmentation and optimizer",
-            "use a `projected-` model", "model={config.model}"),
+            "use a `res-` model", "model={config.model}"),
     Refusal(ALL, "site.small_groups=pool & model!=joint",
             "`omit` because only a `joint-` model keeps a small class from being sampled by site",
             "use a `joint-` model, which needs the pretrained weights", "model={config.model}"),
-    Refusal(ALL, "site.small_groups=pool & " + lacks("patient_limit"),
-            "`omit` because nodes before revision 7 cannot protect a pooled class",
-            "begin a new run or study, which `--from` can start from this one's checkpoint"),
     Refusal({"split"}, "site.small_groups=pool",
             "`omit` because the workers of `{name}` send statistics of each of their classes"),
     Refusal({"alone"}, "site.small_groups=pool",
             "`omit` because the sites of `{name}` learn nothing together"),
     Refusal(ALL, f"site.small_groups=pool & {RULE} or robust.score_gate",
             "`omit` because a robust run does not believe the other sites' numbers of patients"),
-    Refusal(ALL, "batch_size=1 & task=sites & model!=joint",
-            "2 or more because the model compares a batch's images",
-            beside="model={config.model}"),
-    Refusal({"federated"}, f"{RULE} & task=sites & model!=joint",
-            "`mean` because a robust rule would discard the sizes of the sites",
-            "use a `joint-` model, or `gossip-sites`",
-            "model={config.model}"),
     Refusal(ALL, "robust.score_gate & algorithm!=gossip-sites & task=sites",
             "0 because this algorithm sends the site model's discriminators", "use `gossip-sites`",
             "model={config.model}"),
@@ -492,13 +453,6 @@ _WRITTEN: Final = (
             f"`average` because at most {VOTERS_MAX:,} simulated nodes can hold an election",
             "set `--final average`",
             "nodes={config.nodes}"),
-    Refusal(ALL, "algorithm!=gossip|gossip-sites & clock=study",
-            "`gossip-sites` or `gossip` because a study has its own exchange",
-            "name no algorithm"),
-    Refusal(ALL, "final or attack.kind or replay.share or train.proximal or codec.feedback or "
-            f"{SPARSE} or exchange.draw or exchange.fanout or exchange.probability or "
-            "exchange.threshold or exchange.moments or exchange.weighting or score.discriminators "
-            "& clock=study", "`{default}` because a study does not support the setting"),
     Refusal(ALL - COORDINATED, "score.patience & clock=virtual",
             "0 because peers do not see their scores in virtual time"),
     Refusal(COORDINATED,

@@ -15,18 +15,17 @@ Conditions are text, so that the reference page shows exactly what is checked:
     fl.secure & codec.format      both hold; `or` binds closer
 
 Beside the settings, `clock` is a `Clock`, and `task` is `gan`, `sites` or `single`.
-The values of `model` are families of models, such as `parts`.
+The values of `model` are families of models, such as `joint`.
 """
 
 from collections.abc import Set
 from typing import Final, Literal, NamedTuple, get_args
 
-from p2pgan.config._behaviors import lacks
 from p2pgan.config.robust import AIMED, DATA_KINDS
 from p2pgan.gan.losses import LOSSES
 from p2pgan.mixing.algorithms import TRAITS, Family
 
-Clock = Literal["lockstep", "torchrun", "virtual", "daemons", "study"]
+Clock = Literal["lockstep", "torchrun", "virtual", "daemons"]
 """The engine that runs the nodes. `torchrun` is lockstep in several processes."""
 
 AlgorithmKind = Family | Literal["apart", "own draw", "own mixer", "asynchronous"]
@@ -123,7 +122,7 @@ _C: Final = Component
 # fmt: off
 COMPONENTS: Final = (
     *map(_of_family, get_args(Family)),
-    _C("this algorithm", f"{ALWAYS} & model!=parts", {"swap"}, "explicit_gradients"),
+    _C("this algorithm", ALWAYS, {"swap"}, "explicit_gradients"),
     _C("this algorithm", f"{ALWAYS} & model!=joint", {"split"}, "explicit_gradients"),
     _C("a schedule or an own draw", ALWAYS, {"own draw"}, "member_table", "plain_mean"),
     _C("an own mixer", ALWAYS, {"own mixer"}, "member_table one_process",
@@ -138,8 +137,6 @@ COMPONENTS: Final = (
     _C("daemons", "clock=daemons",
        reads="keys daemon.threads daemon.checkpoint_s daemon.stalled_s daemon.http daemon.tape_mb "
        "daemon.readers daemon.relays daemon.start_wait_s edition start_fingerprint"),
-    _C("a study", "clock=study", reads="daemon.threads daemon.checkpoint_s",
-       loses="individual_updates averaged_arrivals plain_mean common_clock"),
     _C("simulations", "clock=lockstep|torchrun|virtual", reads="engine.threads engine.block_nodes"),
     _C("lockstep", _LOCKSTEP, reads="engine.checkpoint_every engine.resumable"),
     _C("`torchrun`", "clock=torchrun", loses="one_process", reads="engine.rank_timeout_s"),
@@ -152,7 +149,6 @@ COMPONENTS: Final = (
     _C("a user's `Task`", "task=own", loses="discriminator explicit_gradients"),
     _C("a discriminator with labels or patches", "task=autograd", loses="explicit_gradients"),
     _C("a site model", "task=sites", loses="explicit_gradients"),
-    _C("a `parts-` model", "model=parts", needs="one_process"),
     # Training.
     _C("a mixture model", "task=mixture", loses="explicit_gradients individual_updates"),
     _C("differential privacy", _PRIVATE, needs="private_outputs discriminator",
@@ -201,8 +197,7 @@ COMPONENTS: Final = (
        ALL, reads="exchange.fixed_points"),
     _C("a permutation", "exchange.draw=permutation", _PEERS, "common_clock"),
     _C("the draw of pairs", "exchange.draw=pairs", {"average"}, "member_table"),
-    _C("a last step",
-       "final & final=agree or algorithm!=gossip|gossip-ind or " + lacks("tuned_pushes"),
+    _C("a last step", "final & final=agree or algorithm!=gossip|gossip-ind",
        needs="member_table"),
     _C("an election", "final=agree", ALL, loses="private_outputs"),
     _C("a last step at the nodes' own pace", f"final & {_OWN_PACE}", reads="daemon.final_"),

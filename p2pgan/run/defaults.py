@@ -1,6 +1,6 @@
 """The best known settings, for the keys that the user of a new run does not set.
 
-`RunConfig` has the plain defaults, on which stored runs, recipes and handshakes depend. The rows of
+`RunConfig` has the plain defaults, which follow the thesis and which recipes use. The rows of
 `TABLE` override them before a run begins, `_resolver.py` applies the rows, and `run.toml` stores
 the result. `docs/reference/defaults.md` is generated from the table.
 """
@@ -10,7 +10,6 @@ from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 
-from p2pgan.config._model_kind import TRAITS
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import config_from, merge, nested, to_tables
@@ -30,16 +29,9 @@ DIGITS: Final = tuple("0123456789")
 GAMMA: Final = 0.1
 """Weight of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
 
-_ITERATIONS_PER_PART: Final = 32
-"""A message holds all sites' parts, so the period grows with them to keep the traffic level."""
 
 _PAIRED_ITERATIONS: Final = 200
 """The iterations that all paired nodes together make in a round, as ten do at the usual period."""
-
-_ROUNDS_PER_PART: Final = 4
-"""In a rotation, the swaps take most of the traffic, so all parts are sent more rarely."""
-
-_WHOLE_SWAPS: Final = {"swap.kept": 0.0, "swap.moments": "stay"}
 
 
 def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, Any]:
@@ -49,8 +41,6 @@ def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, An
 
 OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
     "joint": _adam("hinge", 2e-3, 2e-3, 0.0),
-    "parts": _adam("hinge", 2e-3, 2e-3, 0.0),
-    "site model": _adam("hinge", 1e-3, 2e-3, 0.0),
     "mlp-digits": _adam("hinge", 3e-3, 3e-3, 0.0),
     "mlp-mnist-small": _adam("hinge", 4e-3, 4e-3, 0.0),
     "mlp-mnist": _adam("hinge", 2e-3, 2e-3, 0.0),
@@ -94,24 +84,8 @@ def _threads(run: Situation) -> int | None:
 
 
 _JOINT_MODEL: Final = Found("`joint-SIDE[-gray]`", lambda run: run.model_name("joint"))
-_PARTS_MODEL: Final = Found(
-    f"`parts-SIDE-deep-xSITES` for up to {TRAITS['parts'].slots_max} sites, or `-gray-xSITES`",
-    lambda run: run.model_name("parts"),
-)
-_PROJECTED_MODEL: Final = Found("`projected-SIDE`", lambda run: run.model_name("projected"))
-_PIXEL_MODEL: Final = Found("`pixel-SIDE`", lambda run: run.model_name("pixel"))
 _SMALL_MODEL: Final = Found(
     "the smallest `res-` model that fits the images, or `mlp-digits`", Situation.small_model_name
-)
-_SMALL_SIZE: Final = Found(
-    "that of the images, and at least 8",
-    lambda run: max((max(8, *site.shape[1:]) for site in run.sites), default=None),
-)
-_PARTS_PERIOD: Final = Found(
-    f"{_ITERATIONS_PER_PART} for each site", lambda run: _ITERATIONS_PER_PART * run.model.kind.slots
-)
-_PUSH_PERIOD: Final = Found(
-    f"{_ROUNDS_PER_PART} for each site", lambda run: _ROUNDS_PER_PART * run.model.kind.slots
 )
 _PAIRS_PERIOD: Final = Found(
     f"{_PAIRED_ITERATIONS} divided by the number of nodes, and at least 6",
@@ -128,7 +102,7 @@ _THREADS: Final = Found("all cores, if the model is large enough to use them", _
 class _Row(NamedTuple):
     """Default `values` for the runs that have all traits in `when` and none in `unless`.
 
-    A trait is a label such as "own images" or "study"; `Situation.traits` computes them.
+    A trait is a label such as "own images" or "daemon"; `Situation.traits` computes them.
     """
 
     when: tuple[str, ...]
@@ -139,7 +113,6 @@ class _Row(NamedTuple):
 
 
 _IMAGES: Final = ("own images", "over 16 pixels")
-_PUSH: Final = {"exchange.draw": "push", "exchange.fanout": 1}
 _TUNED: Final = "tuned for this model"
 _LESS_TRAFFIC: Final = "a quarter of the traffic at the same quality"
 _SMALL_SITES: Final = "the images of small sites are learned too"
@@ -148,37 +121,23 @@ _ONE_RESULT: Final = "all nodes end with the same generator"
 _MORE_ROUNDS: Final = "more nodes need more rounds to mix"
 _MANY_ON_BUILT_IN: Final = ("built-in GAN", "built-in data", "over 10 nodes")
 
-JOINT_ROW: Final = _Row(
-    (*_IMAGES, "joint_by_default"), {"model": _JOINT_MODEL}, "the best model for your images"
-)
+JOINT_ROW: Final = _Row(_IMAGES, {"model": _JOINT_MODEL}, "the best model for your images")
 
 # fmt: off
 TABLE: Final = (
-    _Row(("study", "own images"), {"size": _SMALL_SIZE},
-        "a study needs a model that tells sites apart", unless=("over 16 pixels", "named model")),
-    _Row((*_IMAGES, "parts_by_default", "gossip-swap"), {"model": _PARTS_MODEL, **_WHOLE_SWAPS},
-        "the model that a rotation trains", unless=("joins", "named model")),
-    _Row((*JOINT_ROW.when, "score gate"), {**JOINT_ROW.values, "algorithm": "gossip-sites"},
+    _Row((*_IMAGES, "score gate"), {**JOINT_ROW.values, "algorithm": "gossip-sites"},
         "the score gate needs discriminators that stay local", unless=("named model",)),
     JOINT_ROW,
-    _Row((*_IMAGES, "parts_by_default"), {"model": _PARTS_MODEL, "algorithm": "gossip-sites"},
-        "the best model of revision 5", unless=("joins", "named model", "joint_by_default")),
-    _Row(_IMAGES, {"model": _PROJECTED_MODEL}, "the best model that this run can train"),
-    _Row(_IMAGES, {"model": _PIXEL_MODEL}, "it needs no pretrained weights"),
     _Row(("own images",), {"model": _SMALL_MODEL}, "it fits your images"),
-    _Row(("site model",), {"algorithm": "gossip-sites"}, "this model's discriminators stay local",
-        unless=("joint",)),
-    _Row(("pairs_by_default", "may pair"), {"exchange.draw": "pairs"},
-        "a merge uses fresh networks", unless=("study",)),
+    _Row(("may pair",), {"exchange.draw": "pairs"}, "a merge uses fresh networks"),
     _Row(("pairs",), {"final": "average"}, _ONE_RESULT, unless=("early stopping",)),
     _Row(("pairs", "sparse codec", *_MANY_ON_BUILT_IN), {"exchange_every": 32},
-        "frequent sparse merges slow the training", unless=("period in passes", "site model")),
+        "frequent sparse merges slow the training", unless=("period in passes", "joint")),
     _Row(("pairs", *_MANY_ON_BUILT_IN), {"exchange_every": _PAIRS_PERIOD}, _MORE_ROUNDS,
-        unless=("period in passes", "site model")),
-    _Row(("tuned_pushes", "pushes"), {"final": "average"}, _ONE_RESULT,
-        unless=("early stopping", "study")),
-    _Row(("tuned_pushes", "pushes", *_MANY_ON_BUILT_IN), {"exchange_every": _PAIRS_PERIOD},
-        _MORE_ROUNDS, unless=("period in passes", "site model", "many nodes")),
+        unless=("period in passes", "joint")),
+    _Row(("pushes",), {"final": "average"}, _ONE_RESULT, unless=("early stopping",)),
+    _Row(("pushes", *_MANY_ON_BUILT_IN), {"exchange_every": _PAIRS_PERIOD},
+        _MORE_ROUNDS, unless=("period in passes", "joint", "many nodes")),
     _Row(("joint", "md-gan"), {"exchange_every": 64}, "moves take little of the traffic",
         unless=("period in passes",)),
     _Row(("joint", "md-gan"), {"md.images": "bytes"}, "about a third of the traffic"),
@@ -187,35 +146,20 @@ TABLE: Final = (
     _Row(("joint",), {"exchange_every": 8}, _TUNED, unless=("period in passes", "alone")),
     _Row(("joint",), {"codec.format": "int8"}, _LESS_TRAFFIC, unless=("alone", "md-gan")),
     _Row(("joint", "peers", "partners for all"), {"exchange.fixed_points": False}, _TUNED),
-    _Row(("joint", "peers"), {"exchange.weighting": "uniform"}, _SMALL_SITES, unless=("study",)),
+    _Row(("joint", "peers"), {"exchange.weighting": "uniform"}, _SMALL_SITES),
     _Row(("joint", "averaging coordinator"), {"fl.weighting": "uniform"}, _SMALL_SITES),
-    _Row(("joint", "slow mixing"), {"final": "agree"}, "the mean of distant nodes is blurred",
-        unless=("early stopping", "study", "pairs_by_default")),
-    _Row(("joint", "peers"), {"final": "average"}, _ONE_RESULT, unless=("early stopping", "study")),
+    _Row(("joint", "peers"), {"final": "average"}, _ONE_RESULT, unless=("early stopping",)),
     _Row(("joint", "GPU"), {"batch_size": 24}, "it learns more in an iteration",
         unless=("md-gan",)),
     _Row(("joint", "long run"), {"batch_size": LONG_BATCH},
         "it suits a long run; the batch is 6 if a time limit allows fewer than "
         f"{LONG_ITERATIONS} iterations"),
-    _Row(("site model",), {"batch_size": 6}, _TUNED),
-    _Row(("study", "parts"), {"exchange_every": 64}, "a study sends only the part that has changed",
-        unless=("period in passes",)),
-    _Row(("gossip-sites", "parts"), {"exchange_every": _PARTS_PERIOD}, "a message holds all parts",
-        unless=("period in passes",)),
-    _Row(("gossip-sites", "parts"), _PUSH, _TUNED, unless=("other draw", "study")),
-    _Row(("gossip-swap", "parts"), _WHOLE_SWAPS, "a part travels whole with its discriminator"),
-    _Row(("gossip-swap", "parts"), {"codec.format": "int8", "swap.average_every": _PUSH_PERIOD},
-        "the swaps take most of the traffic"),
-    _Row(("gossip-swap", "parts"), {"exchange_every": 32}, _TUNED, unless=("period in passes",)),
-    _Row(("gossip-swap", "parts"), _PUSH, _TUNED, unless=("other draw", "study")),
-    _Row(("gossip-swap", "parts"), {"final": "average"}, _ONE_RESULT,
-        unless=("early stopping", "joins", "study")),
-    _Row(("gossip-sites", "site model"), {"exchange_every": 32}, _TUNED,
-        unless=("period in passes",)),
+    _Row(("joint",), {"batch_size": 6}, _TUNED),
     _Row(("gossip-sites",), {"codec.format": "int8"}, _LESS_TRAFFIC),
-    _Row(("gossip-sites",), _PUSH | {"exchange.fanout": 2}, _TUNED, unless=("other draw", "study")),
+    _Row(("gossip-sites",), {"exchange.draw": "push", "exchange.fanout": 2}, _TUNED,
+        unless=("other draw",)),
     _Row(("gossip-sites",), {"final": "average"}, _ONE_RESULT,
-        unless=("early stopping", "joins", "study")),
+        unless=("early stopping", "joins")),
     _Row(("gossip", "built-in GAN", "built-in data", "many nodes"), {"exchange_every": 5},
         "many nodes mix too slowly otherwise", unless=("period in passes",)),
     *(_Row((name,), values, _TUNED) for name, values in OPTIMISERS.items()),
@@ -223,12 +167,11 @@ TABLE: Final = (
     _Row(("relativistic", "built-in GAN"), {"train.gradient_penalty": _PENALTY},
         "this loss needs a penalty"),
     _Row(("built-in GAN",), System.best_settings, _BETTER, unless=("averaging coordinator",)),
-    _Row(("built-in GAN", "fl-gan", "common_average"), System.best_settings, _BETTER),
+    _Row(("built-in GAN", "fl-gan"), System.best_settings, _BETTER),
     _Row(("joint",), System.best_settings, _BETTER),
     _Row(("built-in GAN", "built-in data", "all classes seen"), {"train.conditional": True},
         "every discriminator sees all classes"),
-    _Row(("site model", "class folders"), {"train.conditional": True}, "your images have classes"),
-    _Row(("study", "named classes"), {"train.conditional": True}, "you have named the classes"),
+    _Row(("joint", "class folders"), {"train.conditional": True}, "your images have classes"),
     _Row(("built-in GAN", "conditional"), {"classes": _CLASSES}, "the names in the data"),
     _Row(("built-in GAN", "built-in data", "all classes seen", "hinge or nonsaturating"),
         {"train.projection": True}, "it improves the images of each class"),
@@ -250,7 +193,8 @@ TABLE: Final = (
     _Row(("daemon",), {"daemon.threads": _THREADS}, "the node has the machine to itself"),
 )
 """The defaults, in order: the first row that sets a key wins. A row is skipped if it names another
-loss than the run's, or if `compatibility` would reject the run because of it."""
+loss than the run's, or if `compatibility` would reject the run because of it. A run that cannot
+have the model of a row stops instead."""
 # fmt: on
 
 KEYS: Final = tuple(dict.fromkeys(key for row in TABLE for key in row.values))

@@ -23,7 +23,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
-from p2pgan.gan._old_classifiers import before_revision_5
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
@@ -203,7 +202,7 @@ class RunPlan(ABC):
     def classes_told(self) -> str:
         """A hash of the class names, which peers compare when they connect; empty if unused."""
         is_users = self.model.step == "own" or (self.model.outline and self.model.objective)
-        uses_labels = self.config.uses_labels or (is_users and self.config._has.checked_tasks)
+        uses_labels = self.config.uses_labels or is_users
         if not (self.class_names and uses_labels):
             return ""
         names = repr(self.class_names).encode()
@@ -353,7 +352,7 @@ class RunPlan(ABC):
     @property
     def is_watchful(self) -> bool:
         """Whether nodes name a member whose networks are out of line."""
-        return self.config.robust.guard and self.config._has.guard
+        return self.config.robust.guard
 
     @property
     def is_defended(self) -> bool:
@@ -499,8 +498,7 @@ class RunPlan(ABC):
         draw = self.algorithm.draw(self.config.exchange, lockstep=False)
         rng = stream(self.config.seed, EVERYONE, "rehearsal")
         rehearsed = rounds(draw, self.overlay.neighbor_indices(), rng)
-        is_lagging = self.config.final == "average" and self.config._has.longer_last_step
-        return max(rehearsed, _AVERAGING_MIN) if is_lagging else rehearsed
+        return max(rehearsed, _AVERAGING_MIN) if self.config.final == "average" else rehearsed
 
     def is_scored(self, round_: int) -> bool:
         """Whether generators are scored after `round_` (counted from 1). The last always is."""
@@ -517,11 +515,9 @@ def model_of(config: RunConfig) -> Model:
         ConfigError: if there is no such model.
     """
     pair = for_classes(model(config.model or ""), config)
-    if not config._has.unit_pixels:
-        return before_revision_5(pair)
     if pair.step == "own":
         return optional.own_step.as_started(pair, config.seed)
-    if config._has.inherited_settings and not pair.outline:
+    if not pair.outline:
         return replace(pair, _settings=carried_settings(config))
     return pair
 

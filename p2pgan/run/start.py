@@ -25,10 +25,10 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.record.schema import FaultInjected, RunStarted, Shard
 from p2pgan.record.writer import exclusive
-from p2pgan.run._guarantee import recorded
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.promise import recorded
 from p2pgan.stored.settings import FORMAT
 
 SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2")

@@ -268,8 +268,8 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
         for key, text in _robust_rules(config).items():
             optional.robust.check_rows(text, key, *quorum)
             rule = optional.robust.aggregator(text, key)
-            # Clipping limits even a single vector. Stored runs of earlier revisions still open.
-            is_vote = config._has.checked_defenses and not text.startswith("centred-clipping")
+            # Clipping limits even a single vector.
+            is_vote = not text.startswith("centred-clipping")
             if rule is not None and is_vote and quorum.size < rows_min(rule):
                 raise ConfigError(
                     message=f"`{text}` needs at least {rows_min(rule)} {quorum.source} to outvote "

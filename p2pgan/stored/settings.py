@@ -46,6 +46,12 @@ def current(tables: Mapping[str, Any], at: str = "run.toml") -> dict[str, Any]:
         return settings
     if revision <= 8 and settings.get("masks") and settings.get("mask_shapes", "auto") == "auto":
         settings["mask_shapes"] = "drawn"  # what `auto` meant
+    if revision <= 4 and str(settings.get("model")).startswith("classifier-"):
+        settings["model"] += "-signed"  # it saw pixels in [-1, 1]
+    privacy = settings.get("privacy")
+    is_on = isinstance(privacy, Mapping) and (privacy.get("noise") or privacy.get("epsilon"))
+    if revision <= 2 and isinstance(privacy, Mapping) and not is_on:
+        settings["privacy"] = {key: one for key, one in privacy.items() if key != "budget"}
     nodes = settings.get("nodes")
     if isinstance(nodes, int) and nodes > _TABLE_NODES_MAX:
         _fill_in(settings, "membership", views="table")

@@ -14,7 +14,8 @@ from p2pgan.node.saving import Ledger, ledger_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import _guarantee
 from p2pgan.run._guarantee import Guarantee
-from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.run.privacy_notice import notice
 from p2pgan.run.results._stored_privacy import guarantee_here

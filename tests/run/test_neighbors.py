@@ -14,7 +14,8 @@ from p2pgan.gan.mixture import release
 from p2pgan.gan.privacy import PrivacyTerms
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run import _guarantee
-from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 
 SETTINGS = {"size": 8, "site.color": "gray", "classes": ["common", "rare"], "privacy.epsilon": 9}

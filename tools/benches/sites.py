@@ -35,7 +35,8 @@ from p2pgan.gan.sites._joint.losses import (
 from p2pgan.gan.sites._joint.networks import new_joint
 from p2pgan.gan.sites._joint.prior import Flow, prior_loss
 from p2pgan.gan.sites._shared.features import augmented, whitening
-from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from tools.benches.worker import convolution_gflops
 

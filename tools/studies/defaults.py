@@ -19,7 +19,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import merge, nested
 from p2pgan.gan.models import model
 from p2pgan.library.paths import data_dir
-from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import with_settings
 
 SEEDS = (10, 11, 12)
 """Published figures take seeds from 0, which the search never sees."""

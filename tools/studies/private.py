@@ -24,7 +24,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import merge, nested
 from p2pgan.gan.scoring.utility import Accuracy, guesses, trained_classifier
 from p2pgan.library.paths import data_dir
-from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.evaluation import synthetic_set
 from p2pgan.run.results.export import training_images

@@ -6,16 +6,15 @@ from typing import Any
 
 import msgspec
 
-from p2pgan.data.datasets import DATASETS, OWN
-from p2pgan.errors import ConfigError, DataError, RecordError
+from p2pgan.data.datasets import DATASETS
+from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.privacy import epsilon
-from p2pgan.record.rundir import records_of
-from p2pgan.record.schema import Scores
 from p2pgan.run import _guarantee
-from p2pgan.run._guarantee import Guarantee
+from p2pgan.run._guarantee import Guarantee, Unit
 from p2pgan.run.images import unheard
 from p2pgan.run.results._site_images import training_images
 from p2pgan.run.results.saved import Run
+from p2pgan.stored.privacy import logged_epsilon, unrecorded
 from p2pgan.types import COORDINATOR
 
 
@@ -51,24 +50,10 @@ def guarantee_here(run: Run) -> Guarantee | None:
             known.append(_unrecorded(run, epsilon(spent, run.config.privacy.delta), folder.name))
         elif directory.checkpoint(folder.name).is_file() and not _guarantee.stored(directory.path):
             return None
-    if not any(known) and run.config.privacy.is_on and (logged := _logged_epsilon(run)):
+    is_unrecorded = run.config.privacy.is_on and not any(known)
+    if is_unrecorded and (logged := logged_epsilon(run.config, directory)):
         known.append(_unrecorded(run, logged, run.overlay.nodes[0]))
     return _guarantee.weakest(one for one in known if one is not None)
-
-
-def _logged_epsilon(run: Run) -> float | None:
-    """Returns the largest ε that a run's ledgers, log or summary report."""
-    directory, delta = run.directory, run.config.privacy.delta
-    ledgers = directory.path.glob(f"nodes/*/{_guarantee.LEDGER}")
-    spent = [epsilon(_guarantee.read_ledger(path), delta) for path in ledgers]
-    with suppress(RecordError):
-        bodies = (record.body for record in records_of(directory))
-        spent += [one.epsilon for one in bodies if isinstance(one, Scores) and one.epsilon]
-    with suppress(RecordError, KeyError, TypeError):
-        spent.append(directory.read_summary()["privacy"]["epsilon"])
-    if run.config.dataset != OWN and not spent:  # a simulation that stopped before its first score
-        return run.config.privacy.budget
-    return max(spent, default=None)
 
 
 def _unrecorded(run: Run, spent: float, node: str) -> Guarantee:
@@ -77,10 +62,9 @@ def _unrecorded(run: Run, spent: float, node: str) -> Guarantee:
     Its unit is larger than an image only if every start grouped the images alike, and if the images
     are here to show that each has an id.
     """
-    config, unit = run.config, _guarantee.unit_of(run.config.site.together)
-    unit = _guarantee.logged_unit(run.directory.event_files(), unit)
-    if unit != "image" and config._has.site_reader and config.dataset not in DATASETS:
+    config = run.config
+    unit: Unit = "image"
+    if _guarantee.unit_of(config.site.together) != "image" and config.dataset not in DATASETS:
         with suppress(DataError, ConfigError):
-            data = training_images(run, node, None, Path(), unheard)
-            return _guarantee.described(config, spent, _guarantee.unit_in(config, data))
-    return _guarantee.described(config, spent, "image")
+            unit = _guarantee.unit_in(config, training_images(run, node, None, Path(), unheard))
+    return unrecorded(config, run.directory, spent, unit)

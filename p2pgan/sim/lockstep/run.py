@@ -22,10 +22,10 @@ from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.record.writer import exclusive, rewind
 from p2pgan.run import resume
-from p2pgan.run._guarantee import recorded
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare_all
+from p2pgan.run.promise import recorded
 from p2pgan.run.results._divergence import keep_before_divergence
 from p2pgan.run.results.summary import Outcome, summary
 from p2pgan.run.start import begin, first_record, versions

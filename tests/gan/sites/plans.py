@@ -1,7 +1,8 @@
 """Prepares small runs of site models with their default settings."""
 
 from p2pgan.config.run import RunConfig
-from p2pgan.run.defaults import best_settings, with_settings
+from p2pgan.run._resolver import best_settings
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 
 SMALL = {

@@ -1,0 +1,64 @@
+"""Records a run's privacy guarantee at its first start, and holds every later start to it."""
+
+import math
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.files import write_atomic
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._guarantee import NAME, Guarantee, has_open_start, promised, stored
+from p2pgan.run.experiment import Experiment
+from p2pgan.stored.privacy import continued
+
+_ROUNDING: Final = 1e-6
+"""The relative amount by which two machines may differ in the same ε."""
+
+
+def recorded(plan: Experiment, node: str | None, directory: RunDirectory) -> Guarantee | None:
+    """Returns the record of `node`, or with `None` of a whole simulation; see `recorded_in`."""
+    folder = directory.path if node is None else directory.checkpoint(node).parent
+    return recorded_in(folder, plan, node)
+
+
+def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee | None:
+    """Returns the record in `folder`, and writes it if this is the first start.
+
+    A later start keeps the record. Only a larger `privacy.budget`, by which a user extends a run of
+    DP-SGD, raises its ε.
+
+    Raises:
+        ConfigError: if `plan` asks for another guarantee than the recorded one, or for one
+            although the run began without.
+        CheckpointError: if the record cannot be read or written.
+    """
+    asked, kept = promised(plan, node), stored(folder)
+    if asked is None:
+        return None
+    if kept is None and has_open_start(folder / "events.jsonl"):
+        raise ConfigError(
+            message="this run began without differential privacy, and a restart cannot protect "
+            "what it has already learned and sent",
+            at=str(folder),
+            hint="leave `privacy` unset, or start a new run in another directory",
+        )
+    asked = continued(asked, folder, plan)
+    record = kept or asked
+    is_same = (asked.delta, asked.unit) == (record.delta, record.unit)
+    if plan.price.is_once:
+        is_same = is_same and math.isclose(record.epsilon, asked.epsilon, rel_tol=_ROUNDING)
+    if not is_same:
+        raise ConfigError(
+            message=f"this run began with {record.text}, and a restart cannot change that to "
+            f"{asked.text.removeprefix('differential privacy of ')}",
+            at=str(folder / NAME),
+            hint="leave `privacy` and `site.together` as they were, or start a new run",
+        )
+    if not plan.price.is_once:
+        record = replace(record, epsilon=max(record.epsilon, plan.config.privacy.budget or 0))
+    if record != kept:
+        write_atomic(folder / NAME, msgspec.json.encode(record), CheckpointError)
+    return record
