@@ -61,7 +61,7 @@ def plan_lines(
         *misfits(reading, shape),
         *warnings,
         *doubts,
-        *mixed_sequences(own._sequences for own in sites.values()),
+        *mixed_sequences(own.sequences for own in sites.values()),
     ]
 
 
@@ -123,7 +123,7 @@ def _classes(sites: Mapping[str, OwnImages], are_used: bool, least: int) -> tupl
         return names_text(names) + (left_out and f"; left out, with {fewer}: {left_out}"), []
     if len(names) > 1 and all(map(is_id, names)):
         return "none, as the subfolders are named like patients or storage", []
-    if not (reason := why_no_classes(counts, by_site=RULES.get().counts_patients)):
+    if not (reason := why_no_classes(counts)):
         for name, own in small.items():
             if len(own) == len(np.unique(sites[name].dataset.labels)):
                 return f"none, as every class{at_site(name)} has {fewer}", []

@@ -20,7 +20,6 @@ from p2pgan.data.images._copies import with_near_copies
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._sparing import Split
 from p2pgan.data.images.cache import private
-from p2pgan.data.images.decode import APART
 from p2pgan.data.images.fitting import (
     FittedImages,
 )
@@ -164,24 +163,20 @@ def held_out(
             message=f"no table has a column `{rules.split}`", at="site.split", hint=hint
         )
     is_test = np.array([bool(mark) for mark in marks])
-    if rules.is_planned and rules.is_private:
+    if rules.is_private:
         is_test = _private_tests(found.keys, groups, marks, wanted.test_share)
         if {*marks} == {False}:
             say("warning: all images are marked for training; `site.split=none` holds out more")
         return is_test, by_content if {*marks} == {None} else MARKED
-    is_given = None not in marks
-    if rules.is_planned:
-        is_given = TEST_MIN <= is_test.sum() < len(is_test)
-        if is_test.all() and rules.is_by_structure and rules.split != "auto":
+    if is_test.all():
+        if rules.split != "auto":
             message = f"`{rules.split}` holds out all images"
             raise DataError(message=message, at="site.split", hint="name only the test images")
-        if is_test.all():
-            say("warning: all images are marked as test images, so the marks are not used")
-            is_test[:] = False
-    if not is_given:
+        say("warning: all images are marked as test images, so the marks are not used")
+        is_test[:] = False
+    if is_test.sum() < TEST_MIN:
         is_test |= _by_content(found, wanted, groups, ledger, say)
-        if rules.is_by_structure and not APART.get():
-            is_test = _spared(found, groups, with_near_copies(found, is_test, say))
+        is_test = _spared(found, groups, with_near_copies(found, is_test, say))
         return is_test, by_content
     if unmarked := marks.count(None):
         say(f"warning: {unmarked:,} images are in none of the given splits, and are trained on")
@@ -217,10 +212,7 @@ def _by_content(
     found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
 ) -> np.ndarray:
     """Chooses test images by content hash, and saves the choice in the file `ledger`, if given."""
-    # With privacy, one image must not move its duplicates or their patients to the other split.
-    alike = [key + group.encode() for key, group in zip(found.keys, groups, strict=True)]
-    same = (alike, alike) if APART.get() else (found.keys, found.digests)
-    origins = list(map(ImageOrigin, *same, groups))
+    origins = list(map(ImageOrigin, found.keys, found.digests, groups))
     known = {} if ledger is None else _known(ledger, wanted, say)
     is_test = _spared(found, groups, chosen_for_tests(origins, wanted.test_share, known))
     if ledger is not None:

@@ -33,12 +33,12 @@ def mask_lines(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
     meaning = RULES.get().mask_meaning
     if not (labels := meaning.labels):
         return [], []
-    marks = {mark for own in sites.values() for mark in own._mask_marks}
+    marks = {mark for own in sites.values() for mark in own.mask_marks}
     names, shown = names_of(marks), {}
     for site, own in sites.items():
         both = (own.dataset.masks, own.dataset.test_masks)
         rows = np.concatenate([labels_shown(masks) for masks in both if masks is not None])
-        shown[site] = rows[: len(rows) - own._repeats]
+        shown[site] = rows[: len(rows) - own.repeats]
     every, parts = np.concatenate([*shown.values()]), []
     for number, (label, color) in enumerate(zip(labels, COLORS, strict=False), 1):
         values = values_of(label)
@@ -62,7 +62,7 @@ def mask_lines(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
     doubts += _background_doubts(sites, meaning)
     for site, own in sites.items():
         doubts += [*_inverted(site, own), *_rims(site, own, labels)]
-    common = marks.intersection(*(own._mask_marks for own in sites.values()))
+    common = marks.intersection(*(own.mask_marks for own in sites.values()))
     absent = {mark[1:] for mark in common if mark.startswith(ABSENT)}
     if REST in meaning.background or any(mark.startswith(SOFT) for mark in marks):
         unseen = (label for number, label in enumerate(labels, 1) if not every[:, number].any())

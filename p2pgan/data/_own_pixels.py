@@ -17,7 +17,6 @@ from p2pgan.data.images._mask_files import check_complete
 from p2pgan.data.images._mask_fitting import mask_reader
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
 from p2pgan.data.images._sequences import channel_names, sequences_of
-from p2pgan.data.images._words import MASK
 from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import forget_withdrawn, shape_name
@@ -25,7 +24,6 @@ from p2pgan.data.images.fitting import (
     FittedImages,
     fitted,
     fitted_arrays,
-    fitted_files,
     with_array_masks,
 )
 from p2pgan.data.images.sources import (
@@ -82,11 +80,10 @@ def read_fitted(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> F
         say(f"left out: {count:,} {kind}; {remedy} trains on them")
     if len(images.files) < IMAGES_MIN:
         raise too_few(path, len(images.files), tree)
-    if RULES.get().is_thorough:
-        paths = ["/".join(file.stored) for file in images.files]
-        labels = [file.label * RULES.get().needs_labels for file in images.files]
-        sequences = sequences_of(paths, images.notes, labels, channel_names(listed.tables))
-        images = replace(images, _sequences=sequences)
+    paths = ["/".join(file.stored) for file in images.files]
+    labels = [file.label * RULES.get().needs_labels for file in images.files]
+    sequences = sequences_of(paths, images.notes, labels, channel_names(listed.tables))
+    images = replace(images, sequences=sequences)
     return _with_skipped(images, listed, tree, wanted)
 
 
@@ -98,7 +95,7 @@ def _fitted_tree(tree: ImageTree, wanted: ImageSpec, kept: Path | None, say: Say
     survey = _mask_survey.of_files(tree, kept)
     reader = mask_reader(survey, say)
     cache = kept and kept / shape_name(wanted.shape, reader.key)
-    return replace(fitted_files(tree, wanted.shape, reader, cache, say), mask_marks=survey.marks)
+    return replace(fitted(tree, wanted.shape, cache, say, reader), mask_marks=survey.marks)
 
 
 def _with_skipped(
@@ -131,20 +128,13 @@ def _with_skipped(
 def _doubts(tree: ImageTree) -> list[str]:
     """Returns warnings about files and folders whose names suggest a mistake.
 
-    These are names of screenshots or masks, and class folders that look like patient ids.
+    These are names of screenshots, and class folders that look like patient ids.
     """
     lines = []
     if screens := [name for file in tree.files if _SCREEN.search(name := plain(file.inside[-1]))]:
         lines.append(
             f"warning: {len(screens):,} files, such as `{screens[0]}`, are named as screen "
             "captures, which may show a patient's name"
-        )
-    named = () if RULES.get().is_by_structure else tree.files  # new runs warn only of pairs
-    masks = [path for file in named if MASK.search(path := "/".join(file.stored))]
-    if 0 < len(masks) < len(tree.files) and not RULES.get().keep_masks:
-        lines.append(
-            f"warning: {len(masks):,} files, such as `{masks[0]}`, are named as masks, but have "
-            "many shades and are trained on; move them away if they are masks"
         )
     if are_ids(tree):
         some = f"subfolders such as `{tree.names[0]}` look like patients or storage"

@@ -1,4 +1,4 @@
-"""Loads a data set (digits, MNIST, CIFAR-10 or a folder) as uint8 arrays.
+"""Loads a built-in data set (digits, MNIST or CIFAR-10) as uint8 arrays.
 
 Test images are kept apart from here on, and serve only for scores.
 """
@@ -16,14 +16,11 @@ import numpy.typing as npt
 
 from p2pgan import optional
 from p2pgan.config._mask_labels import VOID
-from p2pgan.data._places import existing_folder
 from p2pgan.data._places import folder_at as folder_at
 from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.pixels import scaled as scaled
 from p2pgan.pixels import to_float as to_float
-from p2pgan.pixels import to_uint8 as to_uint8
-from p2pgan.seeds import EVERYONE, stream
 
 FOLDER = "folder"
 """Kind of a data set that is any folder of images."""
@@ -130,42 +127,19 @@ class Dataset:
         )
 
 
-def load(
-    name: str,
-    data_dir: Path,
-    *,
-    image_shape: tuple[int, int, int] = FOLDER_SHAPE,
-    seed: int = 0,
-    reading: "optional.folders.ReadOptions | None" = None,
-) -> Dataset:
-    """Loads and checks a built-in data set, or reads a folder of images.
+def load(name: str, data_dir: Path) -> Dataset:
+    """Loads and checks one of `DATASETS`, given the folder with the downloaded data sets.
 
-    Args:
-        name: one of `DATASETS`, or `folder:PATH`.
-        data_dir: the folder with the downloaded data sets. A relative PATH is also looked up here
-            if it is not in the working directory.
-        image_shape: the shape to which a folder's images are resized; built-in data sets ignore it.
-        seed: decides which of a folder's images become test images; built-in data sets ignore it.
-        reading: options for reading a folder, such as class names and the cache.
     Raises:
         DataError: for an unknown name or a damaged file.
         MissingDataError: if a file is missing.
     """
-    kind = kind_of(name)
-    if kind == FOLDER:
-        return _folder(
-            name.partition(":")[2],
-            data_dir,
-            image_shape,
-            seed,
-            reading or optional.folders.AS_IT_IS,
-        )
-    if kind not in _LOADERS:
+    if kind_of(name) not in _LOADERS:
         raise DataError(
             message=f"`{name}` already has separate images for each node, so it cannot be split",
             at="--dataset",
         )
-    return _LOADERS[kind](data_dir)
+    return _LOADERS[name](data_dir)
 
 
 def kind_of(name: str) -> str:
@@ -261,33 +235,6 @@ def _published(name: str, data_dir: Path) -> Dataset:
         test_labels=tests.labels,
         classes=10,
         note=optional.benchmarks.note_of(training, tests),
-    )
-
-
-def _folder(
-    path: str,
-    data_dir: Path,
-    shape: tuple[int, int, int],
-    seed: int,
-    reading: "optional.folders.ReadOptions",
-) -> Dataset:
-    place, note = existing_folder(path, data_dir)
-    if wanted := reading.wanted:
-        own = optional.own_images.read_own(place, wanted, store=reading.store, say=reading.say)
-        return replace(own.dataset, name=FOLDER, note=note, class_names=own.classes)
-    folder = optional.folders.read_folder(
-        place, shape, stream(seed, EVERYONE, "test-images"), reading
-    )
-    cut, note = folder.test_images, "; ".join(filter(None, [note, folder.note]))
-    return Dataset(
-        name=FOLDER,
-        images=folder.images[cut:],
-        labels=folder.labels[cut:],
-        test_images=folder.images[:cut],
-        test_labels=folder.labels[:cut],
-        classes=folder.classes,
-        note=note,
-        class_names=folder.names,
     )
 
 

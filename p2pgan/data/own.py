@@ -12,10 +12,7 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.data._held_out import MARKED, held_out
-from p2pgan.data._held_out import ImageOrigin as ImageOrigin
-from p2pgan.data._held_out import ImageSpec as ImageSpec
-from p2pgan.data._held_out import chosen_for_tests as chosen_for_tests
+from p2pgan.data._held_out import MARKED, ImageOrigin, ImageSpec, chosen_for_tests, held_out
 from p2pgan.data._own_pixels import NAMED_MAX, fitted_parts, read_fitted, too_few
 from p2pgan.data._site_places import site_places as site_places
 from p2pgan.data.datasets import OWN, Dataset
@@ -27,7 +24,6 @@ from p2pgan.data.images._rules import RULES, unless_unused
 from p2pgan.data.images._sequences import Sequences
 from p2pgan.data.images._sparing import with_enough_tests
 from p2pgan.data.images.arrays import ArrayPart
-from p2pgan.data.images.decode import APART
 from p2pgan.data.images.fitting import FittedImages, tests_first
 from p2pgan.data.images.sources import IMAGES_MIN, TEST_MIN, kept_folder
 from p2pgan.data.images.tree import spellings
@@ -54,11 +50,11 @@ class OwnImages:
     """The number of files or slices that are not trained on, by kind."""
     examples: Mapping[str, ImagesU8] = field(default_factory=dict)
     """A few skipped images of each kind."""
-    _repeats: int = 0
+    repeats: int = 0
     """How many of the last test images are training images, because too few could be spared."""
-    _mask_marks: frozenset[str] = frozenset()
+    mask_marks: frozenset[str] = frozenset()
     """What the masks hold, in the notation of `_mask_agreement`."""
-    _sequences: Sequences = field(default_factory=dict)
+    sequences: Sequences = field(default_factory=dict)
 
 
 def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> OwnImages:
@@ -126,10 +122,8 @@ def _parted(
     places = {name: place for place, name in enumerate(names)}
     groups = _patients.grouped(path, found, wanted.together, say)
     wanted = replace(wanted, together=groups.together)
-    # Stored runs group patients in their own way, so they keep their own record of the split.
-    rules = RULES.get()
-    name = "held-out" if rules.is_by_structure else "split" if rules.is_planned else "parts"
-    if rules.least > 1:  # so does each limit, which spares other patients
+    rules, name = RULES.get(), "held-out"
+    if rules.least > 1:  # each limit spares other patients, and so has its own record
         name += f"-{rules.least}{'-pooled' * rules.keeps_small}"
     ledger = None if kept is None or wanted.is_shared else kept / name
     if copies := copied_tests(path, found, groups.names, say):
@@ -141,7 +135,7 @@ def _parted(
     _patients.tell(groups, is_test.tolist(), say, is_given=origin == MARKED)
     needs_tests = rules.least == 1 or len({*found.digests}) < IMAGES_MIN
     has_only_copies = needs_tests and wanted.together == "none" and not is_test.any()
-    if has_only_copies and wanted.is_shared and not APART.get():
+    if has_only_copies and wanted.is_shared and not rules.is_private:
         is_test[: max(TEST_MIN, round(wanted.test_share * len(is_test)))] = True
         say("warning: nearly all images are copies of one, so the test images are copies too")
     cut = tests_first(found.pixels, is_test)
@@ -183,7 +177,7 @@ def _parted(
         found.examples,
         repeats,
         found.mask_marks,
-        found._sequences,
+        found.sequences,
     )
 
 

@@ -20,6 +20,7 @@ from p2pgan.data.images._examples import evenly_spaced
 from p2pgan.data.images._words import is_id
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.own import OwnImages
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.models import model
@@ -41,7 +42,6 @@ from p2pgan.run._min_patients import (
 from p2pgan.run._reading import check_labeled, read_sites, wanted_shape
 from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import Say
 from p2pgan.run.results._disagreement import disagreements
 
 _COLUMNS: Final = 10
@@ -177,7 +177,7 @@ def _rows(site: str, own: OwnImages, census: Census) -> list[_Row]:
     if ALL_IMAGES in census.having("left out")[site]:  # the run is refused instead
         kept = {*range(len(data.labels))}
     labels = [*data.labels.tolist(), *data.test_labels.tolist()]
-    labels = labels[: len(labels) - own._repeats]
+    labels = labels[: len(labels) - own.repeats]
     groups = own.groups or [""] * len(labels)
     rows = [(label, n >= len(data.labels), (site, groups[n])) for n, label in enumerate(labels)]
     return [row for place, row in enumerate(rows) if row[1] or place in kept]

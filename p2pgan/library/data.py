@@ -18,8 +18,8 @@ from torch.utils.data import DataLoader, Dataset, IterableDataset
 from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES, load
 from p2pgan.data.examples import NAMES, Examples, examples_of, read_examples
 from p2pgan.data.images import _levels, arrays
+from p2pgan.data.images._levels import OVERSHOOT
 from p2pgan.data.images.arrays import IMAGES, LABELS, MASKS, scaled_part
-from p2pgan.data.images.decode import OVERSHOOT
 from p2pgan.data.images.fitting import DARK
 from p2pgan.data.memory import MemoryImages, Site, hold, place_of
 from p2pgan.data.own import CLASSES_MAX

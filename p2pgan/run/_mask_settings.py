@@ -34,8 +34,6 @@ def check_possible(config: RunConfig) -> None:
         hint = "give your own images; `p2pgan data example --masks` makes some"
     elif config.privacy.is_on:
         why, hint = "no model makes them under differential privacy", "leave out one of the two"
-    elif not config._has.masks:
-        why, hint = f"`revision={config.revision}` has none", "leave out `revision`"
     elif config.site.keep_masks:
         why, hint = "`site.keep_masks` takes them for images", "leave out one of the two"
     elif config.mask_shapes == "drawn" and config.algorithm == "md-gan":

@@ -13,7 +13,6 @@ from pathlib import Path
 import numpy as np
 
 from p2pgan import optional
-from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data._small_classes import (
     ALL_IMAGES,
@@ -26,11 +25,10 @@ from p2pgan.data._small_classes import (
 )
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.images._sparing import with_enough_tests
-from p2pgan.data.types import Indices
+from p2pgan.data.types import Indices, Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import model
-from p2pgan.gan.sites._shared.clusters import CLUSTER_MIN
-from p2pgan.run._reading import Say, asks_for_limit, patient_limit, read_sites, wanted_shape
+from p2pgan.run._reading import asks_for_limit, patient_limit, read_sites, wanted_shape
 from p2pgan.run._situation import surveys_of
 from p2pgan.run.images import has_own, unheard
 from p2pgan.text.wording import count_text, names_text
@@ -65,7 +63,6 @@ def protected(
     sites = {site: (data, shard) for site, shard in shards.items()}
     if patient_limit(config) == 1:
         check_applicable(config)
-        _warn_of_sketches(config, sites, say)
         return dict(shards)
     census = census_of(config, sites, names)
     if any(
@@ -224,7 +221,7 @@ def small_sites(config: RunConfig) -> list[bool]:
     Such a site has no say in the reading plan and the use of classes. The list is empty if the run
     has no sites or no limit, or if the images cannot be read, which starting the run reports.
     """
-    if not config._has.patient_limit or patient_limit(config) == 1 or not has_own(config):
+    if patient_limit(config) == 1 or not has_own(config):
         return []
     try:
         wanted = wanted_shape(config, model(config.model or "mlp-digits").image_shape)
@@ -309,27 +306,3 @@ def _left_out_labels_text(fewer: str, listed: str) -> str:
 
 def _patients(data: Dataset, shard: Indices) -> int:
     return len(np.unique(data.patients_of(shard)))
-
-
-def _warn_of_sketches(config: RunConfig, sites: Shards, say: Say) -> None:
-    """Warns of the small groups of a `parts-` model, which has no limit up to revision 6."""
-    if config._has.patient_limit or model_kind(config.model).traits.small_classes != "warned of":
-        return
-    if narrow := [site for site, own in sites.items() if _may_isolate(config, *own)]:
-        where = f" at {names_text(narrow)}" if any(narrow) else ""
-        enough = patients_text(sites[narrow[0]][0], config.site.min_patients)
-        say(
-            f"warning: a `parts-` model publishes a sketch of each group of images, and some groups"
-            f"{where} may have fewer than {enough} (`{_KEY}`), which can identify them; the "
-            "default model avoids that"
-        )
-
-
-def _may_isolate(config: RunConfig, data: Dataset, shard: Indices) -> bool:
-    """Returns whether too few patients have enough images to fill a group of a `parts-` model."""
-    labels, patients = data.labels[shard] * config.train.conditional, data.patients_of(shard)
-    for label in np.unique(labels):
-        counts = np.sort(np.unique(patients[labels == label], return_counts=True)[1])[::-1]
-        if counts[: config.site.min_patients - 1].sum() >= min(CLUSTER_MIN, counts.sum()):
-            return True
-    return False

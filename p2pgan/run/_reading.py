@@ -17,13 +17,11 @@ from p2pgan.config.toml import value_of
 from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
 from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import is_single, task_of
 from p2pgan.run._mask_settings import wants_masks
 from p2pgan.user_code import is_own
-
-Say = Callable[[str], None]
-"""A callback that shows a message to the owner of the images, and to nobody else."""
 
 
 def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
@@ -37,7 +35,7 @@ def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
 def has_secrets(config: RunConfig) -> bool:
     """Whether a run protects a user's images by differential privacy."""
     is_public = config.dataset in DATASETS and config.data is None
-    return config.privacy.is_on and config._has.secret_noise and not is_public
+    return config.privacy.is_on and not is_public
 
 
 def can_stretch(config: RunConfig) -> bool:
@@ -48,7 +46,7 @@ def can_stretch(config: RunConfig) -> bool:
 
 def asks_for_limit(config: RunConfig) -> bool:
     """Returns whether the settings ask for `site.min_patients`, whatever the run trains."""
-    is_changed = config._has.patient_limit and config.site.min_patients != SiteConfig().min_patients
+    is_changed = config.site.min_patients != SiteConfig().min_patients
     return is_changed or config.site.small_groups != "auto"
 
 
@@ -63,7 +61,7 @@ def patient_limit(config: RunConfig) -> int:
         return 1
     has_sites = config.data is not None or kind_of(config.dataset) in (OWN, SITES)
     has_sites = has_sites or (task == "sites" and config.dataset not in DATASETS)
-    is_usual = config._has.patient_limit and has_sites and task != "single"
+    is_usual = has_sites and task != "single"
     is_usual = is_usual or kind.traits.small_classes == "left out"
     return config.site.min_patients if is_usual or asks_for_limit(config) else 1
 
@@ -86,9 +84,7 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         label_column=site.label_column,
         patient_column=site.patient_column,
         needs_labels=config.uses_labels or any(asked) or not is_blind,
-        is_old=not config._has.site_reader,
         scratch=None if is_held else optional.image_cache.usual_store(),
-        is_before_plans=not config._has.reading_plan,
         keep_blank=site.keep_blank,
         color=site.color,
         window=site.window,
@@ -98,24 +94,17 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         plan=None if site.plan is None else plan_of(site.plan),
         is_private=has_secrets(config),
         has_whole_files=site._names_groups,
-        is_by_names=not config._has.roles_by_structure,
         skip=site.skip,
         together=site.together,
-        counts_patients=config._has.patient_limit,
         spares_classes=config.uses_labels,
-        keeps_form=config._has.kept_form,
         aspect=site.aspect,
         units=site.units,
-        is_thorough=config._has.thorough_reading,
         masks=wants_masks(config),
         mask_meaning=config._mask_meaning,
-        tolerates_masks=config._has.tolerant_masks,
         missing_masks=site.missing_masks,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
-        if has_secrets(config):
-            stack.callback(optional.decoding.APART.reset, optional.decoding.APART.set(True))
         try:
             yield
         except MemoryError as error:
@@ -156,12 +145,11 @@ def read_sites(
         places = [place for _, place in reader.site_places(path)]
         read = partial(reader.read_sites, path, wanted, store=store, say=say)
     with reading_rules(config):
-        if not config._has.reading_plan or not places:
+        if not places:
             return read(), config.site.plan
         least, pools = patient_limit(config), config.site._pools
-        sparing = {"least": least, "keeps_small": pools} if config._has.patient_limit else {}
         with (
-            optional.image_rules.changed_rules(**sparing),
+            optional.image_rules.changed_rules(least=least, keeps_small=pools),
             optional.image_plan.planned(places, store, wanted.shape) as reading,
         ):
             sites = read()

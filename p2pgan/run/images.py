@@ -31,10 +31,10 @@ from p2pgan.data.datasets import (
     load,
 )
 from p2pgan.data.types import Indices
+from p2pgan.data.types import Say as Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import task_of
 from p2pgan.overlay.graph import composed
-from p2pgan.run._reading import Say as Say
 from p2pgan.run._reading import check_labeled, read_sites, reading_rules, wanted_shape
 from p2pgan.run._reading import has_secrets as has_secrets
 from p2pgan.run._reading import held_images as held_images
@@ -114,24 +114,12 @@ def shared_images(
         whole = replace(
             optional.own_images.own_of_examples(exact, wanted, path, say).dataset, name=FOLDER
         )
-    elif kind == FOLDER and config._has.site_reader:
+    elif kind == FOLDER:
         place, note = existing_folder(path, data_dir)
         sites, plan = read_sites(config, replace(wanted, is_shared=True), say, place)
         whole = replace(sites[""].dataset, name=FOLDER, note=note, class_names=sites[""].classes)
     else:
-        reading = optional.folders.ReadOptions(
-            classes=config.classes,
-            store=optional.image_cache.usual_store(),
-            say=say,
-        )
-        with reading_rules(config):
-            whole = load(
-                config.dataset,
-                data_dir,
-                image_shape=wanted.shape,
-                seed=config.seed,
-                reading=reading,
-            )
+        whole = load(config.dataset, data_dir)
     if whole.note:
         say(f"data: {whole.note}")
     dataset = whole

@@ -1,12 +1,16 @@
 """Writes the same images in each format that has more than 8 bits, or several images a file."""
 
-import hashlib
+from dataclasses import replace
+from pathlib import Path
 
 import nibabel
 import numpy as np
 import tifffile
 from PIL import Image
 from pydicom import Dataset, uid
+
+from p2pgan.data._held_out import ImageSpec
+from p2pgan.data.own import read_own
 
 SIDE = 16
 
@@ -102,17 +106,8 @@ def write(name, place, groups):
     return place
 
 
-def misread(folder):
-    """Writes data sets that revision 4 reads in another way than a plan does; returns the paths."""
-    rng = np.random.default_rng(0)
-    floats, mri = stored("float array", organs(rng, 30)), stored("MRI in NIfTI", organs(rng, 24))
-    floats[0, 0, 0], mri[0, 0, 0] = -0.004, -1000
-    for number in range(6):
-        name = f"sub-a{number // 2}/sub-a{number // 2}_T{number % 2}w.nii"
-        volume(folder / "bids" / name, mri[4 * number : 4 * number + 4], (1, 1, 1.2))
-    return [write("float array", folder / "floats", [floats]), folder / "bids"]
-
-
-def digest(data):
-    content = data.images.tobytes() + b"|" + data.test_images.tobytes()
-    return hashlib.sha256(content).hexdigest()[:12]
+def folder_data(path, shape=(1, 8, 8)):
+    """Returns the data set at a path, with its class names, and all that was said as its note."""
+    said = []
+    own = read_own(Path(path), ImageSpec(shape=shape, is_shared=True), store=None, say=said.append)
+    return replace(own.dataset, class_names=own.classes, note="\n".join(said))

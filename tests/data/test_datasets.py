@@ -12,8 +12,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.data.datasets import DATASETS, Dataset, load, to_float, to_uint8
+from p2pgan.data.datasets import DATASETS, Dataset, load
 from p2pgan.errors import DataError
+from p2pgan.pixels import to_float, to_uint8
 
 WriteMnist = Callable[..., Path]
 

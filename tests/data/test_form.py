@@ -84,10 +84,8 @@ def test_proportions_are_those_in_which_images_are_shown(tmp_path, rng, way):
     ("given", "fit", "aspect"),
     [
         ({}, "auto", "2:1"),
-        ({"revision": 7}, "pad", "2:1"),
         ({"site.fit": "crop"}, "crop", "1:1"),
         ({"site.fit": "crop", "site.aspect": "3:4"}, "crop", "3:4"),
-        ({"revision": 6}, "crop", None),
         ({"model": "classifier-digits"}, "pad", None),
         ({"privacy.epsilon": 1.0}, "auto", "2:1"),
         ({"privacy.epsilon": 1.0, "size": 8}, "auto", "1:1"),
@@ -220,7 +218,6 @@ def test_a_run_has_color_only_if_it_is_more_than_a_little(tmp_path, rng, suffix,
         for number, image in enumerate(images):
             picture(places[-1] / f"{name}{number}.{suffix}", image)
     assert model(new_run(*places, size=8).model).image_shape[0] == channels
-    assert model(new_run(*places, size=8, revision=6).model).image_shape[0] == 3
 
 
 def plan_text(path):

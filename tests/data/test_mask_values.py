@@ -29,10 +29,10 @@ def folder(tmp_path, monkeypatch):
     monkeypatch.setattr("p2pgan.data.images.cache.usual_store", lambda: tmp_path / "store")
 
 
-def numbered(values, side=None, *, tolerates=True, **meaning):
+def numbered(values, side=None, **meaning):
     """Returns the label numbers of some masks' values, and all that the user is told."""
     values, said = np.asarray(values, np.int32), []
-    with changed_rules(mask_meaning=Meaning(**meaning), tolerates_masks=tolerates):
+    with changed_rules(mask_meaning=Meaning(**meaning)):
         reader = mask_reader(of_arrays([values], "a"), said.append)
     sides = (side, side) if side else values.shape[1:]
     masks, notes = zip(
@@ -178,13 +178,12 @@ def test_a_label_of_one_pixel_survives(seed, values, showing):
     assert not said
 
 
-def test_a_speck_is_a_label_if_the_run_has_it_and_in_earlier_revisions():
+def test_a_speck_is_a_label_if_the_run_has_it():
     values = masks_of(np.random.default_rng(0))
     values[0, 0, 0] = 7
     assert numbered(values)[0].max() == 2
-    for given in ({"labels": ("1", "2", "7")}, {"tolerates": False}):
-        masks, said = numbered(values, **given)
-        assert (masks[0, 0, 0], said) == (3, "")
+    masks, said = numbered(values, labels=("1", "2", "7"))
+    assert (masks[0, 0, 0], said) == (3, "")
 
 
 @pytest.mark.parametrize(("width", "is_broken"), [(2.2, True), (8, False)])
@@ -204,7 +203,7 @@ def test_masks_that_are_mostly_soft_edges_are_no_images():
         grains = np.dstack([4 * field - 1, 0 * field, -4 * field - 2]).clip(0, 1)
         save(Path(f"a/train/x{n}.png"), rng.integers(60, 200, (96, 96), "u1"))
         save(Path(f"a/train_annot/x{n}_mask.png"), np.uint8(255 * grains))
-    assert [len(read("a", masks=False, revision=one)[1]) for one in (8, 9)] == [16, 8]
+    assert len(read("a", masks=False)[1]) == 8
 
 
 def test_masks_in_color_are_drawn_in_their_own_colors():
@@ -264,7 +263,6 @@ def test_the_highest_value_of_16_bits_is_the_same_in_every_mask():
     config, _, masks = read("a")
     assert config._mask_meaning.written_values() == [0, 65535]
     assert np.array_equal(read("a", mask_labels=["255|1"])[2], masks)
-    assert read("a", revision=8)[0].mask_labels == ("255|1",)
 
 
 def test_the_highest_value_of_16_bits_belongs_to_the_rest_in_every_mask():
@@ -286,8 +284,6 @@ def test_a_thin_label_of_soft_masks_is_read_if_named_and_else_reported(seed, col
     assert (masks != plain).mean() < 0.003
     assert "foreign" not in said
     assert "foreign" in numbered(values, background=meaning["background"])[1]
-    if colors is COLORS:
-        assert numbered(values, tolerates=False, **meaning)[0].max() == 1
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -480,9 +480,7 @@ def test_a_run_without_masks_mentions_the_option(rng):
         assert "`--masks` generates" in "".join(said)
 
 
-@pytest.mark.parametrize(
-    ("given", "has_bars"), [({}, False), ({"site.fit": "pad"}, True), ({"revision": 7}, True)]
-)
+@pytest.mark.parametrize(("given", "has_bars"), [({}, False), ({"site.fit": "pad"}, True)])
 def test_a_new_run_puts_no_bars_into_images_of_other_proportions(rng, given, has_bars):
     for n in range(6):
         save(f"a/{n}.png", drawn(rng, (40, 60))[0])

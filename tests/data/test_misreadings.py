@@ -1,7 +1,4 @@
-"""Copies, deep color, narrow ranges, sequences and maps of instances are read for what they are.
-
-Runs of revision 7 read them as they always have.
-"""
+"""Copies, deep color, narrow ranges, sequences and maps of instances are read for what they are."""
 
 import json
 import struct
@@ -27,9 +24,9 @@ def no_cache(monkeypatch):
     monkeypatch.setattr("p2pgan.data.images.cache.usual_store", lambda: None)
 
 
-def read(path, shape=GRAY, revision=8, conditional=False, **site):
+def read(path, shape=GRAY, conditional=False, **site):
     """Returns a site's images, its plan, and all that the user is told."""
-    given = {"revision": revision, "model": "joint-32", "train": {"conditional": conditional}}
+    given = {"model": "joint-32", "train": {"conditional": conditional}}
     config, said = config_from(given | {"site": site}, at="test"), []
     sites, plan = read_sites(config, wanted_shape(config, shape), said.append, Path(path))
     return sites[""], plan, "\n".join(said)
@@ -68,7 +65,6 @@ def test_copies_of_a_picture_count_as_one_patient(tmp_path, kind):
     assert common >= 16
     assert rare <= 4
     assert "20 images, such as `rare/0 (1).png`, are copies" in said
-    assert patients_by_class(read(tmp_path, revision=7, conditional=True)[0].dataset)[1] >= 16
 
 
 def test_a_patient_who_is_stored_twice_counts_once_but_a_shared_image_joins_no_one(tmp_path):
@@ -128,23 +124,22 @@ def test_color_of_12_bits_gets_the_window_of_12_bits(tmp_path, name, monkeypatch
     wanted = np.rint(shown.astype(np.float32) * (255 / 4095)).astype(np.uint8).transpose(0, 3, 1, 2)
     assert plan == "integers=0..4095"
     assert {one.tobytes() for one in all_images(own)} == {one.tobytes() for one in wanted}
-    assert all_images(read(tmp_path, COLOR, revision=7, min_patients=1)[0]).max() <= 16
 
 
 @pytest.mark.parametrize(
-    ("low", "high", "kind", "plan", "earlier"),
+    ("low", "high", "kind", "plan"),
     [
-        (29_315, 30_650, np.uint16, "integers=29300..30700", "integers=0..65535"),
-        (7_420, 8_090, np.uint16, "integers=7400..8100", "integers=0..16383"),
-        (31_710, 32_290, np.uint16, "integers=31700..32300", "ct=-1024..1023"),
-        (21.5, 36.5, np.float32, "floats=21..37", "floats=0..255"),
-        (100, 1_200, np.uint16, "integers=0..4095", "integers=0..4095"),
-        (100, 130, np.int32, "integers=0..255", "integers=0..255"),
+        (29_315, 30_650, np.uint16, "integers=29300..30700"),
+        (7_420, 8_090, np.uint16, "integers=7400..8100"),
+        (31_710, 32_290, np.uint16, "integers=31700..32300"),
+        (21.5, 36.5, np.float32, "floats=21..37"),
+        (100, 1_200, np.uint16, "integers=0..4095"),
+        (100, 130, np.int32, "integers=0..255"),
     ],
 )
 @pytest.mark.parametrize("as_array", [False, True])
 def test_a_narrow_range_on_an_offset_fills_the_gray_levels(
-    tmp_path, as_array, low, high, kind, plan, earlier
+    tmp_path, as_array, low, high, kind, plan
 ):
     images = np.random.default_rng(0).uniform(low, high, (6, 32, 32)).astype(kind)
     np.save(tmp_path / "all.npy", images)
@@ -153,8 +148,7 @@ def test_a_narrow_range_on_an_offset_fills_the_gray_levels(
     path = tmp_path / ("all.npy" if as_array else "files")
     own, found, _ = read(path, min_patients=1)
     assert found == plan
-    assert plan == earlier or np.ptp(all_images(own)) > 200
-    assert read(path, revision=7, min_patients=1)[1] == earlier
+    assert "=0.." in plan or np.ptp(all_images(own)) > 200
 
 
 @pytest.mark.parametrize(("border", "step", "site"), [(2, 0, {}), (0, 6000, {"window": "each"})])
@@ -234,7 +228,6 @@ def test_maps_of_many_instances_are_masks(tmp_path, form):
         picture(tmp_path / "segmaps" / f"{number}.png", values)
     own = read(tmp_path, min_patients=1)[0]
     assert (len(all_images(own)), own.skipped["masks"]) == (6, 6)
-    assert len(all_images(read(tmp_path, revision=7, min_patients=1)[0])) == 12
 
 
 @pytest.mark.parametrize("form", ["enlarged", "a ramp", "on black"])

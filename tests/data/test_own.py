@@ -12,16 +12,10 @@ from hypothesis import strategies as st
 from PIL import Image
 
 from p2pgan.data import _own_pixels
+from p2pgan.data._held_out import ImageOrigin, ImageSpec, chosen_for_tests
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import ImageTree, images_below
-from p2pgan.data.own import (
-    ImageOrigin,
-    ImageSpec,
-    OwnImages,
-    chosen_for_tests,
-    read_own,
-    read_sites,
-)
+from p2pgan.data.own import OwnImages, read_own, read_sites
 from p2pgan.errors import DataError
 
 WANTED = ImageSpec(shape=(1, 8, 8))

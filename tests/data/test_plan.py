@@ -13,7 +13,7 @@ from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from
 from p2pgan.data.images import _tiff
 from p2pgan.data.images._survey import Findings
-from p2pgan.data.images.sources import findings_of, images_at, survey
+from p2pgan.data.images.sources import findings_of, images_at
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.library.data import settings_of
 from p2pgan.run._reading import common_reading
@@ -23,8 +23,6 @@ from tests.data.formats import (
     FORMATS,
     SIDE,
     dicom,
-    digest,
-    misread,
     organs,
     picture,
     stored,
@@ -339,9 +337,8 @@ def test_color_is_found_in_any_file_but_not_in_one_pixel(tmp_path, rng):
     images[0, 8, 8] = 255, 0, 0
     for number, image in enumerate(images):
         picture(tmp_path / "scans" / f"{number:02}.png", image)
-    assert survey(tmp_path / "scans").shape[0] == 1
+    assert survey_sites([tmp_path / "scans"])[0].shape[0] == 1
     picture(tmp_path / "scans" / "41.png", images[41] * np.uint8([1, 0, 1]))
-    assert survey(tmp_path / "scans").shape[0] == 3
     assert "1 of 70 files lose their color" in Read(tmp_path / "scans").warnings
 
 
@@ -396,14 +393,6 @@ def test_check_shows_each_site_and_class_and_what_is_skipped(tmp_path, rng, monk
     assert len(report["plan"]) == 7
 
 
-def test_a_stored_run_keeps_the_images_and_the_split_of_its_revision(tmp_path):
-    written_by_revision_4 = ["663b2182c3f6", "3fcccbf007f4"]
-    for path, right in zip(misread(tmp_path), written_by_revision_4, strict=True):
-        assert digest(Read(path, revision=4).data) == right
-        assert digest(Read(path).data) != right
-        assert digest(Read(path, revision=4).data) == right
-
-
 def test_a_stored_plan_outlasts_new_images(tmp_path, rng):
     place = write("16-bit PNG", tmp_path / "scans", groups_of("16-bit PNG", rng))
     first = Read(place)
@@ -443,7 +432,6 @@ def test_one_ct_file_does_not_turn_signed_images_into_ct(tmp_path, rng, name):
 def test_values_far_below_air_are_not_ct(tmp_path, rng):
     centikelvins = (29_800 + 1300 * organs(rng, 6)).astype("u2")
     place = write("16-bit PNG", tmp_path / "thermal", [centikelvins])
-    assert "no contrast" in Read(place, revision=7).warnings
     assert np.ptp(Read(place).all) > 200
     assert Read(place, **{"site.window": "29800..31100"}).all.max() > 200
 

@@ -16,10 +16,10 @@ from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, read_settings, without_places
+from p2pgan.config.toml import config_from, without_places
 from p2pgan.data.images import _rules
 from p2pgan.data.images.decode import read_image
-from p2pgan.data.images.sources import survey
+from p2pgan.data.images.sources import survey_sites
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.run.images import own_images, shared_images
 from p2pgan.run.results.export import folder_names
@@ -96,12 +96,6 @@ def test_ct_with_an_offset_keeps_its_contrast(scans, padding):
     values = np.full((16, 16), 32768 - 1000, np.uint16)
     values[4:12, 4:12], values[0] = 32768, padding
     assert shown(save(scans / "a.png", values))[[0, 2, 8], 8].tolist() == [0, 3, 128]
-
-
-def test_another_offset_is_warned_of_in_revision_7(scans):
-    np.save(scans / "a.npy", 20_000 + 4 * noise(0, 30, 16, 16).astype(np.uint16))
-    said = read(scans / "a.npy", revision=7)[1]
-    assert "30 of 30 images, such as `0`, have almost no contrast" in said
 
 
 @pytest.mark.parametrize(("used", "declared"), [(12, 16), (12, 8), (8, 16), (16, 8), (10, 10)])
@@ -207,7 +201,7 @@ def test_dicom_names_its_patients_and_nothing_keeps_their_ids(scans):
 
 def test_storage_folders_are_no_classes_unasked(scans):
     fill(scans, [f"images_00{number % 2}/{number}.png" for number in range(20)])
-    assert not survey(scans).labels
+    assert not survey_sites([scans])[0].labels
     assert "warning: subfolders such as `images_000`" in read(scans, **CONDITIONAL)[1]
 
 
@@ -219,18 +213,6 @@ def test_folder_and_data_read_alike(scans):
     own = read(scans, site={"test_share": 0.3})[0]
     assert numbers(shared.test_images) == numbers(own.dataset.test_images)
     assert shared.class_names == own.classes == ("2", "10")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("revision", ["", "revision = 2"])
-def test_a_stored_run_keeps_its_images_and_split(scans, revision):
-    fill(scans, [f"{number}.png" for number in range(99)])
-    save(scans / "0_mask.png", np.tri(16, dtype=np.uint8))
-    read(scans)  # the cache of a new run
-    stored = scans.parent / "run.toml"
-    stored.write_text(f"dataset = 'folder:{scans}'\n{revision}\n[run]\n")
-    data = shared_images(config_from(read_settings(stored), at="test"), SHAPE, scans).dataset
-    assert (len(data.images), len(data.test_images)) == (95, 5)
 
 
 def test_labels_that_are_not_used_stop_no_run(scans):

@@ -20,7 +20,6 @@ from p2pgan.data.images.tree import (
     loose,
     plain,
     spellings,
-    split_by_top_folders,
 )
 from p2pgan.errors import DataError
 from p2pgan.text.wording import names_text
@@ -35,22 +34,19 @@ def with_classes(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Im
         DataError: if the run needs classes, and they are ambiguous.
     """
     labeled = None
-    if RULES.get().is_by_structure:
-        check_listed_classes(tree, agreed)
-        tree = placed(tree, agreed, notes)
+    check_listed_classes(tree, agreed)
+    tree = placed(tree, agreed, notes)
     with unless_unused(notes):
         if tree.files:
             tree = with_tables(tree, agreed, notes)
-        if tree.is_placed and tree.names:
+        if tree.names:
             tree = without_common_folders(tree)
         labeled = (_of_tables if tree.names else _of_folders)(tree, agreed)
     notes += layout_warnings(tree)
     if labeled and (bare := len(tree.files) - len(labeled.files)):
         name = "/".join(missing_from(labeled, tree)[0].stored)
         notes.append(f"warning: {bare:,} images, such as `{name}`, have no class and are left out")
-    return labeled or replace(
-        tree, files=tuple(replace(f, label="") for f in split_by_top_folders(tree, agreed))
-    )
+    return labeled or replace(tree, files=tuple(replace(f, label="") for f in tree.files))
 
 
 def missing_from(part: ImageTree, whole: ImageTree) -> list[ImageEntry]:
@@ -73,17 +69,14 @@ def _of_folders(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
                 hint="give the classes in a table (`--labels FILE`), or leave out `site.together` "
                 "if these folders are classes",
             )
-    if tree.is_placed and not agreed:
+    if not agreed:
         check_shared_classes(labeled)
     return labeled
 
 
 def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
     """Returns `tree` with only the images that got a class from a label table (CSV or JSON)."""
-    at, known = (
-        f"the table of {tree.root}",
-        [one for one in split_by_top_folders(tree, agreed) if one.label],
-    )
+    at, known = f"the table of {tree.root}", [one for one in tree.files if one.label]
     if len(known) < len(tree.files) and not RULES.get().needs_labels:
         raise DataError(
             message=f"{len(tree.files) - len(known):,} images have no class",
@@ -106,7 +99,7 @@ def are_patients(tree: ImageTree) -> bool:
     such as `left` and `right`. In a private run, `_patients` judges each image on its own.
     """
     rules = RULES.get()
-    if not (rules.counts_patients and rules.together == "folder" and _has_class_folders(tree)):
+    if not (rules.together == "folder" and _has_class_folders(tree)):
         return False
     if rules.is_private:
         return rules.needs_labels and _are_flat(tree)
@@ -124,7 +117,7 @@ def check_not_patients(tree: ImageTree) -> None:
             "classes",
             at=str(tree.root),
             hint="use `--set site.together=folder` if they are patients, or `--set "
-            "train.conditional=true` if they are classes (in a study, `--set site.together=none`)",
+            "train.conditional=true` if they are classes",
         )
 
 

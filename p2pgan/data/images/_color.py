@@ -7,8 +7,6 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image
 
-from p2pgan.data.images._rules import RULES
-
 FEW_COLORED: Final = 0.125
 """Color in at most this share of all files does not make a color run, which would tint the rest."""
 
@@ -34,8 +32,6 @@ def color_of(image: Image.Image) -> tuple[bool, bool]:
     is_tinted = tints > _FAINT
     if is_tinted.sum() <= max(2, red.size // 500):  # they are stray pixels
         return False, False
-    if not RULES.get().keeps_form:
-        return True, False
     # The background does not count, so that a few stained cells on black keep their color.
     background = np.bincount(green.ravel()).argmax()
     shown = (is_tinted | (abs(green - background) > _CLEAR)).sum()

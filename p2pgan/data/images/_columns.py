@@ -85,7 +85,7 @@ def named_column(
 
 def one_hot(header: Header, columns: list[list[str]]) -> list[str]:
     """Returns each row's class if these columns hold one 1 a row and else 0, or an empty list."""
-    if len(header) < 2 or not RULES.get().is_planned:
+    if len(header) < 2:
         return []
     classes = []
     for row in zip(*(columns[n] for n in header), strict=True):
@@ -130,7 +130,7 @@ def _sides_of(name: str, cells: Sequence[str], notes: list[str]) -> dict[str, bo
 
 def _training_code(cells: Sequence[str]) -> str:
     """Returns the number that over half of a column of several whole numbers holds, or ""."""
-    if not (RULES.get().is_by_structure and len(values_of(cells)) > 1 and _are_codes(cells)):
+    if not (len(values_of(cells)) > 1 and _are_codes(cells)):
         return ""
     [(code, count)] = Counter(map(number, cells)).most_common(1)
     return code if 2 * count > len(cells) and code.isdecimal() else ""
@@ -151,12 +151,10 @@ def split_column(header: Header, columns: list[list[str]], at: str, notes: list[
     A column of flags, such as `is_test`, is rewritten in those words.
     """
     rules = RULES.get()
-    if not rules.is_planned:
-        return None
     for n, name in header.items():
         if flag := _FLAG.fullmatch(column_key(name)):
             columns[n] = [_side(cell, flag[1]) for cell in columns[n]]
-        elif rules.is_by_structure and (sides := _sides_of(name, columns[n], notes)):
+        elif sides := _sides_of(name, columns[n], notes):
             columns[n] = [_SIDE_WORDS.get(sides.get(cell), cell) for cell in columns[n]]
     words = {
         n: {cell.casefold() for cell in columns[n] if not MISSING.fullmatch(cell)} for n in header

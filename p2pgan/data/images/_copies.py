@@ -55,7 +55,7 @@ def copied_tests(
         ChoiceError: if the folder at `path` holds several folds of one data set.
     """
     rules, is_test = RULES.get(), np.array([bool(file.is_test) for file in found.files])
-    if not (rules.is_by_structure and rules.split != "none" and is_test.any()):
+    if rules.split == "none" or not is_test.any():
         return []
     is_copy = _copies_among(found.pixels, found.digests, is_test)
     if not is_copy.any():
@@ -114,7 +114,7 @@ def with_copies_joined(found: FittedImages, groups: Sequence[str], say: Say) -> 
     Patients who share just some pictures, such as blank slices, stay apart.
     """
     rules = RULES.get()
-    if not rules.is_thorough or rules.least == 1 or rules.is_private:
+    if rules.least == 1 or rules.is_private:
         return [*groups]
     units = [group or place for place, group in enumerate(groups)]
     pictures = defaultdict[str | int, set[bytes]](set)

@@ -16,9 +16,7 @@ class DicomFrame:
     """One 2D image (a frame or slice) of a DICOM or NIfTI file."""
 
     values: Values
-    """`[H, W]` or `[H, W, 3]`: display-ready bytes, or stored gray values of more than 8 bits."""
-    is_negative: bool = False
-    """Whether a stored 0 is white."""
+    """`[H, W]` or `[H, W, 3]`, in 8 bits."""
     aspect: float = 1
     """The height of a pixel over its width."""
     notes: tuple[str, ...] = ()

@@ -63,59 +63,7 @@ def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Ima
     Raises:
         DataError: if a table cannot be read, names no image, or is ambiguous.
     """
-    rules, reader = RULES.get(), TableReader(tree)
-    if rules.is_by_structure:
-        return _by_structure(tree, reader, agreed, notes)
-    entries: _Entries = {}
-    is_read = False
-    for table in _declared(tree, reader, notes):
-        entries |= _listed(table, _roles(table, _Known(), notes), notes)
-        is_read = True
-    if not is_read and rules.split not in ("auto", "none"):
-        message = f"no table has a column `{rules.split}`"
-        raise ChoiceError(message=message, at="site.split", hint=_ELSEWHERE)
-    return replace(tree, files=tuple(entries.get(file.inside, file) for file in tree.files))
-
-
-def _declared(tree: ImageTree, reader: TableReader, notes: list[str]) -> Iterator[Table]:
-    """Yields the table that `site.labels` names, or else those with names like `labels.csv`."""
-    rules, chosen = RULES.get(), tree.tables
-    folders = [inside[:-1] for inside, _ in chosen]
-    if rules.labels is not None:
-        chosen = (_given(tree.root, rules.labels),)
-    elif not rules.is_by_structure and (
-        twice := [one for one, _ in chosen if folders.count(one[:-1]) > 1]
-    ):
-        message = f"found several label tables: {names_text('/'.join(one) for one in twice)}"
-        raise DataError(message=message, at=str(tree.root), hint="choose one with `--labels`")
-    for inside, content in chosen:
-        try:
-            if table := reader.read(inside, content):
-                yield table
-        except UnrelatedError as error:
-            if rules.labels or not reader.has_folders(inside):
-                raise
-            notes.append(f"warning: the table is ignored, and subfolders are used: {error}")
-
-
-def _given(root: Path, name: str) -> tuple[Inside, bytes]:
-    """Returns the path and content of the table that `site.labels` names."""
-    path = Path(name).expanduser()
-    path = (root / path if (root / path).is_file() else path).absolute()
-    try:
-        inside: Inside = (str(path),)
-        if RULES.get().is_by_structure and path.resolve().is_relative_to(root.resolve()):
-            inside = path.resolve().relative_to(root.resolve()).parts
-        return inside, path.read_bytes()
-    except OSError as error:
-        raise DataError(message=f"cannot read the labels: {error.strerror}", at=str(path)) from None
-
-
-def _by_structure(
-    tree: ImageTree, reader: TableReader, agreed: Sequence[str], notes: list[str]
-) -> ImageTree:
-    """Applies all tables that name the images, whatever their own names are."""
-    rules, declared = RULES.get(), list[Table]()
+    rules, reader, declared = RULES.get(), TableReader(tree), list[Table]()
     with unless_unused(notes):  # the other tables may still mark test images
         declared += _declared(tree, reader, notes)
     found = [*_found(tree, reader, {table.files[0] for table in declared}, notes)]
@@ -148,6 +96,34 @@ def _by_structure(
         strays=tuple(file for file in tree.strays if file.inside in strays),
         passed_over=tree.passed_over - read,
     )
+
+
+def _declared(tree: ImageTree, reader: TableReader, notes: list[str]) -> Iterator[Table]:
+    """Yields the table that `site.labels` names, or else those with names like `labels.csv`."""
+    rules, chosen = RULES.get(), tree.tables
+    if rules.labels is not None:
+        chosen = (_given(tree.root, rules.labels),)
+    for inside, content in chosen:
+        try:
+            if table := reader.read(inside, content):
+                yield table
+        except UnrelatedError as error:
+            if rules.labels or not reader.has_folders(inside):
+                raise
+            notes.append(f"warning: the table is ignored, and subfolders are used: {error}")
+
+
+def _given(root: Path, name: str) -> tuple[Inside, bytes]:
+    """Returns the path and content of the table that `site.labels` names."""
+    path = Path(name).expanduser()
+    path = (root / path if (root / path).is_file() else path).absolute()
+    try:
+        inside: Inside = (str(path),)
+        if path.resolve().is_relative_to(root.resolve()):
+            inside = path.resolve().relative_to(root.resolve()).parts
+        return inside, path.read_bytes()
+    except OSError as error:
+        raise DataError(message=f"cannot read the labels: {error.strerror}", at=str(path)) from None
 
 
 def _found(
@@ -342,14 +318,12 @@ def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     others = {n: name for n, name in others.items() if n not in (patient, split)}
     roles = _Roles(None, patient, split if has_split else None)
     with unless_unused(notes):
-        if not rules.is_by_structure:
-            roles = roles._replace(label=_label_by_name(table, others, patient, notes))
-        elif (filling := _filling(table, others, known)) is not None:
+        if (filling := _filling(table, others, known)) is not None:
             roles = roles._replace(label=filling, is_filling=True)
         elif not known.is_elsewhere(rules.label_column, others):
             roles = roles._replace(label=_label(table, others, patient, known, notes))
     rest = {n: name for n, name in others.items() if n != roles.label}
-    is_open = rules.is_by_structure and roles.label is not None and patient is None
+    is_open = roles.label is not None and patient is None
     if (
         is_open
         and not rules.patient_column
@@ -357,18 +331,6 @@ def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     ):
         notes.append(f"images with one `{ids}` stay together with `site.patient_column={ids}`")
     return roles
-
-
-def _label_by_name(
-    table: Table, others: Header, patient: int | None, notes: list[str]
-) -> int | None:
-    """Returns the column of classes as stored runs up to revision 5 chose it."""
-    rules = RULES.get()
-    label = _columns.named_column(others, LABEL, rules.label_column, "site.label_column", table.at)
-    if label is None and patient is None and others and (table.is_flat or rules.labels):
-        label = _of_flags(table, others)
-        return _columns.only_column(others, table.at, notes) if label is None else label
-    return label
 
 
 def _filling(table: Table, others: Header, known: _Known) -> int | None:

@@ -37,7 +37,7 @@ def placed(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> ImageTre
         place = places[file.inside[:-1]]
         entry = ImageEntry(file.inside, file.stamp, is_test=mark, others=place.others)
         (strays if place.is_stray and not keeps_all else files).append(entry)
-    return replace(tree, files=tuple(files), strays=tuple(strays), is_placed=True)
+    return replace(tree, files=tuple(files), strays=tuple(strays))
 
 
 def _marks_of_names(files: Sequence[ImageEntry]) -> list[bool | None]:

@@ -90,7 +90,7 @@ def measured_rows(values_MN: Values, *, is_float: bool | None = None) -> list[Le
             levels = measured(rest, is_float=is_float)
         elif low < _FAT or abs(high - CT_OFFSET) < _METAL:
             levels = _with_ct(levels, values)
-        elif not low and high > WHITES[0] and RULES.get().is_thorough:
+        elif not low and high > WHITES[0]:
             # Zeros far below a narrow range are a border, or pixels without data.
             rest_low = float(values[values > 0].min())
             if 0 < high - rest_low < _NARROW_SHARE * high:
@@ -116,7 +116,7 @@ def _with_ct(levels: Levels, values: Values) -> Levels:
     units = values[values > 0] - offset if offset else values
     if (units > _METAL).mean() > 0.02 or (offset and (units < -_METAL).mean() > 0.01):
         return levels
-    lacks_tissue = RULES.get().is_thorough and offset and levels.high - offset < _FAT
+    lacks_tissue = offset and levels.high - offset < _FAT
     if ((_AIR[0] <= units) & (units <= _AIR[1])).mean() >= 0.02 and not lacks_tissue:
         return levels._replace(kind="ct", offset=offset)
     return levels._replace(may_be_ct=bool(offset or (units < _FAT).mean() >= 0.05), offset=offset)
@@ -222,7 +222,7 @@ def agreed(files: Sequence[Sequence[Levels]]) -> dict[str, Window]:
 def _fitted(kind: str, low: float, high: float) -> Window:
     """Returns the usual window, or round values around `low … high` if these fill little of it."""
     usual = _usual(kind, low, high)
-    if not RULES.get().is_thorough or usual.white <= (WHITES[0] if kind == "integers" else 1):
+    if usual.white <= (WHITES[0] if kind == "integers" else 1):
         return usual
     if not 0 < high - low < _NARROW_SHARE * (usual.white - usual.black) or low <= usual.black:
         return usual

@@ -80,7 +80,6 @@ class MaskReader:
         """A value that is stray at this site may be a label of the run."""
         has_palettes = bool(labeled) and not has_one_palette(survey.marks)
         self._by_color = max(labeled, default=0) >= COLOR or has_palettes
-        self._tolerates = RULES.get().tolerates_masks
         self._shades = [0, *survey.solids]
         """The values of the regions in soft masks, beginning with the background."""
         grounds = [one for one in survey.solids if self._numbers.get(self._nearest(one)) == 0]
@@ -93,7 +92,7 @@ class MaskReader:
         """What decides the result beside the files, for the name of the cache."""
         survey = self._survey
         found = self._by_color, survey.is_blended, self._shades, survey.meant
-        return repr((self._meaning, self._tolerates, *found))
+        return repr((self._meaning, *found))
 
     def of_files(
         self,
@@ -136,19 +135,18 @@ class MaskReader:
 
     def _numbered(self, plane: Plane, at: str, notes: set[str]) -> ImagesU8:
         values_HW, is_soft = plane.values_HW, self._survey.is_soft(plane)
-        if plane.hides_black and self._tolerates and not self._meaning.background:
+        if plane.hides_black and not self._meaning.background:
             notes.add("opaque")
         if is_soft:
             values_HW = _sharpened(values_HW, self._shades, at)
-            if self._tolerates:
-                self._restore_thin(plane, values_HW, notes)
+            self._restore_thin(plane, values_HW, notes)
             notes.add("soft")
         elif self._survey.meant and not np.isin(values_HW, self._kept).all():
             values_HW = without_strays(values_HW, self._kept)
         values = np.unique(values_HW)
         meant = [self._meant(value, plane) for value in values.tolist()]
         meant = [*map(self._nearest, meant)] if is_soft else meant
-        is_binary = self._tolerates and self._rest is None and {*meant} <= {0, DEEP_WHITE}
+        is_binary = self._rest is None and {*meant} <= {0, DEEP_WHITE}
         if is_binary and DEEP_WHITE not in self._numbers and self._numbers.get(WHITE, VOID) != VOID:
             meant = [min(value, WHITE) for value in meant]
         unknown = [text_of(value) for value in meant if value not in self._numbers]
@@ -157,7 +155,7 @@ class MaskReader:
                 message=f"the mask has {names_text(unknown)}, but the run's labels are "
                 f"{names_text(self._meaning.labels, 16)} (`mask_labels`)",
                 at=at,
-                hint="correct the mask, or begin a new run or study whose `mask_labels` list the "
+                hint="correct the mask, or begin a new run whose `mask_labels` list the "
                 "values of all sites, as in `--set mask_labels=1,2,3`; `rest` as "
                 "`mask_background` makes all other values background, and `mask_void` names "
                 "values to ignore",
@@ -203,7 +201,7 @@ class MaskReader:
         0 means black.
         """
         color = plane.palette.get(value, value)
-        if self._tolerates and value and value in self._numbers and color not in self._numbers:
+        if value and value in self._numbers and color not in self._numbers:
             return value
         is_other = color in self._others and value not in self._numbers
         return color if self._by_color or is_other else value

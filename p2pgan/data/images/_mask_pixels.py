@@ -48,26 +48,22 @@ class Plane(NamedTuple):
 
 
 class Decoding(NamedTuple):
-    """What decides a mask's values beside its file. The defaults hold up to revision 8."""
+    """What decides a mask's values beside its file."""
 
-    background: int = 0
+    background: int
     """The value of transparent pixels."""
-    keeps_indices: bool = False
+    keeps_indices: bool
     """Whether a palette of colors gives its indices wherever it has black."""
-    keeps_depth: bool = False
-    """Whether a mask of only 0 and 65535 keeps these values."""
-    keeps_colors: bool = False
+    keeps_colors: bool
     """Whether a palette keeps its colors although several entries have the same."""
 
 
 def decoding() -> Decoding:
-    if not RULES.get().tolerates_masks:
-        return Decoding()
     meaning = RULES.get().mask_meaning
     grounds = [*map(value_of, meaning.background_values)] or [0]
     chooses_indices = meaning.has_indices and REST in meaning.background
     names_colors = any("#" in label for label in meaning.labels)
-    return Decoding(min(grounds), chooses_indices, keeps_depth=True, keeps_colors=names_colors)
+    return Decoding(min(grounds), chooses_indices, names_colors)
 
 
 def text_of(value: int) -> str:
@@ -199,8 +195,6 @@ def numbers(values: npt.NDArray[Any]) -> Values:
                 f"fractions up to {high:g}, as if labels were blended", hint
             )
         values = np.rint(values.clip(0, 1) * WHITE if has_fractions else values)
-    elif high == DEEP_WHITE and not decoding().keeps_depth and np.isin(values, [0, high]).all():
-        values = (values > 0) * WHITE
     return np.asarray(values, np.int32)
 
 

@@ -295,7 +295,7 @@ def _meant_and_strays(
         for one in exact
     ]
     has_all_values = all(one.blends or one.highest in one.sizes for one in exact)
-    if not (RULES.get().tolerates_masks and has_all_values) or any(one.palette for one in exact):
+    if not has_all_values or any(one.palette for one in exact):
         return (), ()
     meant = meant_values(held, {*named, *solids})
     strays = {value for one in exact for value in one.sizes} - meant

@@ -58,7 +58,7 @@ class _Content(NamedTuple):
 
 _Look = Callable[[ImageEntry], _Content]
 
-_KNOWN: Final[dict[tuple[tuple[str, ...], tuple[int, int, int], bool], _Content]] = {}
+_KNOWN: Final[dict[tuple[tuple[str, ...], tuple[int, int, int]], _Content]] = {}
 """The content of files by path and stamp, since a start lists a folder several times."""
 
 
@@ -228,8 +228,7 @@ class _Search:
 
     def _is_shaded(self, file: ImageEntry) -> bool:
         content = self._look(file)
-        may_be_soft = content.is_painted and RULES.get().tolerates_masks
-        is_soft_mask = may_be_soft and _is_named(file) and self._has_namesake(file)
+        is_soft_mask = content.is_painted and _is_named(file) and self._has_namesake(file)
         return content.look == "shades" and not is_soft_mask
 
     def _has_namesake(self, file: ImageEntry) -> bool:
@@ -386,7 +385,7 @@ def _looks(tree: ImageTree) -> Iterator[_Look]:
             return archive().read(path.relative_to(packed).parts) if packed else path.read_bytes()
 
         def look(file: ImageEntry) -> _Content:
-            if (key := (file.inside, file.stamp, RULES.get().is_thorough)) not in _KNOWN:
+            if (key := (file.inside, file.stamp)) not in _KNOWN:
                 _KNOWN[key] = _Content()
                 with suppress(DataError, *UNREADABLE):  # decoding it reports the damage
                     _KNOWN[key] = _content(file.inside[-1], lambda: read(file))
@@ -404,7 +403,7 @@ def _content(name: str, read: Callable[[], bytes]) -> _Content:
         sides, step = tuple(sorted(image.size)), -(-max(image.size) // _SIDE)
         size = max(1, image.width // step), max(1, image.height // step)
         small = image.resize(size, Image.Resampling.NEAREST)
-        middle = _middle(image) if RULES.get().is_thorough and image.format != "JPEG" else None
+        middle = _middle(image) if image.format != "JPEG" else None
     values = np.asarray(
         small if small.mode.startswith(("I", "F")) else small.convert("L"), np.float32
     )
@@ -475,7 +474,7 @@ def _look_of(values_HW: np.ndarray) -> Literal["shades", "regions", "strokes", "
 
 def _is_stark(values_HW: np.ndarray) -> bool:
     """Returns whether an image is black and white, but for soft edges or the noise of JPEG."""
-    if RULES.get().is_thorough and values_HW.max() > 255:  # a deep scan on black has shades
+    if values_HW.max() > 255:  # a deep scan on black has shades
         return False
     dark, bright = (values_HW < 32).mean(), (values_HW > 223).mean()
     pure = ((values_HW <= 4) | ((values_HW >= 251) & (values_HW <= 255))).mean()

@@ -11,9 +11,9 @@ import numpy as np
 
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import _levels
-from p2pgan.data.images._deep_frames import leveled_frame, rounded_to_bytes
+from p2pgan.data.images._deep_frames import DicomFrame, leveled_frame
 from p2pgan.data.images._rules import RULES
-from p2pgan.data.images.dicom import HOUNSFIELD, DicomFrame, UnreadableError
+from p2pgan.data.images.dicom import UnreadableError
 
 SUFFIXES: Final = (".nii", ".nii.gz")
 
@@ -21,8 +21,6 @@ INSTALL: Final = "the extra `nifti`, or `pip install nibabel`, reads NIfTI"
 
 _MASK_SHADES: Final = 32
 
-_AIR: Final = -900
-"""Before revision 5, a volume with a value this low is a CT scan in Hounsfield units."""
 
 _THICK: Final = 1.5
 """Voxels that are this many times longer one way than the other two mark the scan's plane."""
@@ -39,8 +37,6 @@ def is_mask(read: Callable[[], bytes]) -> bool:
     the bytes of the file.
     """
     try:
-        if not RULES.get().is_planned:
-            return all(len(np.unique(frame.values)) <= _MASK_SHADES for frame in slices(read()))
         return _has_labels(_opened(read())[0])
     except (OSError, UnreadableError):  # decoding it reports the damage
         return False
@@ -60,9 +56,6 @@ def slices(content: bytes) -> Iterator[DicomFrame]:
     """
     volume, sizes, notes = _opened(content)
     rules = RULES.get()
-    if not rules.is_planned:
-        yield from _earlier_slices(volume, sizes, notes)
-        return
     scanned = PLANES[np.argmax(sizes)] if max(sizes) >= _THICK * sorted(sizes)[1] else "any"
     plane = "axial" if scanned == "any" else scanned
     if 1 in volume.shape:  # it is a single slice
@@ -128,24 +121,6 @@ def _opened(
         raise
     except Exception:  # noqa: BLE001 - nibabel raises many kinds for damaged files
         raise UnreadableError("a damaged NIfTI file", "") from None
-
-
-def _earlier_slices(
-    volume: np.ndarray, sizes: list[float], notes: tuple[str, ...]
-) -> Iterator[DicomFrame]:
-    """Cuts a volume as stored runs of revisions 3 and 4 did: across its longest voxel side."""
-    axis = max((2, 1, 0), key=lambda one: (volume.shape[one] == 1, round(sizes[one], 1)))
-    if axis != 2 and volume.shape[axis] > 1:
-        notes += ("not axial",)
-    across, down = (size for one, size in enumerate(sizes) if one != axis)
-    if (black := volume.min()) <= _AIR:
-        (black, white), notes = HOUNSFIELD, (*notes, "ct")
-    else:
-        white = np.percentile(volume[volume > black], 99.5) if volume.max() > black else black + 1
-    for plane in np.moveaxis(volume, axis, 0):
-        shown = rounded_to_bytes((plane.T[::-1, ::-1] - black) / (white - black))
-        if np.ptp(shown):
-            yield DicomFrame(shown, aspect=down / across, notes=notes)
 
 
 def _volume(content: bytes, like: bytes | None) -> tuple[np.ndarray, list[float], tuple[str, ...]]:

@@ -14,6 +14,7 @@ from PIL import Image, ImageOps
 from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.data.images import _nifti, _tiff, dicom
 from p2pgan.data.images._deep_color import deep_color_frames, has_deep_color
+from p2pgan.data.images._deep_frames import DicomFrame
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES
 from p2pgan.data.types import ImagesU8
@@ -82,11 +83,6 @@ class Page:
 
     pixels: ImagesU8
     """`[C, H, W]`."""
-    white: int = 0
-    """The source value that maps to 255; 0 for 8-bit files, and where a window was applied."""
-    is_negative: bool = False
-    """Whether 0 is white in the file; `pixels` are not inverted yet."""
-    is_float: bool = False
     notes: tuple[str, ...] = ()
     """The keys of the notes that the user gets about this image."""
     patient: str = ""
@@ -94,7 +90,7 @@ class Page:
     geometry: Geometry = Geometry()  # noqa: RUF009 - immutable
 
 
-def scans_of(path: Path, file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
+def scans_of(path: Path, file: IO[bytes]) -> Iterator[DicomFrame] | None:
     """Returns the frames of a DICOM, NIfTI, scientific TIFF or 16-bit color file, or `None`."""
     file.seek(0)
     if path.name.lower().endswith(_nifti.SUFFIXES):
@@ -103,12 +99,12 @@ def scans_of(path: Path, file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
     file.seek(0)
     if dicom.is_dicom(head):
         return dicom.frames(file)
-    if _tiff.is_tiff(head) and RULES.get().is_planned and (frames := _tiff.frames(file)):
+    if _tiff.is_tiff(head) and (frames := _tiff.frames(file)):
         return iter(frames)
-    return _deep_color(file) if RULES.get().is_thorough and head[:2] in _DEEP_STARTS else None
+    return _deep_color(file) if head[:2] in _DEEP_STARTS else None
 
 
-def _deep_color(file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
+def _deep_color(file: IO[bytes]) -> Iterator[DicomFrame] | None:
     file.seek(0)
     with Image.open(file) as opened:
         pages = {frame.tell(): has_deep_color(frame) for frame in frames_of(opened)}
@@ -122,7 +118,7 @@ def byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 1
     notes: tuple[str, ...] = ()
     if image.has_transparency_data:
         image = image.convert("RGBA")
-        if RULES.get().is_old or _is_transparency(np.asarray(image)):
+        if _is_transparency(np.asarray(image)):
             if image.getchannel("A").getextrema() != (255, 255):
                 notes = ("transparent",)
             image = Image.alpha_composite(Image.new("RGBA", image.size, "white"), image)
@@ -131,7 +127,7 @@ def byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 1
     image = image.convert(MODES[channels])
     if len(image.getcolors(4) or ()) > 1:
         notes += ("mask",)
-    resized, lost, placement = resized_image(image, (width, height), aspect, 0)
+    resized, lost, placement = resized_image(image, (width, height), aspect)
     pixels = resized.reshape(height, width, channels).transpose(2, 0, 1)
     return Page(pixels, notes=notes + lost, geometry=Geometry(image.size[::-1], placement))
 
@@ -148,16 +144,16 @@ def _is_transparency(pixels_HW4: ImagesU8) -> bool:
 
 
 def resized_image(
-    image: Image.Image, size: tuple[int, int], aspect: float, black: int
+    image: Image.Image, size: tuple[int, int], aspect: float
 ) -> tuple[npt.NDArray[Any], tuple[str, ...], Placement]:
     """Fits an image to the run's proportions and squeezes it to `size`; also returns notes.
 
-    The image is first stretched if `aspect`, a pixel's height over its width, is not 1. `black` is
-    the padding value. The notes report stretching, padding and heavy cropping.
+    The image is first stretched if `aspect`, a pixel's height over its width, is not 1. The notes
+    report stretching, padding and heavy cropping.
     """
     notes: tuple[str, ...] = ()
     rules = RULES.get()
-    if is_oblong(aspect) and not rules.is_old:
+    if is_oblong(aspect):
         sides = image.width * max(1, 1 / aspect), image.height * max(1, aspect)
         image = image.resize((round(sides[0]), round(sides[1])), _FILTER)
         notes = ("stretched",)
@@ -169,7 +165,7 @@ def resized_image(
         wider = image.width * height / (image.height * width)
         notes += ("cropped",) if share < _CROP_KEEPS else ()
         return np.asarray(cropped), notes, Placement(kept=(min(1, 1 / wider), min(1, wider)))
-    if rules.fit == "stretch" or (rules.keeps_form and share >= _STRETCH_KEEPS):
+    if rules.fit == "stretch" or share >= _STRETCH_KEEPS:
         return np.asarray(image.resize(size, _FILTER)), notes, Placement()
     inner = max(1, round(size[0] * min(1, ratio))), max(1, round(size[1] / max(1, ratio)))
     shrunk = image.resize(inner, _FILTER)
@@ -178,10 +174,10 @@ def resized_image(
         return np.asarray(image.resize(size, _FILTER)), notes, Placement()
     if rules.fit == "auto":
         notes += ("extended",)
-    elif rules.keeps_form:
+    else:
         notes += ("much padded" if share < _CROP_KEEPS else "padded",)
     corner = (size[0] - inner[0]) // 2, (size[1] - inner[1]) // 2
-    padded = Image.new(image.mode, size, black)
+    padded = Image.new(image.mode, size)
     padded.paste(shrunk, corner)
     return np.asarray(padded), notes, Placement(inner=(*corner, *inner))
 

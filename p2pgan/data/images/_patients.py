@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._words import is_filler, is_id, is_part
-from p2pgan.data.images.decode import APART
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import ImageEntry, plain
@@ -75,13 +74,11 @@ def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> G
     Raises:
         DataError: if it asks for patients or files, and there are none.
     """
-    if together == "auto" and RULES.get().is_old:
-        together = "none"
     if together in ("auto", "patient"):
         names, sources = _by_ids(found)
         together = _resolved(path, found, together, names, say)
-        is_single = together == "none" and _largest(names) > 1 and not APART.get()
-        if is_single and RULES.get().counts_patients:
+        is_single = together == "none" and _largest(names) > 1 and not RULES.get().is_private
+        if is_single:
             return Groups(together, names, sources, is_divided=True)
     else:
         names = [_group(file, together) for file in found.files]
@@ -96,10 +93,10 @@ def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> G
     if all(sources):
         return Groups(together, names, sources, "patient")
     loose = Counter(file.inside for file, name in zip(found.files, names, strict=True) if not name)
-    if RULES.get().is_planned and found.patients:
+    if found.patients:
         pairs = zip(found.files, names, strict=True)
         names = [name or (_file(file) if loose[file.inside] > 1 else "") for file, name in pairs]
-    elif not found.patients or max(loose.values(), default=0) > 1:
+    else:
         return Groups(together, names, sources)
     return Groups(together, names, sources, "file")
 
@@ -108,7 +105,7 @@ def _by_ids(found: FittedImages) -> tuple[list[str], list[str]]:
     """Returns each image's patient, or else its study or file, and where a certain id is from."""
     tags = found.patients or [""] * len(found.files)
     ids = {tag for tag in tags if tag and not tag.startswith(("file", "study"))}
-    if len(ids) == 1 and not APART.get():  # anonymized scans may all have one id
+    if len(ids) == 1 and not RULES.get().is_private:  # anonymized scans may all have one id
         ids = set()
     names, sources = [], []
     for file, tag in zip(found.files, tags, strict=True):
@@ -135,7 +132,7 @@ def _resolved(
             hint = "list the patients in a table with `--labels FILE`, or change `site.together`"
             raise DataError(message="found no patient ids to group by", at=str(path), hint=hint)
         return together
-    if largest > 1 and APART.get():
+    if largest > 1 and RULES.get().is_private:
         say("warning: privacy protects single images; `site.together = patient` protects patients")
     elif largest > 1 and len(names) - largest < TEST_MIN:
         say("warning: training and test images come from the same single patient or volume")
@@ -155,14 +152,13 @@ def _largest(names: Sequence[str]) -> int:
 
 
 def _patient_in(path: str) -> str:
-    is_planned = RULES.get().is_planned
-    if match := (is_planned and _BIDS.search(path)) or _PATIENT.search(path):
+    if match := _BIDS.search(path) or _PATIENT.search(path):
         return f"{match[1].casefold()}-{match[2]}"
     if match := _VOLUME_OF.search(path):
         return match[1]
-    if is_planned and (match := _NNUNET.search(path)):
+    if match := _NNUNET.search(path):
         return match[1] or match[2]
-    if RULES.get().is_thorough and (match := _TCGA.search(path)):
+    if match := _TCGA.search(path):
         return match[0]
     return ""
 
@@ -171,9 +167,8 @@ def _group(file: ImageEntry, together: str) -> str:
     """Returns the name of an image's group by its folder or file name, or "" if it has none."""
     if together == "folder":
         rules = RULES.get()
-        is_top = not (rules.is_old or rules.needs_labels) and file.label in file.inside[:-1]
-        is_alone = rules.counts_patients and rules.is_private
-        if is_top and (is_id(file.label) or (is_alone and not file.others)):
+        is_top = not rules.needs_labels and file.label in file.inside[:-1]
+        if is_top and (is_id(file.label) or (rules.is_private and not file.others)):
             return file.label
         return plain(file.others[0]) if file.others else ""
     if together == "file":

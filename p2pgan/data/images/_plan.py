@@ -87,7 +87,7 @@ def unless_planned(
     places: Sequence[Place], store: Path | None, shape: tuple[int, int, int]
 ) -> Iterator[None]:
     """Like `planned`, for the readers that may be called outside a run."""
-    if RULES.get().plan is not None or not RULES.get().is_planned:
+    if RULES.get().plan is not None:
         yield
         return
     with planned(places, store, shape):
@@ -120,10 +120,10 @@ def _derived(found: Findings, at: str) -> Plan:
     return Plan(windows, plane)
 
 
-def why_no_classes(sites: Mapping[str, Counter[str]], *, by_site: bool) -> str:
+def why_no_classes(sites: Mapping[str, Counter[str]], *, by_site: bool = True) -> str:
     """Returns why a run does not use these sites' classes unasked, or "" if it does.
 
-    With `by_site`, it is enough that the best sites' classes are large, whatever the others add.
+    It is enough that the best sites' classes are large, whatever the others add.
     """
     labels = sum(sites.values(), Counter[str]())
     if not labels:
@@ -135,7 +135,7 @@ def why_no_classes(sites: Mapping[str, Counter[str]], *, by_site: bool) -> str:
     if len(labels) > CLASSES_MAX:
         return f"there are more than {CLASSES_MAX}"
     best = sorted(sites.values(), key=lambda own: own.total() / len(own), reverse=True)
-    judged = [own for own in (*best, *accumulate(best)) if len(own) > 1] if by_site else [labels]
+    judged = [own for own in (*best, *accumulate(best)) if len(own) > 1]
     if all(own.total() < CLASS_IMAGES_MIN * len(own) for own in judged):
         return f"they have fewer than {CLASS_IMAGES_MIN} images on average"
     return ""

@@ -40,12 +40,8 @@ class Rules(NamedTuple):
     patient_column: str | None = None
     needs_labels: bool = True
     """Whether the run needs labels. If not, ambiguous labels are dropped with a warning."""
-    is_old: bool = False
-    """Whether to read images as revisions 1 and 2 did, so that their stored runs can resume."""
     scratch: Path | None = None
     """The folder for image arrays too large for memory; `None` keeps them all in memory."""
-    is_before_plans: bool = False
-    """Whether to read images as revisions 3 and 4 did, so that their stored runs can resume."""
     keep_blank: bool = False
     color: str = "auto"
     window: str = "auto"
@@ -58,52 +54,27 @@ class Rules(NamedTuple):
     """Whether nothing about how one image is read may depend on another image."""
     has_whole_files: bool = False
     """Whether privacy protects groups of whole files, so that a volume may be read as one."""
-    is_by_names: bool = False
-    """Whether to know splits, masks and tables by their names alone, as revision 5 did."""
     skip: tuple[str, ...] = ()
     together: str = "auto"
-    counts_patients: bool = False
-    """Whether patients are found as from revision 7 on: even a single one, and in top folders."""
     least: int = 1
     """The patients that the choice of test images leaves to a site or class that has as many."""
     keeps_small: bool = False
     """Whether that choice also spares the smaller ones, because they are pooled."""
     spares_classes: bool = True
     """Whether the limit holds for each class, and not only for the whole site."""
-    keeps_form: bool = False
-    """Whether images keep their proportions and gray scans stay gray, as from revision 7 on."""
     aspect: str | None = None
     units: str | None = None
-    is_thorough: bool = False
-    """Whether copies, deep color, narrow ranges, sequences and maps of instances are recognized,
-    as from revision 8 on."""
     masks: bool = False
     """Whether each image is read with its mask."""
     mask_meaning: Meaning = Meaning()
     """What the values in the masks stand for. Without labels, each site has its own."""
-    tolerates_masks: bool = False
-    """Whether stray values, very soft masks and their thin labels are recognized, and the settings
-    apply to palettes, transparency and 16 bits in full, as from revision 9 on."""
     missing_masks: str = "refuse"
-
-    @property
-    def is_planned(self) -> bool:
-        """Whether images are read by a plan, as they are from revision 5 on."""
-        return not (self.is_old or self.is_before_plans)
-
-    @property
-    def is_by_structure(self) -> bool:
-        """Whether the roles of files follow from their structure, as they do from revision 6 on."""
-        return self.is_planned and not self.is_by_names
 
     @property
     def decoding(self) -> str:
         """A short digest of the rules that decide a decoded file's pixels and notes."""
         rules = (self.window, self.axis, self.channels, str(self.plan or ""))
         about = repr((*rules, self.is_private and not self.has_whole_files))
-        about += " by structure" if self.is_by_structure else ""
-        about += " in their form" if self.keeps_form else ""
-        about += " thoroughly" if self.is_thorough else ""
         return hashlib.sha256(about.encode()).hexdigest()[:8]
 
 
@@ -131,7 +102,7 @@ def unless_unused(notes: list[str]) -> Iterator[None]:
     try:
         yield
     except DataError as error:
-        if RULES.get().needs_labels or RULES.get().is_old or isinstance(error, ChoiceError):
+        if RULES.get().needs_labels or isinstance(error, ChoiceError):
             raise
         notes.append(f"warning: the images are read without classes: {error}")
 

@@ -23,6 +23,7 @@ from p2pgan.config._sample_form import aspect_text
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import _levels, dicom
 from p2pgan.data.images._color import FEW_COLORED, color_of, is_color_run
+from p2pgan.data.images._deep_frames import DicomFrame
 from p2pgan.data.images._levels import Levels
 from p2pgan.data.images._pages import (
     DEEP_MODES,
@@ -152,9 +153,9 @@ class Findings:
     def shape(self) -> tuple[int, int, int]:
         """The number of channels that `site.color` and the images ask for, and the median size."""
         rules = RULES.get()
-        has_color = self.colored > (self.sizes.total() / 2 if rules.is_private else 0)
-        if rules.keeps_form and not rules.is_private:
-            has_color = is_color_run(self.color_shares)
+        has_color = is_color_run(self.color_shares)
+        if rules.is_private:
+            has_color = self.colored > self.sizes.total() / 2
         if rules.color != "auto":
             has_color = rules.color == "color"
         # The shorter side decides, as it sets the side of the square that the networks see.
@@ -180,7 +181,7 @@ def of_arrays(parts: Sequence[ArrayPart]) -> Findings:
 
 def _color_shares(images: ImagesU8) -> tuple[float, float]:
     """Returns the shares of an array's RGB images that have color, and only colored marks."""
-    if RULES.get().is_private or not RULES.get().keeps_form:
+    if RULES.get().is_private:
         return 1, 0
     rows = stream(0, EVERYONE, "images").permutation(len(images))[:_ROWS_SEEN]
     seen = [color_of(Image.fromarray(images[row, :3].transpose(1, 2, 0))) for row in rows]
@@ -197,9 +198,7 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
     with changed_rules(plan=None):
         cache = kept and kept / f"{RULES.get().decoding}.facts"
         known = _read(cache)
-        enough = max(20, FEW_SHARE * len(tree.files))
-        if RULES.get().keeps_form:
-            enough = max(min(_MANY, len(tree.files) / 2), FEW_COLORED * len(tree.files))
+        enough = max(min(_MANY, len(tree.files) / 2), FEW_COLORED * len(tree.files))
         if counts_color or RULES.get().is_private:
             enough = len(tree.files)
         found, fresh = Findings(), _Known()
@@ -315,7 +314,7 @@ def _facts(path: Path, file: IO[bytes], looks: bool) -> _Facts:
     return _Facts(height, width, has_color, tuple(levels), has_marks=has_marks, aspect=aspect)
 
 
-def _of_scans(frames: Iterator[dicom.DicomFrame]) -> _Facts:
+def _of_scans(frames: Iterator[DicomFrame]) -> _Facts:
     levels, has_color, has_marks, frame = [], False, False, None
     for frame in frames:
         if frame.levels:

@@ -47,8 +47,6 @@ class Table:
     images: list[list[ImageEntry]]
     """The images that each row may mean."""
     remarks: list[str]
-    is_flat: bool
-    """Whether all images that it could name lie in one folder."""
     is_found: bool = False
     """Whether only its content, and neither its name nor a setting, says that it has labels."""
 
@@ -147,9 +145,6 @@ class TableReader:
 
         `val.csv` is first tried on the images of a folder such as `valid`.
         """
-        if not RULES.get().is_by_structure:
-            yield inside[:-1], ""
-            return
         for depth in reversed(range(len(inside))):
             yield from ((inside[:depth], word[:3]) for word in split_words(Path(inside[-1]).name))
             yield inside[:depth], ""
@@ -161,13 +156,12 @@ class TableReader:
                 below = {name for file in files for name in file.inside[len(folder) : -1]}
                 own = {n for n in below if any(word[:3] == split for word in split_words(n))}
                 files = [file for file in files if not own.isdisjoint(file.inside[:-1])]
-            depth = len(folder) if RULES.get().is_by_structure else 0
-            self._names[folder, split] = _Names(files, self._root.name, depth)
+            self._names[folder, split] = _Names(files, self._root.name, len(folder))
         return self._names[folder, split]
 
     def _list(self, text: str, inside: Inside) -> list[Row]:
         """Returns the rows of a split's list of bare file names, which may hold spaces."""
-        if not RULES.get().is_by_structure or side_of(Path(inside[-1]).name) is None:
+        if side_of(Path(inside[-1]).name) is None:
             return []
         lines = [(n, line.strip()) for n, line in enumerate(text.split("\n"), 1) if line.strip()]
         names = self._names_in((), "")
@@ -186,7 +180,7 @@ def _matched(rows: list[Row], names: "_Names", inside: Inside, at: str) -> Table
     found = zip(map(names.find, columns[place]), are_foreign, strict=True)
     images = [[] if is_foreign and len(files) == 1 else files for files, is_foreign in found]
     lines = [f"{at}: line {row.line}" for row in rows]
-    return Table([inside], at, header, columns, place, lines, images, remarks, names.are_flat)
+    return Table([inside], at, header, columns, place, lines, images, remarks)
 
 
 def _json_rows(text: str, at: str) -> list[Row] | None:
@@ -319,7 +313,7 @@ def _header(rows: list[Row], width: int, names: _Names, at: str) -> tuple[list[s
             at=at,
             hint="give it one column of file names and one column of classes",
         )
-    if not (known(first) or (RULES.get().is_by_structure and _is_header(first, rows, names))):
+    if not (known(first) or _is_header(first, rows, names)):
         return [f"column {n + 1}" for n in range(width)], rows
     rows = [row for row in rows if row.line >= first.line and row.cells != first.cells]
     if wide := next((row for row in rows if len(row.cells) > len(first.cells)), None):

@@ -16,10 +16,10 @@ from typing import IO, Any, Final
 import numpy as np
 from PIL import Image, ImageSequence, UnidentifiedImageError
 
-from p2pgan.data.images._deep_frames import leveled_frame
+from p2pgan.data.images._deep_frames import DicomFrame, leveled_frame
 from p2pgan.data.images._levels import BLANK, Values, measured
 from p2pgan.data.images._rules import RULES
-from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, DicomFrame, UnreadableError
+from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, UnreadableError
 from p2pgan.errors import ConfigError
 
 INSTALL: Final = "`pip install 'p2pgan[tiff]'` reads scientific TIFF files"
@@ -133,8 +133,6 @@ def _pillow_problem(file: IO[bytes]) -> str:
 
 def _not_pages(description: str, page_width: int) -> str:
     """Returns why the pages of a file with this description are not its images, or ""."""
-    if not RULES.get().is_by_structure:
-        return ""
     if re.search(rf'<(\w+:)?Image [^>]*Name="{_ASIDE}"', description, re.IGNORECASE):
         return _HAS_ASIDE
     shaped = _SHAPED.match(description)
@@ -145,7 +143,7 @@ def _not_pages(description: str, page_width: int) -> str:
 
 
 def _is_aside(stack: Any) -> bool:
-    return RULES.get().is_by_structure and bool(re.fullmatch(_ASIDE, stack.name, re.IGNORECASE))
+    return bool(re.fullmatch(_ASIDE, stack.name, re.IGNORECASE))
 
 
 def _axes(stack: Any) -> str:
@@ -154,7 +152,7 @@ def _axes(stack: Any) -> str:
     Given an array of height, width and bands, its writer makes a narrow page of each row.
     """
     axes: str = stack.axes
-    is_open = axes.endswith(("QYX", "IYX", "CYX")) and RULES.get().is_by_structure
+    is_open = axes.endswith(("QYX", "IYX", "CYX"))
     if is_open and _ends_in_bands(stack.shape):
         return "Q" * (len(axes) - 3) + "YXC"
     return axes
@@ -167,7 +165,7 @@ def _ends_in_bands(shape: Sequence[int]) -> bool:
 
 def _is_scientific(stack: Any) -> bool:
     page, axes = stack.keyframe, _axes(stack)
-    is_turned = RULES.get().is_by_structure and _sides(stack) != (page.imagelength, page.imagewidth)
+    is_turned = _sides(stack) != (page.imagelength, page.imagewidth)
     if "C" in axes or stack.is_truncated or is_turned:
         return True
     if page.samplesperpixel == 1:
@@ -179,7 +177,7 @@ def _is_scientific(stack: Any) -> bool:
 def _sides(stack: Any) -> tuple[int, int]:
     """Returns the height and width of the images of a series, which need not be its pages."""
     axes, page = _axes(stack), stack.keyframe
-    if RULES.get().is_by_structure and {*"YX"} <= {*axes}:
+    if {*"YX"} <= {*axes}:
         return stack.shape[axes.index("Y")], stack.shape[axes.index("X")]
     return page.imagelength, page.imagewidth
 
@@ -218,13 +216,12 @@ def _decoded(stack: Any, file: IO[bytes]) -> Values:
     try:
         return np.asarray(stack.asarray(maxworkers=1))
     except (ValueError, KeyError):
-        page, is_by_structure = stack.keyframe, RULES.get().is_by_structure
-        is_rgb = is_by_structure and page.axes == "YXS" and stack.dtype == np.uint8
+        page = stack.keyframe
+        is_rgb = page.axes == "YXS" and stack.dtype == np.uint8
         if is_rgb or (page.samplesperpixel == 1 and stack.dtype.name in _PLAIN_TYPES):
             with suppress(OSError, ValueError, IndexError), Image.open(file) as opened:
                 every = ImageSequence.Iterator(opened)
-                own = (every[one.index] for one in stack.pages) if is_by_structure else every
-                pages = [np.array(one) for one in own]
+                pages = [np.array(every[one.index]) for one in stack.pages]
                 return np.stack(pages).reshape(stack.shape)
         raise
 

@@ -8,7 +8,6 @@ from itertools import takewhile
 from typing import Final
 
 from p2pgan.data.images._people import are_people
-from p2pgan.data.images._rules import RULES
 
 _HELD_OUT: Final = r"h[eo]ld[-_ ]?out"
 
@@ -124,8 +123,7 @@ def is_everyday(name: str) -> bool:
 
 def is_id(name: str) -> bool:
     """Returns whether a name looks like that of a patient, a date or a storage folder."""
-    is_subject = RULES.get().is_planned and _SUBJECT.fullmatch(name)
-    return bool(_ID.fullmatch(name) or is_subject or is_part(name))
+    return bool(_ID.fullmatch(name) or _SUBJECT.fullmatch(name) or is_part(name))
 
 
 def may_be_patients(names: Collection[str]) -> bool:
@@ -152,4 +150,4 @@ def _is_code(name: str, common: Collection[str]) -> bool:
 
 def is_part(name: str) -> bool:
     """Returns whether a name is that of a piece of a large data set, such as `images_part_2`."""
-    return RULES.get().is_by_structure and bool(_PART.fullmatch(name))
+    return bool(_PART.fullmatch(name))

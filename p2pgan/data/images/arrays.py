@@ -18,9 +18,9 @@ import numpy.typing as npt
 
 from p2pgan.config._windows import Plan, Window
 from p2pgan.data.images import _levels
+from p2pgan.data.images._levels import WHITES
 from p2pgan.data.images._pointers import refuse_pointer_file
 from p2pgan.data.images._rules import RULES, changed_rules, room_for, unless_unused
-from p2pgan.data.images.decode import APART, WHITES
 from p2pgan.data.images.tree import TESTS, TRAINING
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
@@ -160,7 +160,7 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
 def _without_unlabeled_tests(parts: list[ArrayPart]) -> list[ArrayPart]:
     """Leaves out test images without labels, if the run needs labels and all others have them."""
     labeled = [part for part in parts if part.labels]
-    is_wanted = RULES.get().is_planned and RULES.get().needs_labels and labeled
+    is_wanted = RULES.get().needs_labels and labeled
     return labeled if is_wanted and all(part.labels or part.is_test for part in parts) else parts
 
 
@@ -171,7 +171,7 @@ def scaled_part(array: npt.NDArray[Any], ends: tuple[float, float], at: str) -> 
         DataError: if its values are on no usual scale, and no setting names their window.
     """
     rules = RULES.get()
-    if not rules.is_planned or array.dtype == bool or (array.dtype == np.uint8 and ends[1] > 1):
+    if array.dtype == bool or (array.dtype == np.uint8 and ends[1] > 1):
         return ArrayPart(as_bytes(array, *ends, at), ())
     step = max(1, _AT_ONCE // array[0].size)
     rows = (array[first : first + step] for first in range(0, len(array), step))
@@ -200,7 +200,7 @@ def _is_usual(kind: str, window: Window) -> bool:
 def scaled_by_plan(part: ArrayPart) -> tuple[ImagesU8, list[tuple[str, ...]]]:
     """Returns a part's images as the plan scales them, and the keys of each image's notes."""
     source, rules = part.source, RULES.get()
-    if source is None or not rules.is_planned:
+    if source is None:
         return part.images, [()] * len(part.images)
     if source.dtype == np.uint8 and rules.is_private:
         return np.ascontiguousarray(source), [()] * len(source)
@@ -273,10 +273,10 @@ def ends_of(array: npt.NDArray[Any], at: str) -> tuple[float, float]:
 def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> ImagesU8:
     """Rescales pixel values to uint8, guessing their scale from the lowest and highest value."""
     offset, white = range_of(lowest, highest, is_float=array.dtype.kind == "f", at=at)
-    if array.dtype == np.uint8 and (white == WHITES[0] or APART.get()):
+    if array.dtype == np.uint8 and (white == WHITES[0] or RULES.get().is_private):
         return np.ascontiguousarray(array)
     pixels = room_for(array.shape)
-    if APART.get() and len(array) > 1 and array.dtype.kind != "f":
+    if RULES.get().is_private and len(array) > 1 and array.dtype.kind != "f":
         for one, into in zip(array[:, None], pixels[:, None], strict=True):
             into[:] = as_bytes(one, *ends_of(one, at), at)
         return pixels

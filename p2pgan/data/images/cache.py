@@ -5,7 +5,6 @@ that fails its own digest is decoded again. Images removed from their folder lea
 """
 
 import hashlib
-import json
 import math
 import os
 from collections.abc import Mapping, Sequence
@@ -25,7 +24,7 @@ from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole
 
-MAGIC: Final = b"p2pgan images 2\n"
+MAGIC: Final = b"p2pgan images 3\n"
 """The trailer that identifies this file layout."""
 
 SUFFIX: Final = ".images"
@@ -39,9 +38,6 @@ class PageEntry(msgspec.Struct, frozen=True, array_like=True):
 
     digest: bytes
     """Digest of the pixels."""
-    white: int
-    is_negative: bool
-    is_float: bool
     notes: tuple[str, ...] = ()
     patient: str = ""
 
@@ -204,12 +200,12 @@ def shape_name(shape: tuple[int, int, int], masks: str = "") -> str:
     """
     assert math.prod(shape) > 0
     rules = RULES.get()
-    name = "x".join(map(str, shape)) + ("" if rules.is_old else f"-{rules.fit}")
+    name = "x".join(map(str, shape)) + f"-{rules.fit}"
     if rules.aspect:
         name += f"-{rules.aspect.replace(':', 'to')}"
     if masks:
         name += f"-masks-{hashlib.sha256(masks.encode()).hexdigest()[:8]}"
-    return name + (f"-{rules.decoding}" if rules.is_planned else "") + SUFFIX
+    return f"{name}-{rules.decoding}{SUFFIX}"
 
 
 def usual_store() -> Path:
@@ -236,11 +232,6 @@ def remembered(run: Path, node: str) -> str | None:
     """Returns the path that `remember` stored on this machine, if any."""
     with suppress(OSError):
         return os.fsdecode(_note(run, node).read_bytes())
-    # A study's folder notes the path too, and keeps it when the folder is renamed.
-    with suppress(OSError, ValueError, TypeError, KeyError):
-        site = json.loads((run / "study" / "site.json").read_bytes())
-        if site["name"] == node and isinstance(site["data"], str):
-            return site["data"]
     return None
 
 

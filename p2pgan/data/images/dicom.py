@@ -22,9 +22,7 @@ import numpy as np
 
 from p2pgan.config._windows import PLANES, Window, window_of
 from p2pgan.data.images import _levels
-from p2pgan.data.images._deep_frames import DicomFrame as DicomFrame
-from p2pgan.data.images._deep_frames import Values as Values
-from p2pgan.data.images._deep_frames import leveled_frame, rounded_to_bytes
+from p2pgan.data.images._deep_frames import DicomFrame, Values, leveled_frame, rounded_to_bytes
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._sequences import NOTE, sequence_in
 
@@ -41,8 +39,6 @@ FRAME_PIXELS_MAX: Final = 100_000_000
 
 _PIXELS: Final = ("PixelData", "FloatPixelData", "DoubleFloatPixelData")
 
-HOUNSFIELD: Final = (-1024, 1023)
-"""Black and white of a CT scan that names no window: air, and dense bone."""
 
 _SPACINGS: Final = ("PixelSpacing", "ImagerPixelSpacing", "PixelAspectRatio")
 
@@ -190,18 +186,16 @@ def _about(tags: "Dataset") -> tuple[tuple[str, ...], str]:
 
     Raises `PassedOverError` for screenshots and reports, which may show the patient's name.
     """
-    if RULES.get().is_old:
-        return (), ""
     keywords = ("ImageType", "SeriesDescription", "SOPClassUID", "PatientID")
     kind, series, storage, patient = (str(_value(tags, keyword) or "") for keyword in keywords)
-    prefix = "study " if RULES.get().is_planned and not patient else ""
+    prefix = "" if patient else "study "
     patient = patient or str(_value(tags, "StudyInstanceUID") or "")
     if _SCREEN.search(f"{kind} {series}") or tags.get("Modality") == "DOC":
         raise PassedOverError(".dcm with a saved screen or a report, which may name the patient")
     notes = ["capture"] if storage.startswith("1.2.840.10008.5.1.4.1.1.7") else []
     if "LOCALIZER" in kind:
         notes.append("localizer")
-    if RULES.get().is_thorough and tags.get("Modality") == "MR" and (name := sequence_in(series)):
+    if tags.get("Modality") == "MR" and (name := sequence_in(series)):
         notes.append(NOTE + name)
     digest = hashlib.sha256(patient.encode(errors="replace")).hexdigest()[:16]
     return tuple(notes), prefix + digest if patient else ""
@@ -210,7 +204,7 @@ def _about(tags: "Dataset") -> tuple[tuple[str, ...], str]:
 def _scan_region(tags: "Dataset") -> tuple[tuple[slice, ...], tuple[str, ...]]:
     """Returns the rows and columns to keep of a scan that may show text, and notes for the user."""
     is_ultrasound = str(_value(tags, "SOPClassUID")).removesuffix(".1") in _ULTRASOUND
-    if not (RULES.get().is_by_structure and (is_ultrasound or tags.get("Modality") in _FILMED)):
+    if not (is_ultrasound or tags.get("Modality") in _FILMED):
         return (), ()
     is_clean = tags.get("BurnedInAnnotation") == "NO"
     with suppress(ValueError, TypeError):
@@ -243,7 +237,7 @@ def _declared_boxes(tags: "Dataset") -> list[list[int]]:
 
 def _slice_notes(tags: "Dataset", number: int, frame: DicomFrame) -> list[str]:
     """Returns the plane of a tomographic slice, and `blank` if it shows nothing."""
-    if not RULES.get().is_planned or tags.get("Modality") not in _SLICED:
+    if tags.get("Modality") not in _SLICED:
         return []
     notes = ["blank"] if _levels.is_blank(frame.values) else []
     with suppress(ValueError, TypeError):
@@ -313,33 +307,25 @@ def _stored(tags: "Dataset") -> Iterator[Values]:
 def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
     from pydicom.pixels import apply_color_lut
 
-    ends = cache(lambda: _ends(tags))
     is_negative = tags.PhotometricInterpretation == "MONOCHROME1"
     for number, stored in enumerate(_stored(tags)):
         if tags.PhotometricInterpretation == "PALETTE COLOR":
             colours = apply_color_lut(stored, tags)
             yield DicomFrame(rounded_to_bytes(colours / (255 if colours.max() <= 255 else 65_535)))
             continue
-        if stored.ndim == 3 and tags.BitsStored > 8 and RULES.get().is_thorough:
+        if stored.ndim == 3 and tags.BitsStored > 8:
             yield leveled_frame(stored, _levels.measured(stored))
             continue
         if stored.ndim == 3:
             yield DicomFrame(rounded_to_bytes(stored / (2**tags.BitsStored - 1)))
             continue
         values = _rescaled(stored, tags, number)
-        if RULES.get().is_planned and (stored.dtype != np.uint8 or values is not stored):
+        if stored.dtype != np.uint8 or values is not stored:
             yield _deep_frame(stored, values, tags, number)
             continue
         shown = _windowed(values, _of_frame(tags, number, "FrameVOILUTSequence"))
         if shown is None:
-            if values is not stored or stored.dtype.kind != "u" or stored.itemsize > 2:
-                lowest, highest = ends()
-                shown = (values.astype(np.float32) - lowest) / (highest - lowest or 1)
-            elif stored.itemsize == 1:
-                shown = stored / (2**tags.BitsStored - 1)
-            else:
-                yield DicomFrame(stored, is_negative)
-                continue
+            shown = stored / (2**tags.BitsStored - 1)
         yield DicomFrame(rounded_to_bytes(1 - shown if is_negative else shown))
 
 
@@ -399,12 +385,8 @@ def _rescaled(stored: Values, tags: "Dataset", number: int) -> Values:
 
     Returns the same array object, `stored`, if the file defines no conversion.
     """
-    from pydicom.pixels import apply_modality_lut
-
     if tables := tags.get("ModalityLUTSequence"):
-        if not RULES.get().is_old:
-            return _looked_up(stored, tables[0])[0]
-        return apply_modality_lut(stored.astype(np.int32), tags)
+        return _looked_up(stored, tables[0])[0]
     scale = _of_frame(tags, number, "PixelValueTransformationSequence")
     slope, intercept = _first(scale, "RescaleSlope") or 1, _first(scale, "RescaleIntercept") or 0
     return stored if (slope, intercept) == (1, 0) else stored.astype(np.float32) * slope + intercept
@@ -415,15 +397,10 @@ def _windowed(values: Values, tags: "Dataset") -> Values | None:
 
     In the result, 0 is black and 1 is white. Returns `None` if the file defines neither.
     """
-    from pydicom.pixels import apply_voi
-
     if tables := tags.get("VOILUTSequence"):
-        if not RULES.get().is_old:
-            return np.asarray(np.divide(*_looked_up(values, tables[0])))
-        white: int = 2 ** tables[0].LUTDescriptor[2] - 1
-        return apply_voi(np.rint(values.astype(np.float32)).astype(np.int32), tags) / white
+        return np.asarray(np.divide(*_looked_up(values, tables[0])))
     center = width = None
-    with suppress(*() if RULES.get().is_old else (ValueError,)):
+    with suppress(ValueError):
         center, width = _first(tags, "WindowCenter"), _first(tags, "WindowWidth")
     if center is None or width is None or width <= 0:
         return None
@@ -433,19 +410,6 @@ def _windowed(values: Values, tags: "Dataset") -> Values | None:
     if function == "LINEAR_EXACT" or width <= 1:
         return apart / width + 0.5
     return (apart + 0.5) / (width - 1) + 0.5
-
-
-def _ends(tags: "Dataset") -> tuple[float, float]:
-    """Returns the minimum and maximum over all frames, ignoring padding."""
-    ends: list[float] = []
-    for number, stored in enumerate(_stored(tags)):
-        is_scanned = np.isfinite(stored)
-        if (padding := tags.get("PixelPaddingValue")) is not None:
-            is_scanned &= stored != np.array(padding).astype(stored.dtype)
-        if is_scanned.any():
-            values = _rescaled(stored, tags, number)[is_scanned]
-            ends += [float(values.min()), float(values.max())]
-    return min(ends, default=0), max(ends, default=0)
 
 
 def _first(tags: "Dataset", keyword: str) -> float | None:

@@ -27,13 +27,12 @@ from p2pgan.data.images._mask_pixels import Values
 from p2pgan.data.images._mask_survey import content_of
 from p2pgan.data.images._pages import Geometry, byte_page
 from p2pgan.data.images._progress import PROGRESS, with_progress
-from p2pgan.data.images._progress import PROGRESS_S as PROGRESS_S
 from p2pgan.data.images._rules import RULES, room_for, threads
 from p2pgan.data.images._sequences import Sequences
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import ArrayPart, scaled_by_plan
 from p2pgan.data.images.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
-from p2pgan.data.images.decode import evened, read_image
+from p2pgan.data.images.decode import read_image
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
@@ -52,7 +51,6 @@ _FLAT: Final = 32
 """Images with a smaller range of values are reported: they may be stored with an offset."""
 
 _NOTES: Final = {
-    "ct": "{} are read as CT, from -1024 (black) to 1023 Hounsfield units (white)",
     "transparent": "{} have a fourth channel that is read as transparency, which becomes white",
     "fourth": "warning: {} have a fourth channel that is not transparency; it is ignored",
     "cropped": "warning: {} lose over a quarter to cropping; `--set site.fit=pad` keeps all",
@@ -84,7 +82,6 @@ _NOTES: Final = {
     "region": "{} are cropped to the scan region that they declare",
     "localizer": "warning: {} are localizers, and are trained on unless you move them away",
     "volumes": "warning: {} are from files with several volumes, of which the first is read",
-    "not axial": "{} are coronal or sagittal, because their volumes are thickest that way",
     "stretched": "{} are stretched, because their files say that the pixels are not square",
     "flat": "warning: {} have almost no contrast; `site.window` sets black and white",
     "empty": "warning: {} are blank or nearly black, and are trained on",
@@ -123,8 +120,6 @@ class FittedImages:
     """Pixel digest of each image."""
     damaged: Sequence[DataError]
     """The errors of unreadable files, which are skipped."""
-    whites: Sequence[int] = ()
-    """The white level of each source image; 0 for 8-bit images."""
     passed_over: Counter[str] = field(default_factory=Counter)
     """Files that turned out to have nothing to train on, by kind."""
     notes: Sequence[tuple[str, ...]] = ()
@@ -139,7 +134,7 @@ class FittedImages:
     """The label number of each pixel, `[M, H, W]`, in a run with masks."""
     geometries: Sequence[Geometry] = ()
     """How the images of arrays were fitted, until their masks have followed."""
-    _sequences: Sequences = field(default_factory=dict)
+    sequences: Sequences = field(default_factory=dict)
     mask_marks: frozenset[str] = frozenset()
     """What the masks held, in the notation of `_mask_agreement`."""
 
@@ -155,7 +150,7 @@ class FittedImages:
             self.pixels[row] = self.pixels[place]
             if self.masks is not None:
                 self.masks[row] = self.masks[place]
-        fields = ("files", "keys", "digests", "whites", "notes", "patients")
+        fields = ("files", "keys", "digests", "notes", "patients")
         rest: dict[str, Any] = {
             name: [values[n] for n in kept] for name in fields if (values := getattr(self, name))
         }
@@ -173,17 +168,10 @@ class FittedImages:
         """Messages that tell the user how pixel values were interpreted, to reveal mistakes."""
         lines, plan = [], RULES.get().plan
         has_windows = plan is not None and bool(plan.windows)
-        if counts := Counter(filter(None, self.whites)).most_common():
-            others = "".join(
-                f", but {white:,} in {count:,} of them, such as "
-                f"`{'/'.join(self.files[self.whites.index(white)].stored)}`"
-                for white, count in counts[1:]
-            )
-            lines.append(f"grayscale of more than 8 bits: {counts[0][0]:,} is white{others}")
         brightest = self.pixels.max(axis=(1, 2, 3))
         if (dark := int((brightest < DARK).sum())) == len(brightest):
             lines.append(f"the images are dark: nothing is brighter than {brightest.max()} of 255")
-        elif (counts or has_windows) and 2 * dark >= len(brightest):
+        elif has_windows and 2 * dark >= len(brightest):
             lines.append(f"{dark:,} of the images are dark: nothing in them reaches {DARK} of 255")
         marked: dict[str, list[int]] = {key: [] for key in (*_NOTES, *PLANES, "blank")}
         for place, keys in enumerate(self.notes):
@@ -192,14 +180,14 @@ class FittedImages:
         spans = brightest - self.pixels.min(axis=(1, 2, 3))
         flat = (spans > 0) & (spans < _FLAT) & (brightest >= DARK)
         marked["flat"] = np.flatnonzero(flat).tolist()
-        if RULES.get().is_planned and not marked["blank"]:
+        if not marked["blank"]:
             marked["empty"] = np.flatnonzero((brightest < BLANK) | (spans == 0)).tolist()
         for key in ("mask", "labels", "empty"):
             if len(marked[key]) == len(brightest):  # then they are meant to be so
                 marked[key] = []
         lines += _plane_warnings({name: len(marked[name]) for name in PLANES if marked[name]})
         for key in _NOTES:
-            if (places := marked[key]) and not RULES.get().is_old:
+            if places := marked[key]:
                 name = "/".join(self.files[places[0]].stored)
                 some = f"{len(places):,} of {len(brightest):,} images, such as `{name}`,"
                 lines.append(_NOTES[key].format(some))
@@ -233,24 +221,17 @@ def reading_progress(say: Say) -> Iterator[None]:
 
 
 def fitted(
-    tree: ImageTree, shape: tuple[int, int, int], cache: Path | None = None, say: Say = silent
+    tree: ImageTree,
+    shape: tuple[int, int, int],
+    cache: Path | None = None,
+    say: Say = silent,
+    masks: MaskReader | None = None,
 ) -> FittedImages:
     """Decodes the images of a folder and resizes them to `shape`, which is `(C, H, W)`.
 
-    If a `cache` file is given, unchanged images are read from it, and it is updated. `say` is
-    called with progress messages, and with a message if the cache cannot be written.
+    If a `cache` file is given, unchanged images are read from it, and it is updated. It holds the
+    `masks` as a further channel. `say` gets progress messages, and any failure to write the cache.
     """
-    return fitted_files(tree, shape, None, cache, say)
-
-
-def fitted_files(
-    tree: ImageTree,
-    shape: tuple[int, int, int],
-    masks: MaskReader | None,
-    cache: Path | None,
-    say: Say,
-) -> FittedImages:
-    """Like `fitted`, but also reads the masks, which the cache holds as a further channel."""
     rows = _Rows((shape[0] + bool(masks), *shape[1:]), len(tree.files))
     with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree, shape, masks) as decode:
         new = [file for file in tree.files if kept.read(file.stored, file.stamp) is None]
@@ -413,11 +394,8 @@ class _Rows:
 
     def result(self) -> FittedImages:
         pages = [page for entry in self.entries for page in entry.pages]
-        whites = np.array([page.white for page in pages], dtype=np.int64)
-        negatives = np.array([page.is_negative for page in pages], dtype=bool)
-        floats = np.array([page.is_float for page in pages], dtype=bool)
         keys = [one.digest + n.to_bytes(4) for one in self.entries for n in range(len(one.pages))]
-        if RULES.get().is_planned and RULES.get().is_private:
+        if RULES.get().is_private:
             # A file's digest covers all its pages, so one page would change the others' keys.
             keys = [page.digest for page in pages]
         return FittedImages(
@@ -426,7 +404,6 @@ class _Rows:
             keys=keys,
             digests=[page.digest for page in pages],
             damaged=self._damaged,
-            whites=evened(self.pixels, whites, negatives, floats).tolist(),
             passed_over=self._passed_over,
             notes=[page.notes for page in pages],
             patients=[page.patient for page in pages],
@@ -484,10 +461,7 @@ def _decode(
             )
         )
     images = np.stack([page.pixels for page in found])
-    pages = tuple(
-        PageEntry(digest_of(p.pixels), p.white, p.is_negative, p.is_float, p.notes, p.patient)
-        for p in found
-    )
+    pages = tuple(PageEntry(digest_of(p.pixels), p.notes, p.patient) for p in found)
     return FileEntry(file.stored, file.stamp, decoded.digest, pages), images
 
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from p2pgan.config._sample_form import SQUARE
 from p2pgan.data.benchmarks.catalog import LABELS
@@ -26,9 +26,6 @@ from p2pgan.data.images.tree import (
 )
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
-
-LOOKED_AT: Final = 24
-"""A released name that nothing reads, since `survey` looks at all files."""
 
 TEST_MIN = 2
 """Fewest test images: FID needs a covariance."""
@@ -64,7 +61,7 @@ def images_at(path: Path) -> ImageTree | Arrays:
         _refuse_split_column(path)
         beside = f"passed over: {len(tree.files)} image files" if tree.files else ""
         return Arrays(_published_parts(*published), beside)
-    return without_masks(tree) if RULES.get().is_by_structure else tree
+    return without_masks(tree)
 
 
 def _with_masks_known(path: Path) -> ImageTree:
@@ -179,11 +176,6 @@ class Survey(NamedTuple):
         return self._replace(shape=other.shape, aspect=other.aspect, units=other.units)
 
 
-def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
-    """Returns the typical shape and the class counts of images, or `None` if none is readable."""
-    return next(iter(survey_sites([place])), None)
-
-
 def survey_sites(places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
     """Surveys each readable site. All get the shape of their images taken together."""
     surveys, found = [], _survey.Findings()
@@ -217,9 +209,8 @@ def findings_of(
 ) -> _survey.Findings:
     if isinstance(source, Arrays):
         return _survey.of_arrays(source.parts)
-    if RULES.get().is_by_structure:
-        with suppress(DataError):  # a stray picture has no say in the plan
-            source = placed(source, (), [])
+    with suppress(DataError):  # a stray picture has no say in the plan
+        source = placed(source, (), [])
     kept = kept_folder(store, source.root, lambda _: None)
     return _survey.of_files(source, kept, counts_color=counts_color)
 
@@ -235,9 +226,7 @@ def _labels(source: ImageTree | Arrays) -> Counter[str]:
     return Counter()
 
 
-def usual_shape(path: Path) -> tuple[int, int, int] | None:
-    """Returns the median `(C, H, W)` of the images at `path`; `None` if unreadable.
-
-    C is 3 if any image is in color, and 1 otherwise.
-    """
-    return surveyed.shape if (surveyed := survey(path)) else None
+def class_names(path: Path) -> list[str]:
+    """Returns the class names of the image files at `path`, without decoding; none for arrays."""
+    source = images_at(path)
+    return [] if isinstance(source, Arrays) else list(with_classes(source, (), []).names)

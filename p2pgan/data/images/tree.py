@@ -1,7 +1,7 @@
 """Lists the images of a folder or archive, and reads class, split and group from subfolders.
 
-Skipped files are counted, and ambiguous folder structures are errors. The split is found here only
-for stored runs up to revision 5; `_layout` finds it for new runs, and `_masks` finds further masks.
+Skipped files are counted, and ambiguous folder structures are errors. `_layout` finds the split,
+and `_masks` finds further masks.
 """
 
 import io
@@ -46,7 +46,7 @@ DISC: Final = "DICOMDIR"
 CONTACT_SHEET: Final = "contact-sheet.png"
 """The picture that `p2pgan data check` draws, perhaps among the images."""
 
-_TABLE: Final = re.compile(r"(metadata|labels)\.[ct]sv|dataset\.json", re.IGNORECASE)
+_TABLE: Final = re.compile(r"(?i)(metadata|labels)\.[ct]sv|metadata\.jsonl|dataset\.json")
 
 _TABLE_SUFFIXES: Final = (".csv", ".tsv", ".jsonl")
 
@@ -72,12 +72,8 @@ _LABEL_MAP: Final = re.compile(
 _DECLARED_MASK: Final = re.compile(r"(^|/)(labelsT[rs]/|sub-[^/]*_(dseg|probseg|mask)\.nii)")
 """Matches the paths that nnU-Net and BIDS reserve for segmentations."""
 
-_NNUNET_PARTS: Final = {
-    **dict.fromkeys(("imagestr", "labelstr"), "train"),
-    **dict.fromkeys(("imagests", "labelsts"), "test"),
-}
 
-_KNOWN_MASKS: Final[dict[tuple[tuple[str, ...], tuple[int, int, int], bool], bool]] = {}
+_KNOWN_MASKS: Final[dict[tuple[tuple[str, ...], tuple[int, int, int]], bool]] = {}
 """The cached results of `_is_mask` by path and stamp, since a start lists a folder several
 times."""
 
@@ -169,8 +165,6 @@ class ImageTree:
     """The path and content of files whose names do not say whether they describe the images."""
     strays: tuple[ImageEntry, ...] = ()
     """The images that are skipped because they lie outside the splits or classes."""
-    is_placed: bool = False
-    """Whether the splits and the `others` of its files are already known."""
     remarks: tuple[str, ...] = ()
     """Messages for the user about the listing."""
     split_files: tuple[str, ...] = ()
@@ -220,15 +214,13 @@ class _Listing:
         """
         name = file.inside[-1]
         suffix, rules = _suffix(name), RULES.get()
-        is_volume = suffix in _nifti.SUFFIXES and not rules.is_old and _nifti.is_installed()
+        is_volume = suffix in _nifti.SUFFIXES and _nifti.is_installed()
         if patterns := {one for one in rules.skip if _matches(file.inside, one)}:
             self.matched |= patterns
             self.others[_SKIPPED] += 1
         elif name == CONTACT_SHEET:
             self.others["contact sheet"] += 1
-        elif (_TABLE.fullmatch(name) and not rules.is_old) or (
-            name.lower() == "metadata.jsonl" and rules.is_planned
-        ):
+        elif _TABLE.fullmatch(name):
             self.tables.append((file.inside, read()))
         elif (is_volume or suffix in SUFFIXES) and _is_mask(file, read):
             self.others["masks"] += 1
@@ -238,7 +230,7 @@ class _Listing:
             self.others[DISC] += 1
         elif is_volume or suffix in SUFFIXES:
             self.files.append(file)
-        elif is_pointer(start := head()) and rules.is_by_structure:
+        elif is_pointer(start := head()):
             if suffix in dicom.SUFFIXES:
                 self.files.append(file)  # it counts as an image that cannot be read
             else:
@@ -246,7 +238,7 @@ class _Listing:
         elif not dicom.is_dicom(start):
             if suffix in _TABLE_SUFFIXES or (suffix == ".txt" and is_list_name(name)):
                 self.texts.append((file, read))
-            if rules.is_by_structure and suffix in _SPLIT_SUFFIXES and speaks_of_tests(name):
+            if suffix in _SPLIT_SUFFIXES and speaks_of_tests(name):
                 self.split_files.append("/".join(file.stored))
             self.others[
                 f"{suffix} not in DICOM's format" if suffix in dicom.SUFFIXES else suffix
@@ -258,7 +250,7 @@ class _Listing:
 
     def read_tables(self) -> None:
         """Reads the files that may describe the images, but none that goes with a single image."""
-        if not (self.texts and RULES.get().is_by_structure):
+        if not self.texts:
             return
         stems = {Path(file.inside[-1]).stem for file in self.files}
         # A sample submission's labels are placeholders.
@@ -337,17 +329,14 @@ def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
     The path alone is not enough: a folder `with_mask/` may hold photos of faces.
     """
     rules, path = RULES.get(), "/".join(file.inside)
-    if rules.is_old or rules.keep_masks:
+    if rules.keep_masks:
         return False
-    if rules.is_planned and _DECLARED_MASK.search(path):
+    if _DECLARED_MASK.search(path):
         return True
-    is_volume, key = (
-        path.lower().endswith(_nifti.SUFFIXES),
-        (file.inside, file.stamp, rules.is_planned),
-    )
-    if not (MASK.search(path) or (is_volume and rules.is_planned and _LABEL_MAP.search(path))):
+    is_volume, key = path.lower().endswith(_nifti.SUFFIXES), (file.inside, file.stamp)
+    if not (MASK.search(path) or (is_volume and _LABEL_MAP.search(path))):
         return False
-    if is_volume and rules.is_planned and rules.is_private and not rules.has_whole_files:
+    if is_volume and rules.is_private and not rules.has_whole_files:
         # One slice must not decide about the others, so the name alone does.
         return bool(MASK.search("/".join(file.inside[-2:])) or _LABEL_MAP.search(file.inside[-1]))
     if key not in _KNOWN_MASKS:
@@ -480,17 +469,16 @@ def _head(path: str) -> bytes:
 
 
 def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
-    """Assigns a class and a split (training or test) to every image, based on its subfolders.
+    """Assigns a class to every image of a tree that is `placed`, based on its subfolders.
 
     If `agreed` gives the run's class names, the class is the subfolder with such a name, at any
-    depth. Otherwise it is the top-level subfolder. Top-level folders named `train` and `val` or
-    `test` are splits, and the classes are looked for inside them.
+    depth. Otherwise it is the top-level subfolder.
 
     Raises:
         DataError: if the subfolders are ambiguous, or an image is in none of the `agreed` classes.
     """
-    files = split_by_top_folders(tree, agreed)
-    if RULES.get().is_planned and RULES.get().needs_labels:
+    files = list(tree.files)
+    if RULES.get().needs_labels:
         files = _without_unlabeled_tests(files, agreed)
     if agreed:
         names = {plain(name): name for name in agreed}
@@ -508,8 +496,6 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
         )
     if not tops:
         return replace(tree, files=tuple(files))
-    if not tree.is_placed:
-        _check_one_folder(tree.root.joinpath(*tree.wrapping), tops, files)
     spelled = spellings(tree.root, sorted(tops))
     files = [replace(file, label=spelled[file.others[0]], others=file.others[1:]) for file in files]
     return replace(tree, files=tuple(files))
@@ -555,83 +541,6 @@ def loose(name: str) -> str:
     apart = unicodedata.normalize("NFKD", name).casefold()
     bare = "".join(sign for sign in apart if not "\u0300" <= sign <= "\u036f")
     return re.sub(r"[\s_]|(?<=[^\W\d])-(?=\w)|(?<=\w)-(?=[^\W\d])", "", bare)
-
-
-def split_by_top_folders(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
-    """Marks each file as a training or test image if the top folders are named like `train`/`test`.
-
-    The file's remaining subfolders are stored in its field `others`. Folders that have one of the
-    class names in `agreed` are never taken as splits.
-    """
-    if tree.is_placed:
-        return list(tree.files)
-    names = set(map(plain, agreed))
-    depth = len(list(takewhile(lambda folder: plain(folder) not in names, tree.wrapping)))
-    files = [replace(file, others=file.inside[depth:-1]) for file in tree.files]
-    tops = {file.others[0] if file.others else "" for file in files}
-    parts = _part_names(tops)
-    training = {top for top in tops if parts[top] in TRAINING}
-    tests = {top for top in tops if parts[top] in TESTS}
-    if RULES.get().is_planned and RULES.get().is_private:  # one file must not move the others
-        marks = dict.fromkeys(training - names, False) | dict.fromkeys(tests - names, True)
-        return [_marked(file, marks) for file in files]
-    if not training or (training | tests) & set(agreed) or not (tests or tops == training):
-        return files
-    if tops - training - tests:
-        beside = min(tops - training - tests) or "images"
-        raise DataError(
-            message=f"found `{beside}` outside the split folders `{min(training)}` and "
-            f"`{min(tests)}`",
-            at=str(tree.root),
-            hint="move it into one of them, or list the folders in `classes` if they are classes",
-        )
-    splits = {top: top in tests if tests else None for top in tops}
-    return [_marked(file, splits) for file in files]
-
-
-def _marked(file: ImageEntry, marks: Mapping[str, bool | None]) -> ImageEntry:
-    """Applies a file's split folder, if `marks` has it. The split that a table gives wins."""
-    if not file.others or file.others[0] not in marks:
-        return file
-    is_test = marks[file.others[0]] if file.is_test is None else file.is_test
-    return replace(file, is_test=is_test, others=file.others[1:])
-
-
-def _part_names(tops: set[str]) -> dict[str, str]:
-    """Maps each folder name to its lowercase words, without the words that all the names share.
-
-    For example, `train_set` and `test_set` become `train` and `test`, and so do `imagesTr` and
-    `test1`.
-    """
-    words = {top: re.findall(r"[^\W\d_]+|\d+", top.lower()) for top in tops}
-    common = set.intersection(*map(set, words.values())) if len(tops) > 1 else set()
-    names = {top: " ".join(word for word in words[top] if word not in common) for top in tops}
-    if not RULES.get().is_planned:
-        return names
-    return {
-        top: _NNUNET_PARTS.get(top.lower(), name.rstrip(" 0123456789"))
-        for top, name in names.items()
-    }
-
-
-def _check_one_folder(root: Path, tops: set[str], files: Sequence[ImageEntry]) -> None:
-    """Raises `DataError` if all images are in one top-level folder that has several subfolders.
-
-    It is then unclear whether that folder or its subfolders are the classes.
-    """
-    common = common_folders({file.others for file in files})
-    below = {"".join(file.others[len(common) :][:1]) for file in files}
-    if len(tops) == 1 and len(below) > 1 and "" not in below:
-        top, folder = common[0], "/".join(common)
-        some = ", ".join(f"`{name}`" for name in sorted(below, key=natural)[:3])
-        more = ", …" if len(below) > 3 else ""
-        raise DataError(
-            message=f"cannot tell whether `{folder}` is the only class, or its subfolders "
-            f"({some}{more}) are the classes",
-            at=str(root),
-            hint=f"add `{folder}` to the data path to use its subfolders as classes, or set "
-            f'`classes = ["{top}"]`',
-        )
 
 
 def spellings(root: Path | str, tops: Sequence[str]) -> dict[str, str]:

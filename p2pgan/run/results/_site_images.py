@@ -9,11 +9,12 @@ from msgspec.structs import replace as replace_settings
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, Dataset, kind_of
 from p2pgan.data.images.cache import remembered
+from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 from p2pgan.gan.scoring.utility import Labels
 from p2pgan.run._reading import patient_limit
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import RunImages, Say, has_own, own_images, shared_images
+from p2pgan.run.images import RunImages, has_own, own_images, shared_images
 from p2pgan.run.results.saved import Run
 
 
@@ -94,7 +95,6 @@ def _read(
             mask_void=config.mask_void,
             site=config.site,
             privacy=config.privacy,
-            revision=config.revision,
         )
         if patient_limit(run.config) > 1:  # the site may have small classes that the run lacks
             own = replace_settings(own, model=config.model, train=config.train)

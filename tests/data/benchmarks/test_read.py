@@ -7,10 +7,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.benchmarks.download import verify
 from p2pgan.data.datasets import load
-from p2pgan.data.own import ImageSpec, read_own
+from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
+from tests.data.formats import folder_data
 
 WriteMnist = Callable[..., Path]
 
@@ -85,14 +87,14 @@ def test_an_archive_of_two_data_sets_is_ambiguous(write_mnist, tmp_path):
         shutil.move(write_mnist() / "mnist", tmp_path / "both" / name)
     path = shutil.make_archive(tmp_path / "both", "zip", tmp_path / "both")
     with pytest.raises(DataError, match=r"`digits/.*`clothes/"):
-        load(f"folder:{path}", tmp_path)
-    assert len(load(f"folder:{path}/digits", tmp_path).images) == 30
+        folder_data(path)
+    assert len(folder_data(f"{path}/digits").images) == 30
 
 
 def test_fashion_mnist_is_not_taken_for_mnist(write_mnist, tmp_path):
     shutil.move(write_mnist() / "mnist", tmp_path / "FashionMNIST" / "raw")
     assert verify("mnist", tmp_path).state == "missing"
-    assert len(load("folder:FashionMNIST", tmp_path).images) == 30
+    assert len(folder_data(tmp_path / "FashionMNIST").images) == 30
 
 
 def test_files_in_an_unknown_place_are_named(write_mnist, tmp_path):

@@ -9,11 +9,12 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from p2pgan.data.datasets import load
+from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.images import archive
 from p2pgan.data.images.archive import Archive
-from p2pgan.data.own import ImageSpec, read_own, read_sites
+from p2pgan.data.own import read_own, read_sites
 from p2pgan.errors import DataError
+from tests.data.formats import folder_data
 
 WANTED = ImageSpec(shape=(1, 8, 8))
 
@@ -35,7 +36,7 @@ def packed(folder, kind="zip", *, wrapped=True):
 
 
 def read(path):
-    data = load(f"folder:{path}", Path(), image_shape=WANTED.shape)
+    data = folder_data(path, WANTED.shape)
     return data.images.tolist(), data.labels.tolist(), data.class_names, data.note
 
 

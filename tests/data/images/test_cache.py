@@ -8,6 +8,7 @@ import pytest
 from PIL import Image
 
 from p2pgan.config.run import RunConfig
+from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.images import fitting
 from p2pgan.data.images._rules import changed_rules
 from p2pgan.data.images.cache import (
@@ -20,7 +21,7 @@ from p2pgan.data.images.cache import (
     write_cache,
 )
 from p2pgan.data.images.decode import ImageFile, read_image
-from p2pgan.data.own import ImageSpec, OwnImages, read_own
+from p2pgan.data.own import OwnImages, read_own
 from p2pgan.errors import DataError
 from p2pgan.run.images import shared_images
 
@@ -205,9 +206,9 @@ def test_a_cache_is_deleted_if_it_is_unreadable_or_one_of_its_files_has_changed(
 
 def test_every_rule_that_changes_the_pixels_has_a_cache_of_its_own():
     changes = {"fit": "pad", "aspect": "4:3", "window": "lung", "axis": "coronal", "channels": (1,)}
-    changes |= dict.fromkeys(["is_old", "is_before_plans", "is_by_names", "is_private"], True)
+    changes |= {"is_private": True}
     names = {shape_name((1, 8, 8)), shape_name((3, 8, 8))}
-    for name, value in (changes | {"keeps_form": True}).items():
+    for name, value in changes.items():
         with changed_rules(**{name: value}):
             own = shape_name((1, 8, 8))
         assert own not in names, name

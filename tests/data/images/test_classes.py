@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.data.images._classes import are_patients, spellings_of
+from p2pgan.data.images._classes import are_patients, spellings_of, with_classes
 from p2pgan.data.images._rules import changed_rules
-from p2pgan.data.images.tree import ImageEntry, ImageTree, classified
+from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.errors import DataError
 
 FLAT, VIEWS = "cat dog owl", "cat/left dog/left owl/right"
@@ -19,15 +19,14 @@ FLAT, VIEWS = "cat dog owl", "cat/left dog/left owl/right"
         (VIEWS, {}, True),
         ("cat/p1 cat/p2 dog/p3", {}, False),
         (FLAT, {"together": "auto"}, False),
-        (FLAT, {"counts_patients": False}, False),
         (FLAT, {"is_private": True}, True),
         (VIEWS, {"is_private": True}, False),
     ],
 )
 def test_top_folders_are_patients_unless_their_subfolders_can_be(folders, rules, expected):
     files = (ImageEntry((*one.split("/"), "0.png"), (0, 0, 0)) for one in folders.split())
-    tree = classified(ImageTree(Path("pets"), tuple(files)))
-    with changed_rules(**{"together": "folder", "counts_patients": True} | rules):
+    tree = with_classes(ImageTree(Path("pets"), tuple(files)), (), [])
+    with changed_rules(**{"together": "folder"} | rules):
         assert are_patients(tree) == expected
 
 

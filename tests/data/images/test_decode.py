@@ -6,11 +6,10 @@ import numpy as np
 import pytest
 from PIL import Image, TiffImagePlugin
 
-from p2pgan.data.images._rules import changed_rules
-from p2pgan.data.images.decode import evened, native_shape, read_image
+from p2pgan.data.images._plan import planned
+from p2pgan.data.images.decode import read_image
 from p2pgan.data.images.fitting import fitted
 from p2pgan.data.images.tree import images_below
-from p2pgan.errors import DataError
 
 GREY = (1, 8, 16)
 COLOR = (3, 8, 16)
@@ -43,33 +42,14 @@ def test_floats_from_0_to_1_are_greys(tmp_path: Path) -> None:
     assert np.abs(np.array(read_row(tmp_path / "scan.tif")) - np.linspace(0, 255, 16)).max() <= 1
 
 
-@pytest.mark.parametrize("wrong", [-1000.0, 1e6, float("nan")])
-def test_values_that_are_no_greys_are_refused(tmp_path: Path, wrong: float) -> None:
-    values = ramp(1, np.float32)
-    values[0, 0] = wrong
-    Image.fromarray(values).save(tmp_path / "scan.tif")
-    with pytest.raises(DataError, match="0 … 65535"):
-        read_image(tmp_path / "scan.tif", GREY)
-
-
 def test_all_images_of_a_folder_get_the_same_white(tmp_path: Path) -> None:
     """A dark scan stays darker than a bright one."""
-    for name, white in (("dark", 1000), ("bright", 4000)):
-        Image.fromarray(ramp(white)).save(tmp_path / f"{name}.png")
-    pages = [read_image(tmp_path / f"{name}.png", GREY).pages[0] for name in ("dark", "bright")]
-    pixels = np.stack([page.pixels for page in pages])
-    whites = np.array([page.white for page in pages])
-    assert evened(pixels, whites, *np.zeros((2, 2), dtype=bool)).tolist() == [4095, 4095]
-    assert np.abs(pixels[:, 0, 0, -1] - np.array([1000, 4000]) * 255 / 4095).max() <= 1
+    assert read(tmp_path, 1000, 4000)[0] == [62, 249]
 
 
 def test_a_scan_whose_zero_is_white_is_turned(tmp_path: Path) -> None:
     Image.fromarray(ramp(65535)).save(tmp_path / "scan.tif", tiffinfo={262: 0})
-    (page,) = read_image(tmp_path / "scan.tif", GREY).pages
-    assert page.is_negative
-    pixels = page.pixels[None].copy()
-    evened(pixels, np.array([page.white]), np.array([page.is_negative]), np.array([page.is_float]))
-    assert np.abs(pixels[0, 0, 0] - np.linspace(255, 0, 16)).max() <= 1
+    assert read_row(tmp_path / "scan.tif") == pytest.approx(np.linspace(255, 0, 16), abs=1)
 
 
 @pytest.mark.parametrize("mode", ["RGBA", "LA", "P"])
@@ -139,8 +119,9 @@ def read(folder, *highest, lowest=0):
         kind = np.float32 if isinstance(value, float) else np.uint16
         ramp = np.linspace(lowest, value, 64).reshape(8, 8).astype(kind)
         Image.fromarray(ramp).save(folder / f"{number}.tif")
-    found = fitted(images_below(folder), (1, 8, 8))
-    return found.pixels.max(axis=(1, 2, 3)).tolist(), " ".join(found.remarks)
+    with planned([folder], None, (1, 8, 8)):
+        found = fitted(images_below(folder), (1, 8, 8))
+        return found.pixels.max(axis=(1, 2, 3)).tolist(), " ".join(found.remarks)
 
 
 @pytest.mark.parametrize("white", [1.0, 255.0])
@@ -149,41 +130,16 @@ def test_floats_a_little_outside_their_range_are_cut_off(tmp_path, white):
     assert levels == [255, 102, 255]
 
 
-@pytest.mark.parametrize(
-    ("usual", "odd"),
-    [(1.0, 1.3), (1.0, 3.0), (1.0, 250.0), (1.0, 4000), (4095, 65535), (4095, 1.0)],
-)
-def test_an_image_of_another_range_keeps_its_own_and_is_named(tmp_path, usual, odd):
-    levels, remarks = read(tmp_path, *[usual] * 5, odd)
-    assert levels[:5] == [255] * 5
-    assert levels[5] > 127
-    assert "in 1 of them, such as `5.tif`" in remarks
-
-
 @pytest.mark.parametrize("kind", [int, float])
 def test_a_nearly_black_image_stays_so(tmp_path, kind):
     assert read(tmp_path, *map(kind, [255] * 5 + [1]))[0] == [255] * 5 + [1]
 
 
-def test_a_folder_that_is_half_dark_is_told_of(tmp_path):
-    assert "3 of the images are dark" in read(tmp_path, *[4095, 65535] * 3)[1]
-
-
-@pytest.mark.parametrize(("color", "channels"), [((9, 10, 11), 1), ((9, 10, 40), 3)])
-def test_the_native_shape_has_three_channels_only_if_there_is_color(tmp_path, color, channels):
-    Image.new("RGB", (7, 5), color).save(path := tmp_path / "a.png")
-    assert native_shape(path) == (channels, 5, 7)
-    assert native_shape(path, b"no image") is None
-
-
-@pytest.mark.parametrize("is_before_plans", [False, True])
-def test_the_pages_of_a_file_belong_together_except_in_early_runs(tmp_path, is_before_plans):
+def test_the_pages_of_a_file_belong_together(tmp_path):
     first, second = (Image.new("L", (4, 4), gray) for gray in (1, 2))
     first.save(path := tmp_path / "a.tif", save_all=True, append_images=[second])
-    with changed_rules(is_before_plans=is_before_plans):
-        one, other = read_image(path, GREY).pages
-    assert one.patient == other.patient
-    assert bool(one.patient) != is_before_plans
+    one, other = read_image(path, GREY).pages
+    assert one.patient == other.patient != ""
 
 
 def test_ct_that_is_stored_with_an_offset_goes_from_air_to_bone(tmp_path):

@@ -8,11 +8,12 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from p2pgan.data.datasets import load
+from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.images import dicom
 from p2pgan.data.images.decode import read_image
-from p2pgan.data.own import ImageSpec, read_own
+from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
+from tests.data.formats import folder_data
 
 pydicom = pytest.importorskip("pydicom", reason="needs the extra `dicom`")
 uid = pydicom.uid
@@ -44,10 +45,6 @@ def save(path, made):
 def series(folder, name="IM{}", **tags):
     for number in range(6):
         save(folder / name.format(number), scan(np.roll(RAMP, number), **tags))
-
-
-def dataset(path):
-    return load(f"folder:{path}", path, image_shape=SHAPE)
 
 
 def count(data):
@@ -118,7 +115,7 @@ def test_ct_without_a_window_spans_air_to_bone_and_its_padding_is_dark(shown):
 
 def test_monochrome1_without_a_window_is_turned(tmp_path):
     save(tmp_path / "xray.dcm", scan(np.stack([RAMP] * 4), "MONOCHROME1"))
-    assert dataset(tmp_path).images[0].ravel() == pytest.approx(LEVELS[::-1], abs=1)
+    assert folder_data(tmp_path).images[0].ravel() == pytest.approx(LEVELS[::-1], abs=1)
 
 
 @pytest.mark.parametrize(("kind", "red"), [("RGB", (255, 0, 0)), ("YBR_FULL", (76, 85, 255))])
@@ -157,7 +154,7 @@ def test_an_old_file_without_a_preamble(tmp_path, is_implicit):
     made = scan(np.stack([RAMP] * 4))
     del made.file_meta
     made.save_as(tmp_path / "old", implicit_vr=is_implicit, little_endian=True)
-    assert dataset(tmp_path).images[0].ravel() == pytest.approx(LEVELS, abs=1)
+    assert folder_data(tmp_path).images[0].ravel() == pytest.approx(LEVELS, abs=1)
 
 
 @pytest.mark.slow
@@ -166,7 +163,7 @@ def test_an_old_file_without_a_preamble(tmp_path, is_implicit):
 def test_any_name_will_do_also_in_an_archive(tmp_path, name, packing):
     series(tmp_path / "scans", name)
     packed = shutil.make_archive(tmp_path / "scans", packing, tmp_path, "scans")
-    assert count(dataset(tmp_path / "scans")) == count(dataset(tmp_path / packed)) == 6
+    assert count(folder_data(tmp_path / "scans")) == count(folder_data(tmp_path / packed)) == 6
 
 
 @pytest.mark.parametrize("named", [".", "DICOMDIR"])
@@ -175,7 +172,7 @@ def test_patients_of_a_disc_are_no_classes_and_its_icons_no_scans(tmp_path, name
         series(tmp_path / "DICOM" / patient)
     (tmp_path / "DICOMDIR").write_bytes(bytes(128) + b"DICM")
     Image.new("L", (8, 8)).save(tmp_path / "viewer.png")
-    data = dataset(tmp_path / named)
+    data = folder_data(tmp_path / named)
     assert (count(data), data.class_names) == (12, ())
     assert "1 .png beside a DICOMDIR" in data.note
 
@@ -186,7 +183,7 @@ def test_reports_masks_and_names_in_pixels_are_counted(tmp_path):
     del report.PixelData
     for number, made in enumerate([report, scan(Modality="SEG"), scan(BurnedInAnnotation="YES")]):
         save(tmp_path / f"{number}.dcm", made)
-    data = dataset(tmp_path)
+    data = folder_data(tmp_path)
     assert (count(data), data.note.count("1 .dcm")) == (6, 3)
 
 
@@ -219,7 +216,7 @@ def test_without_the_extra_it_is_named(tmp_path, monkeypatch):
     series(tmp_path)
     monkeypatch.setattr(dicom, "is_installed", lambda: False)
     with pytest.raises(DataError, match=r"6 \.dcm \(`pip install 'p2pgan\[dicom\]'`"):
-        dataset(tmp_path)
+        folder_data(tmp_path)
 
 
 def frames_of(made):

@@ -63,6 +63,6 @@ def test_mixed_planes_get_a_warning_unless_the_user_chose_them(axis, count):
     ],
 )
 def test_a_tall_image_is_fitted_as_the_setting_says(fit, row, notes):
-    with changed_rules(fit=fit, keeps_form=True):
+    with changed_rules(fit=fit):
         found = fitting.fitted_arrays([ArrayPart(np.full((1, 1, 8, 4), 200, "u1"), [])], (1, 4, 4))
     assert (found.pixels[0, 0].tolist(), found.notes) == ([row] * 4, [notes])

@@ -68,9 +68,6 @@ def test_only_the_first_of_several_volumes_is_read_with_a_note():
     assert "volumes" in frames[3].notes
 
 
-@pytest.mark.parametrize("is_before_plans", [False, True])
-def test_a_slice_has_the_proportions_of_its_voxels(is_before_plans):
-    with changed_rules(is_before_plans=is_before_plans):
-        frames = [*_nifti.slices(content(VALUES, (1, 6, 2)))]
+def test_a_slice_has_the_proportions_of_its_voxels():
+    frames = [*_nifti.slices(content(VALUES, (1, 6, 2)))]
     assert (len(frames), frames[0].values.shape, frames[0].aspect) == (9, (10, 8), 2)
-    assert ("not axial" in frames[0].notes) == is_before_plans

@@ -5,9 +5,9 @@ import pytest
 
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.images._patients import Groups, grouped, tell
+from p2pgan.data.images._rules import changed_rules
 from p2pgan.data.images._sparing import Split, with_enough_tests
 from p2pgan.data.images._words import may_be_patients
-from p2pgan.data.images.decode import APART
 from p2pgan.data.images.fitting import FittedImages, silent
 from p2pgan.data.images.tree import ImageEntry
 from p2pgan.errors import DataError
@@ -22,9 +22,8 @@ def groups(tags, together):
 
 @pytest.fixture
 def private():
-    token = APART.set(True)
-    yield
-    APART.reset(token)
+    with changed_rules(is_private=True):
+        yield
 
 
 @pytest.mark.usefixtures("private")

@@ -4,8 +4,6 @@ import numpy as np
 import pytest
 from pydicom import Dataset, uid
 
-from p2pgan.data.images._rules import changed_rules
-from p2pgan.data.images.decode import read_image
 from p2pgan.data.images.fitting import fitted
 from p2pgan.data.images.tree import images_below
 from tests.data.formats import dicom
@@ -53,8 +51,6 @@ def test_a_declared_region_is_all_that_is_kept(tmp_path, tags):
     pixels, warnings = screen(tmp_path, **tags)
     assert (pixels == SCAN).all()
     assert "may lie within it" in warnings
-    with changed_rules(is_by_names=True):
-        assert read_image(tmp_path / "a.dcm", SHAPE).pages[0].pixels[0, 0, 0] == 255
 
 
 @pytest.mark.parametrize(

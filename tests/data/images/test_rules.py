@@ -35,15 +35,14 @@ def test_bad_labels_are_a_warning_if_the_run_does_not_use_them():
     assert "two classes for one image" in note
 
 
-@pytest.mark.parametrize("rules", [Rules(), Rules(needs_labels=False, is_old=True)])
-def test_bad_labels_stop_other_runs(rules):
+def test_bad_labels_stop_other_runs():
     with pytest.raises(DataError):
-        under(rules, notes_of_bad_labels)
+        under(Rules(), notes_of_bad_labels)
 
 
 def test_every_rule_that_changes_decoded_pixels_changes_the_digest():
     changes = {"window": "lung", "axis": "axial", "channels": (2,), "plan": Plan({}, "coronal")}
-    changes |= dict.fromkeys(("is_private", "is_by_names", "keeps_form"), True)
+    changes |= {"is_private": True}
     digests = {Rules(**{name: value}).decoding for name, value in changes.items()}
     assert len(digests - {Rules().decoding}) == len(changes)
     assert Rules(is_private=True, has_whole_files=True).decoding == Rules().decoding

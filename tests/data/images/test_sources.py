@@ -1,20 +1,14 @@
-"""`folder:` and a node's own images read the same kinds of files."""
+"""Arrays and published formats give their classes."""
 
 import numpy as np
 import pytest
 
-from p2pgan.data.datasets import load
-from p2pgan.data.own import ImageSpec, read_own
 from p2pgan.errors import DataError
+from tests.data.formats import folder_data
 
-SHAPE = (1, 8, 8)
 
-
-@pytest.fixture(params=["folder", "own"])
-def classes_of(request):
-    if request.param == "own":
-        return lambda path: read_own(path, ImageSpec(shape=SHAPE), store=None, say=print).classes
-    return lambda path: load(f"folder:{path}", path, image_shape=SHAPE).class_names
+def classes_of(path):
+    return folder_data(path).class_names
 
 
 def arrays(folder, training, tests):
@@ -26,15 +20,15 @@ def arrays(folder, training, tests):
 
 
 @pytest.mark.parametrize("pair", [("Covid", "covid"), ("a", "a "), ("covid-19", "covid_19")])
-def test_one_class_in_two_spellings_is_refused(tmp_path, classes_of, pair):
+def test_one_class_in_two_spellings_is_refused(tmp_path, pair):
     with pytest.raises(DataError, match=f"`{pair[0]}` and `{pair[1]}`"):
         classes_of(arrays(tmp_path, *pair))
 
 
 @pytest.mark.parametrize("pair", [(-1, 1), ("HER2+", "HER2-"), ("1.5", "15"), ("か", "が")])
-def test_a_sign_makes_another_class(tmp_path, classes_of, pair):
+def test_a_sign_makes_another_class(tmp_path, pair):
     assert set(classes_of(arrays(tmp_path, *pair))) == set(map(str, pair))
 
 
-def test_files_in_the_format_of_mnist(write_mnist, classes_of):
+def test_files_in_the_format_of_mnist(write_mnist):
     assert classes_of(write_mnist()) == tuple("0123456789")

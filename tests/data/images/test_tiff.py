@@ -29,7 +29,6 @@ def test_a_short_last_axis_holds_channels(tmp_path, values, options):
 def test_declared_axes_are_followed(tmp_path):
     tifffile.imwrite(path := tmp_path / "a.tif", VALUES[0], metadata={"axes": "YXZ"})
     assert np.array_equal(pages(path), np.moveaxis(VALUES[0], 2, 0))
-    assert len(pages(path, is_by_names=True)) == 16
 
 
 def test_a_stack_is_still_its_pages(tmp_path):
@@ -49,7 +48,6 @@ def slide(path, name):
 def test_the_label_of_a_slide_is_no_image(tmp_path, name):
     path = slide(tmp_path / "a.ome.tif", name)
     assert np.array_equal(pages(path), VALUES[:2, ..., 0])
-    assert len(pages(path, is_by_names=True)) == 3
 
 
 def test_pillow_decodes_only_the_pages_of_a_series(tmp_path, monkeypatch):
