@@ -9,8 +9,7 @@ from typing import Any
 
 from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
-from p2pgan.config._sample_form import ratio_of
-from p2pgan.config._windows import COMMON_READING, plan_of, window_of
+from p2pgan.config._windows import COMMON_READING, plan_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.toml import value_of
@@ -62,7 +61,7 @@ def patient_limit(config: RunConfig) -> int:
     has_sites = config.data is not None or kind_of(config.dataset) in (OWN, SITES)
     has_sites = has_sites or (task == "sites" and config.dataset not in DATASETS)
     is_usual = has_sites and task != "single"
-    is_usual = is_usual or kind.traits.small_classes == "left out"
+    is_usual = is_usual or kind.is_joint
     return config.site.min_patients if is_usual or asks_for_limit(config) else 1
 
 
@@ -176,28 +175,6 @@ def common_reading(config: RunConfig) -> dict[str, Any]:
     if channels := values.pop("site.channels"):  # or else a site with many may choose its own
         values["site.channels"] = list(channels)
     return values | {"site.plan": config.site.plan or ""}
-
-
-def reading_terms(config: RunConfig) -> list[str]:
-    """Describes the settings of `common_reading` for a site that is asked to accept them."""
-    site, plan = config.site, plan_of(config.site.plan or "")
-    fitted = {"crop": "cropped", "pad": "padded", "stretch": "stretched"}.get(site.fit)
-    fitted = fitted or "stretched, or padded if their edges are black,"
-    form = "a square" if ratio_of(site.aspect) == 1 else f"the proportions {site.aspect}"
-    parts = [f"{fitted} to {form}"]
-    if window := window_of(site.window):
-        parts.append(f"gray window {window}")
-    elif site.window == "each" or has_secrets(config):
-        parts.append("each scaled on its own")
-    elif plan:
-        parts += [f"gray window {window} ({kind})" for kind, window in plan.windows.items()]
-    if plane := (plan.plane if plan and site.axis == "auto" else site.axis):
-        parts.append(f"volumes cut in {'their own' if plane == 'each' else f'the {plane}'} plane")
-    if site.channels:
-        parts.append(f"TIFF channels {','.join(map(str, site.channels))}")
-    if site.keep_blank:
-        parts.append("blank slices kept")
-    return [f"images are read alike at all sites: {', '.join(parts)}"]
 
 
 def wanted_shape(config: RunConfig, shape: tuple[int, int, int]) -> "optional.own_images.ImageSpec":

@@ -13,7 +13,7 @@ from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from
 from p2pgan.data.images import _tiff
 from p2pgan.data.images._survey import Findings
-from p2pgan.data.images.sources import findings_of, images_at
+from p2pgan.data.images.sources import findings_of, images_at, survey_sites
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.library.data import settings_of
 from p2pgan.run._reading import common_reading

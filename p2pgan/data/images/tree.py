@@ -153,8 +153,6 @@ class ImageTree:
     """In the order of their names, those of a folder before those of its subfolders."""
     passed_over: Counter[str] = field(default_factory=Counter)
     """Counts of skipped files, by suffix."""
-    wrapping: tuple[str, ...] = ()
-    """Folders that enclose all images and carry no meaning, such as the one that was zipped."""
     is_disc: bool = False
     """Whether it has a `DISC`."""
     tables: tuple[tuple[tuple[str, ...], bytes], ...] = ()
@@ -294,14 +292,12 @@ class _Listing:
         # Unpacking and packing again leaves `scans/scans/`.
         wrapping = tuple(takewhile(lambda name: is_archive and name == common[0], common))
         is_disc = bool({(), wrapping} & discs)
-        wrapping = common if is_disc else wrapping
         idle = (one for one in RULES.get().skip if one not in self.matched)
         warnings = (f"warning: `{one}` in `site.skip` matches no file" for one in idle)
         return ImageTree(
             root,
             tuple(files),
             self.others,
-            wrapping,
             is_disc,
             tables=tuple(self.tables),
             masks=tuple(self.masks),

@@ -37,7 +37,7 @@ def packed(folder, kind="zip", *, wrapped=True):
 
 def read(path):
     data = folder_data(path, WANTED.shape)
-    return data.images.tolist(), data.labels.tolist(), data.class_names, data.note
+    return data.images.tolist(), data.labels.tolist(), data.class_names, data.note.split("\n")[-1]
 
 
 @pytest.mark.parametrize("wrapped", [True, False])

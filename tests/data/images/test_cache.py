@@ -165,7 +165,7 @@ STAMPS = {("a.tif",): (1, 2, 3), ("b.png",): (4, 5, 6)}
 @pytest.fixture
 def stored(tmp_path: Path) -> Path:
     """A cache of a file with two pages, and of one with a single page."""
-    pages = [PageEntry(digest_of(page), 0, False, False) for page in PAGES]
+    pages = [PageEntry(digest_of(page)) for page in PAGES]
     files = zip(STAMPS.items(), (pages[:2], pages[2:]), strict=True)
     entries = [FileEntry(inside, stamp, b"digest", (*own,)) for (inside, stamp), own in files]
     write_cache(tmp_path / "one.images", PAGES, entries)

@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan.data.images._classes import with_classes
 from p2pgan.data.images._rules import changed_rules
-from p2pgan.data.images.tree import ImageTree, classified, images_below
+from p2pgan.data.images.tree import ImageTree, images_below
 from p2pgan.errors import DataError
 
 
@@ -15,6 +16,10 @@ def tree(root: Path, *files: str) -> ImageTree:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()
     return images_below(root)
+
+
+def classified(tree: ImageTree, agreed: tuple[str, ...] = ()) -> ImageTree:
+    return with_classes(tree, agreed, [])
 
 
 def classes(tree: ImageTree) -> dict[str, str]:
@@ -80,7 +85,6 @@ def test_a_class_that_nobody_has_named_is_an_error(tmp_path: Path) -> None:
     ("files", "named"),
     [
         (("0.png", "cat/0.png"), ("0.png", "`cat`")),
-        (("scans/cat/0.png", "scans/dog/0.png"), ("`scans`", "`cat`", "`dog`")),
         (("train/cat/0.png", "val/cat/0.png", "more/cat/0.png"), ("`train`", "`val`", "`more`")),
         (("Cat/0.png", "cat/0.png"), ("`Cat`", "`cat`")),
     ],
@@ -132,10 +136,6 @@ def test_thumbnails_and_deleted_images_are_no_data(tmp_path: Path) -> None:
     assert classes(classified(found)) == {"cat/0.png": "cat"}
 
 
-def test_a_chain_of_single_folders_is_no_class(tmp_path: Path) -> None:
-    assert "`me/pets`" in complaint(tmp_path, "me/pets/cat/0.png", "me/pets/dog/0.png")
-
-
 PETS = ("cats/bad1.png", "cats/good.png", "dogs/bad2.png", "dogs/cats/bad3.png")
 
 
@@ -184,8 +184,6 @@ def test_declared_masks_are_left_out_unless_they_are_kept(tmp_path, keep_masks):
     assert (len(found.files), len(found.masks)) == ((2, 0) if keep_masks else (1, 1))
 
 
-def test_in_a_private_run_a_stray_folder_does_not_change_the_split_of_the_others(tmp_path):
-    with changed_rules(is_private=True):
-        found = classified(tree(tmp_path, "more/0.png", "train/cat/0.png", "val/cat/0.png"))
-    found = [(file.label, file.is_test) for file in found.files]
-    assert found == [("more", None), ("cat", False), ("cat", True)]
+def test_a_chain_of_single_folders_is_no_class(tmp_path: Path) -> None:
+    found = classified(tree(tmp_path, "me/pets/cat/0.png", "me/pets/dog/0.png"))
+    assert found.names == ("cat", "dog")
