@@ -38,14 +38,15 @@ def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee |
     asked, kept = promised(plan, node), stored(folder)
     if asked is None:
         return None
-    if kept is None and has_open_start(folder / "events.jsonl"):
+    earlier = continued(asked, folder, plan)
+    if not (kept or earlier) and has_open_start(folder / "events.jsonl"):
         raise ConfigError(
             message="this run began without differential privacy, and a restart cannot protect "
             "what it has already learned and sent",
             at=str(folder),
             hint="leave `privacy` unset, or start a new run in another directory",
         )
-    asked = continued(asked, folder, plan)
+    asked = earlier or asked
     record = kept or asked
     is_same = (asked.delta, asked.unit) == (record.delta, record.unit)
     if plan.price.is_once:

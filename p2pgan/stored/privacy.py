@@ -23,6 +23,7 @@ from p2pgan.run._guarantee import (
     Guarantee,
     Unit,
     described,
+    has_open_start,
     is_weaker_unit,
     logged_settings,
     read_ledger,
@@ -41,11 +42,14 @@ _OF_THE_READER: Final = (
 """The limits up to revision 4, which did not read all images independently."""
 
 _OF_THE_WEIGHT: Final = "the number of images at a site, which was its weight in averages"
+_OPEN_STARTS: Final = "all that this node has learned and sent while differential privacy was off"
 _OF_THE_SEED: Final = "anyone who knows the seed of a simulation, which has drawn its noise"
 
 
-def continued(asked: Guarantee, folder: Path, plan: Experiment) -> Guarantee:
-    """Returns what a start can promise, given what the run has released before.
+def continued(asked: Guarantee, folder: Path, plan: Experiment) -> Guarantee | None:
+    """Returns what a start can promise, given what an earlier version has released in this run.
+
+    The result is `None` if no such version has released anything.
 
     Args:
         asked: the guarantee of a new run with the settings of `plan`.
@@ -53,15 +57,16 @@ def continued(asked: Guarantee, folder: Path, plan: Experiment) -> Guarantee:
     """
     revision = _revision(folder)
     if revision == FORMAT:
-        return asked
+        return None
     spent, record = read_ledger(folder / LEDGER), stored(folder)
     if record is None and revision <= 4:
         cost = epsilon(spent, asked.delta) if spent else asked.epsilon
         cost = cost if plan.price.is_once else max(cost, asked.epsilon)
-        unit = _logged_unit([folder / "events.jsonl"], asked.unit)
-        return _limited(plan.config, cost, unit, revision)
+        log = folder / "events.jsonl"
+        record = _limited(plan.config, cost, _logged_unit([log], asked.unit), revision)
+        return record.limited(_OPEN_STARTS) if has_open_start(log) else record
     if record is None:
-        return asked
+        return None
     if is_weaker_unit(record.unit, asked.unit):  # today's larger unit cannot cover what has left
         asked = replace(asked, unit=record.unit)
     if plan.price.is_once and spent and revision <= 4:  # it sends its first statistics again

@@ -7,9 +7,11 @@ import pytest
 
 import p2pgan
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import as_replayed, common_settings, config_from, read_settings, to_toml
+from p2pgan.config.toml import common_settings, config_from, read_settings, to_toml
+from p2pgan.errors import ConfigError
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.prepare import prepare
+from p2pgan.stored.settings import FORMAT
 
 NEW = RunConfig(algorithm="md-gan", nodes=10)
 BY_HAND = 'algorithm = "md-gan"\nnodes = 10\n[md]\nbatches = "log"\n'
@@ -25,12 +27,18 @@ def test_a_run_keeps_its_batches_and_its_handshake(tmp_path, text, batches):
     config = config_from(read_settings(tmp_path / "run.toml"), at="test")
     assert Parties(prepare(config, Path())).batches == batches
     assert common_settings(config) == common_settings(NEW)
-    assert config.revision == NEW.revision
 
 
-def test_a_replay_takes_the_rules_of_its_run():
-    assert as_replayed({})["revision"] == 1
-    assert as_replayed({"revision": 2})["revision"] == 2
+@pytest.mark.parametrize("text", ["revision = 5\nseed = 3", "revision = 9\nseed = 3\n[run]"])
+def test_a_file_with_a_revision_opens_without_it(tmp_path, text):
+    (tmp_path / "mine.toml").write_text(text)
+    assert read_settings(tmp_path / "mine.toml") == {"seed": 3}
+
+
+def test_a_run_of_a_newer_version_is_refused(tmp_path):
+    (tmp_path / "run.toml").write_text(f"novelty = 1\n[run]\nformat = {FORMAT + 1}")
+    with pytest.raises(ConfigError, match=r"newer version.*upgrade"):
+        read_settings(tmp_path / "run.toml")
 
 
 @pytest.mark.slow
@@ -39,7 +47,9 @@ def test_a_stored_comparison_is_extended_with_its_own_batches(tmp_path):
     asked |= {"out": tmp_path, "score": {"samples": 50, "final_samples": 0}}
     p2pgan.compare(**asked)
     for path in tmp_path.rglob("*.toml"):  # as 0.1.0 writes them
-        path.write_text(re.sub(r"(?m)^(logarithm|revision) = .*$", "", path.read_text()))
+        path.write_text(
+            re.sub(r"(?m)^(logarithm = .*|revision = .*|format = \d+)$", "", path.read_text())
+        )
     p2pgan.compare(**asked, seeds=2)
     found = [read_settings(path)["md"]["logarithm"] for path in tmp_path.rglob("run.toml")]
     assert found == ["natural"] * 2

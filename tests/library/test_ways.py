@@ -27,7 +27,6 @@ from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.run import compatibility, prepare
-from p2pgan.study._families import slots_for
 from tests.sites import write_shaded
 
 pytestmark = [
@@ -38,6 +37,8 @@ pytestmark = [
 
 FOLDERS = {"gray": 1, "color": 3, "labeled": 1}
 """The channels of each kind of folder."""
+
+NEED_A_PLAIN_MODEL = {"gossip-swap", "gossip-feedback", "gossip-samples"}
 
 QUICK = {"scorer": "random", "times": 1, "samples": 8, "final_samples": 0}
 
@@ -61,28 +62,29 @@ def assert_fits(name, kind):
 
 @pytest.mark.parametrize("kind", FOLDERS)
 @pytest.mark.parametrize("algorithm", [None, *ALGORITHMS])
-@pytest.mark.parametrize("way", ["all nodes", "daemon", "study"])
+@pytest.mark.parametrize("way", ["all nodes", "daemon"])
 def test_the_model_fits_the_images(sites, way, algorithm, kind):
     sources = Sources({"algorithm": algorithm})
     if way == "all nodes":
         sources = sources.with_sites(sites[kind])
     else:
         sources = Sources({"algorithm": algorithm, "data": str(sites[kind][0]), "nodes": 2})
-    room = {"room": lambda kind: slots_for(2, kind)} if way == "study" else {}
-    said = []
-    result = resolved(sources.config(), sources, way, said.append, **room)
+    if algorithm in NEED_A_PLAIN_MODEL:
+        with pytest.raises(ConfigError, match="`--model res-"):
+            resolved(sources.config(), sources, way, print)
+        return
+    result = resolved(sources.config(), sources, way, print)
     assert_fits(result.config.model, kind)
     assert result.reasons.keys() == result.values.keys()
     compatibility.check(result.config, None)
-    is_best = result.reasons["model"].startswith("the best model for")
-    assert bool(said) != is_best
 
 
 @pytest.mark.parametrize("kind", FOLDERS)
 def test_each_run_of_a_comparison_gets_the_settings_of_a_simulation(sites, tmp_path, kind):
     sources = Sources({}).with_sites(sites[kind])
     planner = Planner(sources, ComparisonDirectory(tmp_path), print, None)
-    grid = Grid(algorithms=("default", *ALGORITHMS) if kind == "labeled" else WAYS, nodes=(2,))
+    names = [name for name in ALGORITHMS if name not in NEED_A_PLAIN_MODEL]
+    grid = Grid(algorithms=("default", *names) if kind == "labeled" else WAYS, nodes=(2,))
     runs = planner.design(sources.config(), grid, None)[1].runs
     assert {cell.algorithm for cell, _ in runs} >= {*grid.algorithms} - {"default"}
     (default,) = (run for run in runs if run.cell.is_default)
@@ -149,12 +151,6 @@ def by_node_start(paths, settings, out):
     return out / "a", ["--for", "node", *data_options(paths), "--set", f"overlay={overlay}"], set()
 
 
-def by_study_new(paths, settings, out):
-    own = ["--data", str(paths[0])]
-    done("study", "new", str(out), *own, "--address", "none", *assignments(settings))
-    return out, ["--for", "study", *own], {"overlay"}  # a file in the folder
-
-
 def done(*words):
     answer = CliRunner().invoke(app, words)
     assert answer.exit_code == 0, (answer.output, answer.exception)
@@ -167,7 +163,6 @@ STORED = {
     by_compare: [("gray", "standalone"), ("color", "md-gan"), ("labeled", None)],
     by_up: [*CASES, ("gray", None)],
     by_node_start: [*CASES, ("gray", None)],
-    by_study_new: [*((kind, None) for kind in FOLDERS), ("gray", "gossip")],
 }
 """Each way starts a run, and returns its folder, the options of `config`, and keys to pass over."""
 
@@ -272,7 +267,7 @@ def test_a_coordinator_and_workers_with_a_named_model_agree_on_the_form(tmp_path
 
 def test_a_late_daemon_with_a_new_class_names_the_option_that_settles_it(sites, tmp_path):
     overlay, (north, south) = write_overlay(tmp_path / "two.json", "ab"), sites["labeled"]
-    common = {"overlay": overlay, "score": QUICK, "progress": False, "model": "pixel-24-gray"}
+    common = {"overlay": overlay, "score": QUICK, "progress": False, "model": "joint-24-gray"}
     with p2pgan.Node("a", data=north, out=tmp_path / "a", daemon={"wait_s": 0}, **common) as first:
         first.pause()
         with pytest.raises(ConfigError, match="classes=both,north,south"):

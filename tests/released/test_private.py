@@ -21,6 +21,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import _guarantee
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
+from p2pgan.run.promise import recorded_in
 from p2pgan.run.results.export import privacy_of
 from p2pgan.run.results.saved import Run
 from p2pgan.run.resume import stored_config
@@ -82,6 +83,6 @@ def test_a_daemon_that_has_also_trained_without_privacy_resumes_but_claims_no_ep
     name = "switched-on"
     assert claimed(name) is None
     plan = plan_of(name, **{"privacy.noise": 2, "privacy.budget": 9})
-    record = _guarantee.recorded_in(Path(name, "nodes/0"), plan, "0")
+    record = recorded_in(Path(name, "nodes/0"), plan, "0")
     assert any("privacy was off" in line for line in record.not_covered)
     assert claimed(name) is None

@@ -142,12 +142,3 @@ def test_a_family_of_overlays_is_idle_with_a_coordinator_and_a_file_is_not():
     for overlay, is_idle in (("ring", True), ("sites.json", False)):
         config = configured({"algorithm": "fl-gan", "overlay": overlay})
         assert bool(compatibility.idle(config, "lockstep", ["overlay"])) == is_idle
-
-
-@pytest.mark.parametrize("name", ["SECURE", "RULES", "CODEC", "PRIVACY", "TRACKING", "OWN_PACE"])
-def test_a_released_table_of_rows_refuses_without_a_clock(name):
-    rows, wrong = getattr(compatibility, name), {"fl.secure": True, "robust.generator": "median"}
-    wrong |= {"codec.format": "int8", "train.tracking": True, "privacy.noise": 1, "final": "agree"}
-    refuse(rows, RunConfig(), algorithm("fl-gan"))
-    with pytest.raises(ConfigError):
-        refuse(rows, configured(wrong), algorithm("fl-gan"))

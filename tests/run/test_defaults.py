@@ -18,22 +18,18 @@ from p2pgan.run.prepare import prepare
 
 
 def best(shell="all nodes", **tables):
-    if shell == "earlier node":
-        shell, tables = "one node", {**tables, "revision": 5}
     return best_settings(config_from(tables, at="test"), flat(tables), shell, Path("nowhere"))
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("shell", ["all nodes", "one node", "earlier node"])
+@pytest.mark.parametrize("shell", ["all nodes", "one node"])
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_no_default_is_refused(algorithm, shell):
     values = best(shell, algorithm=algorithm)
     assert values.keys() <= {*KEYS}
     config = with_settings(config_from({"algorithm": algorithm}, at="test"), values)
     experiment = prepare(config, Path("nowhere"))
-    assert experiment.config.train.conditional == (
-        shell != "earlier node" and algorithm != "gossip-feedback"
-    )
+    assert experiment.config.train.conditional == (algorithm != "gossip-feedback")
     if algorithm not in ("centralised", "gossip-feedback"):
         check_algorithm(experiment)
 
@@ -42,7 +38,6 @@ def test_no_default_is_refused(algorithm, shell):
     "tables",
     [
         {"defaults": "plain"},
-        {"privacy": {"noise": 1.0}, "revision": 7},
         {"algorithm": "md-gan", "md": {"asynchronous": True}},
     ],
     ids=str,
@@ -87,10 +82,10 @@ def test_a_node_is_not_asked_for_classes_that_it_may_lack():
     ("size", "color", "model", "site_model"),
     [
         ((8, 8), (9, 9, 9), "mlp-digits", "mlp-digits"),
-        ((28, 28), (9, 9, 9), "res-28-gray", "projected-28-gray"),
-        ((28, 28), (9, 99, 9), "res-32", "projected-28"),
-        ((90, 60), (9, 99, 9), "res-64", "projected-60"),
-        ((900, 700), (9, 9, 9), "res-128-gray", "projected-128-gray"),
+        ((28, 28), (9, 9, 9), "res-28-gray", "joint-28-gray"),
+        ((28, 28), (9, 99, 9), "res-32", "joint-28"),
+        ((90, 60), (9, 99, 9), "res-64", "joint-60"),
+        ((900, 700), (9, 9, 9), "res-128-gray", "joint-128-gray"),
     ],
 )
 def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model):
@@ -100,16 +95,10 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model
         Image.new("RGB", size, color).save(scans / f"{number}.png")
     Image.new("L", (300, 300)).save(scans / "logo.png")
     (scans / "broken.png").write_bytes(b"no image")
-    assert best("earlier node", data=str(scans))["model"] == model
-    assert best(dataset=f"sites:{tmp_path}", revision=4)["model"] == site_model
-    ending = "-x1" if site_model.endswith("-gray") else "-deep-x1"
-    with_parts = site_model.replace("projected-", "parts-") + ending
-    expected = with_parts if site_model.startswith("projected-") else site_model
-    assert best(dataset=f"sites:{tmp_path}", revision=5)["model"] == expected
-    assert best(dataset=f"sites:{tmp_path}")["model"] == site_model.replace("projected-", "joint-")
-    assert best("earlier node", data=str(scans), algorithm="gossip-sites")["model"] == site_model
-    assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap")["model"] == expected
-    assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap", revision=4)["model"] == model
+    assert best(dataset=f"sites:{tmp_path}")["model"] == site_model
+    if site_model != model:
+        with pytest.raises(ConfigError, match=f"`--model {model}`"):
+            best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap")
     assert "model" not in best(data=str(scans), model="cnn-celeba")
 
 
@@ -119,8 +108,6 @@ def test_arrays_tell_their_size(tmp_path):
 
 
 def test_no_default_clashes_with_other_settings():
-    assert "train.beta1" not in best("earlier node", exchange={"moments": "travel"})
-    assert "train.beta1" not in best("earlier node", algorithm="gossip-swap")
     assert "train.conditional" not in best(classes=["a", "b"])
 
 
@@ -169,21 +156,16 @@ def test_training_is_checked_for_every_algorithm(algorithm, train):
 def test_many_nodes_exchange_more_often_unless_the_period_is_given():
     assert [best(nodes=nodes)["exchange_every"] for nodes in (16, 50)] == [12, 6]
     assert "exchange_every" not in best(nodes=50, exchange_epochs=1.0) | best(nodes=10)
-    assert best(nodes=50, revision=6)["exchange_every"] == 5
-    assert "exchange_every" not in best(nodes=20, revision=6)
+    assert best(nodes=50, exchange={"fanout": 2})["exchange_every"] == 5
 
 
 @pytest.mark.sampled
 @pytest.mark.parametrize(
     "given",
     [
-        {"revision": 6},
         {"defaults": "plain"},
         {"nodes": 1001},
         {"overlay": "one-peer-exponential"},
-        {"revision": 7, "exchange": {"fanout": 1}},
-        {"revision": 7, "robust": {"generator": "clipped-gossip"}},
-        {"revision": 7, "membership": {"views": "partial"}},
     ],
     ids=str,
 )
@@ -192,9 +174,7 @@ def test_nodes_pair_and_take_a_last_mean_unless_a_setting_needs_pushes(given):
     assert best(**given).keys().isdisjoint({"exchange.draw", "final"})
 
 
-def test_a_node_keeps_the_rates_of_the_previous_release_and_admits_newcomers():
-    assert best("earlier node", algorithm="gossip-samples")["train.learning_rate_g"] == 3e-3
-    assert "final" not in best("earlier node", algorithm="gossip-sites")
+def test_pushing_sites_that_admit_newcomers_take_no_last_mean():
     assert "final" not in best(algorithm="gossip-sites", membership={"joins": True})
 
 
@@ -248,12 +228,6 @@ def test_a_run_that_needs_pushes_says_why_and_gets_their_best_form(tables, key):
     config, (line,) = resolved.config, resolved.notes
     assert (config.exchange.draw, config.exchange_every, config.final) == ("auto", 12, "average")
     assert key in line
-    earlier = resolved_with({"nodes": 16, "revision": 7, **tables})
-    assert (earlier.config.exchange_every, earlier.config.final, earlier.notes) == (
-        None,
-        "none",
-        [],
-    )
 
 
 @pytest.mark.parametrize(("sparse", "period"), [("none", 12), ("top:0.1", 32)])

@@ -2,6 +2,8 @@
 
 import json
 import random
+import re
+import shutil
 
 import msgspec
 import pytest
@@ -18,9 +20,11 @@ from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.run.privacy_notice import notice
+from p2pgan.run.promise import recorded
 from p2pgan.run.results._stored_privacy import guarantee_here
 from p2pgan.run.results.saved import Run
 from p2pgan.run.start import first_record
+from p2pgan.stored.privacy import unrecorded
 from tests.sites import digits
 
 UNITS = ("image", "file", "patient")
@@ -52,16 +56,16 @@ def log_start(log, plan):
 def test_no_restart_changes_the_record(tmp_path, model):
     scans, directory = write_scans(tmp_path / "scans"), RunDirectory(tmp_path / "run")
     usual = {"model": model, "batch_size": 4, "iterations": 10}
-    first = _guarantee.recorded(plan_of(scans, **usual), "0", directory)
+    first = recorded(plan_of(scans, **usual), "0", directory)
     assert (first.unit, first.epsilon) == ("image", pytest.approx(5, rel=0.02))
     changes = [{"site.together": "patient"}, {"site.together": "file"}, {"privacy.delta": 1e-3}]
     if model.startswith("mixture"):
         changes += [{"privacy.epsilon": 50}, {"privacy.epsilon": 1}]
     for change in changes:
         with pytest.raises(ConfigError) as refusal:
-            _guarantee.recorded(plan_of(scans, **usual, **change), "0", directory)
+            recorded(plan_of(scans, **usual, **change), "0", directory)
         assert refusal.value.at.endswith("guarantee.json")
-    assert _guarantee.recorded(plan_of(scans, **usual), "0", directory) == first
+    assert recorded(plan_of(scans, **usual), "0", directory) == first
     assert _guarantee.in_directory(directory) == first
 
 
@@ -71,7 +75,7 @@ def test_no_restart_turns_privacy_on_or_off(tmp_path, noises):
     scans, directory = write_scans(tmp_path / "scans"), RunDirectory(tmp_path / "run")
     usual = {"model": "mlp-digits", "batch_size": 4, "iterations": 10, "privacy.epsilon": None}
     first, second = (plan_of(scans, **usual, **{"privacy.noise": noise}) for noise in noises)
-    record = _guarantee.recorded(first, "0", directory)
+    record = recorded(first, "0", directory)
     log_start(directory.node_events("0"), first)
     with pytest.raises((ConfigError, CheckpointError), match=r"without (it|differential privacy)"):
         ledger_of(second, "0", directory.checkpoint("0"))
@@ -99,14 +103,24 @@ def test_one_image_without_an_id_refuses_patients(tmp_path, together):
     assert refusal.value.at == "site.together"
 
 
+def mark_as_stored(directory, revision):
+    """Makes a run's `run.toml` say that an earlier version has begun it."""
+    text = directory.run_toml.read_text() if directory.run_toml.is_file() else "[run]\n"
+    text = re.sub(r"(?m)^(format = \d+|revision = .*)\n", "", text)
+    directory.run_toml.write_text(f"revision = {revision}\n{text}")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("without_id", "unit"), [(0, "patient"), (78, "image")])
 def test_a_run_without_a_record_exports_the_unit_that_holds(tmp_path, without_id, unit):
-    scans, out = write_scans(tmp_path / "scans", without_id), tmp_path / "run"
+    scans, out = write_scans(tmp_path / "scans"), tmp_path / "run"
     private = {"privacy": {"epsilon": 5}, "site": {"together": "patient"}}
-    run = p2pgan.train(scans, revision=4, out=out, **private, **QUICK)
+    p2pgan.train(scans, out=out, **private, **QUICK)
     (out / "guarantee.json").unlink()
-    run.export(tmp_path / "g.safetensors")
+    mark_as_stored(RunDirectory(out), 4)
+    shutil.rmtree(scans)
+    write_scans(scans, without_id)
+    p2pgan.open(out).export(tmp_path / "g.safetensors")
     privacy = json.loads((tmp_path / "g.json").read_text())["privacy"]
     assert (privacy["unit"], privacy["epsilon"]) == (unit, pytest.approx(5, rel=0.02))
     assert any("TIFF" in line for line in privacy["not_covered"])
@@ -117,10 +131,11 @@ def test_a_stored_node_that_changed_its_grouping_resumes_under_the_unit_of_its_r
     folder = directory.checkpoint("0").parent
     folder.mkdir(parents=True)
     (folder / "privacy.json").write_text('[{"noise":0.5002,"rate":1.0,"steps":1}]')
-    log_start(folder / "events.jsonl", plan_of(scans, revision=4))
-    plan = plan_of(scans, revision=4, **{"site.together": "patient"})
+    log_start(folder / "events.jsonl", plan_of(scans))
+    mark_as_stored(directory, 4)
+    plan = plan_of(scans, **{"site.together": "patient"})
     for _ in range(2):
-        record = _guarantee.recorded(plan, "0", directory)
+        record = recorded(plan, "0", directory)
         assert (record.unit, record.epsilon) == ("image", pytest.approx(10, rel=0.01))
 
 
@@ -169,7 +184,7 @@ def test_dp_sgd_gets_a_model_that_it_can_train(tmp_path, privacy, mode):
     assert plan.model.image_shape[-1] in (28, 32)
 
 
-def test_a_result_is_no_stronger_than_any_site_and_a_site_no_weaker_than_the_terms():
+def test_a_result_is_no_stronger_than_any_site():
     rng = random.Random(0)
     for _ in range(200):
         sites = [
@@ -181,15 +196,12 @@ def test_a_result_is_no_stronger_than_any_site_and_a_site_no_weaker_than_the_ter
             )
             for _ in range(rng.randrange(1, 4))
         ]
-        common = _guarantee.of_study([*sites, None], is_private=True)
+        common = _guarantee.weakest(sites).limited(_guarantee.ELSEWHERE)
         assert msgspec.json.decode(msgspec.json.encode(common), type=Guarantee) == common
-        assert _guarantee.ELSEWHERE in common.not_covered
-        assert _guarantee.of_study([*sites, None], is_private=False) is None
         for site in sites:
-            _guarantee.check_within(site, common)
-            if (site.epsilon, site.delta, site.unit) != (common.epsilon, common.delta, common.unit):
-                with pytest.raises(ConfigError):
-                    _guarantee.check_within(common, site)
+            assert site.epsilon <= common.epsilon
+            assert site.delta <= common.delta
+            assert UNITS.index(site.unit) >= UNITS.index(common.unit)
 
 
 @pytest.mark.slow
@@ -214,43 +226,10 @@ def test_a_finished_run_refuses_another_epsilon(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("together", "bound", "chosen"),
-    [("auto", "patient", "patient"), ("auto", "image", "auto"), ("folder", "file", "folder")],
-)
-def test_a_site_takes_the_unit_of_its_study_unless_it_names_one(together, bound, chosen):
-    config = with_settings(RunConfig(), {"site.together": together})
-    terms = Guarantee(epsilon=5, delta=1e-5, unit=bound)
-    assert _guarantee.with_unit(config, terms).site.together == chosen
-
-
-@pytest.mark.parametrize(
-    ("settings", "figures"),
-    [
-        ({"privacy.epsilon": 3, "privacy.budget": 9}, (3, "image")),
-        ({"privacy.budget": 9, "site.together": "file"}, (9, "file")),
-        ({"privacy.epsilon": 3, "site.together": "name:_"}, (3, "patient")),
-        ({"privacy.noise": 1}, None),
-    ],
-)
-def test_settings_ask_for_their_epsilon_and_unit(settings, figures):
-    asked = _guarantee.of_settings(with_settings(RunConfig(), settings))
-    assert (asked and (asked.epsilon, asked.unit)) == figures
-
-
-def test_a_site_without_privacy_cannot_enter_a_private_study():
-    _guarantee.check_within(None, None)
-    with pytest.raises(ConfigError, match="no differential privacy"):
-        _guarantee.check_within(None, Guarantee(epsilon=5, delta=1e-5, unit="image"))
-
-
-@pytest.mark.parametrize(
     ("settings", "words", "is_listed"),
     [
         ({}, "knows the seed", True),
         ({"data": "scans"}, "knows the seed", False),
-        ({"dataset": "own", "revision": 2}, "knows the seed", True),
-        ({"dataset": "own", "revision": 4}, "TIFF pages", True),
-        ({"dataset": "own", "revision": 5}, "TIFF pages", False),
         ({"dataset": "own"}, "layout of the folders", True),
         ({"privacy.from_images": ["color"]}, "have color", True),
         ({"model": "mlp-digits"}, "DP-SGD depends", True),
@@ -259,6 +238,16 @@ def test_a_site_without_privacy_cannot_enter_a_private_study():
 )
 def test_a_guarantee_lists_the_limits_of_its_settings(settings, words, is_listed):
     limits = _guarantee.described(with_settings(RunConfig(), settings), 5, "image").not_covered
+    assert any(words in line for line in limits) == is_listed
+
+
+@pytest.mark.parametrize(
+    ("revision", "words", "is_listed"),
+    [(2, "the seed", True), (3, "the seed", False), (4, "TIFF", True), (5, "TIFF", False)],
+)
+def test_a_stored_run_keeps_the_limits_of_its_version(tmp_path, revision, words, is_listed):
+    mark_as_stored(directory := RunDirectory(tmp_path), revision)
+    limits = unrecorded(RunConfig(dataset="own"), directory, 5, "image").not_covered
     assert any(words in line for line in limits) == is_listed
 
 

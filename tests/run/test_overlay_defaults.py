@@ -11,7 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import OverlayError
-from p2pgan.library.defaults import fresh
+from p2pgan.library._resolving import resolved
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import new_config
 from p2pgan.overlay import files
@@ -80,9 +80,8 @@ def test_stored_settings_change_only_with_a_new_overlay(measured: str, tmp_path:
     assert settings(measured, file=stored)[0].virtual.speeds == "overlay"
 
 
-@pytest.mark.parametrize("setting", ["revision=6", "algorithm=fl-gan"])
-def test_a_run_says_what_it_leaves_out(measured: str, setting: str) -> None:
-    config, said = settings(measured, setting)
+def test_a_run_says_what_it_leaves_out(measured: str) -> None:
+    config, said = settings(measured, "algorithm=fl-gan")
     assert config.virtual.loss == 0
     assert "`virtual.latency_s`, `virtual.loss`" in said
 
@@ -108,8 +107,7 @@ def test_odd_text_is_refused_only_where_it_is_used(name: str, text: str, tmp_pat
     path = written(graph, tmp_path / "net.json")
     read = files.read(path).graph
     assert read.nodes["a"][name] == read["a"]["b"][name] == text
-    for setting in ("revision=6", f"virtual.{name}=0.5"):
-        settings(path, setting)
+    settings(path, f"virtual.{name}=0.5")
     with pytest.raises(OverlayError, match=name):
         settings(path)
 
@@ -118,7 +116,8 @@ def test_odd_text_is_refused_only_where_it_is_used(name: str, text: str, tmp_pat
 def test_a_run_in_virtual_time_keeps_its_tuned_defaults(measured: str, is_measured: bool) -> None:
     sources = Sources({"overlay": measured if is_measured else "ring"})
     config = new_config(sources.config(), sources, "virtual", print)
-    assert config.train == fresh(sources.config(), sources, "all nodes").train != RunConfig().train
+    tuned = resolved(sources.config(), sources, "all nodes", print).config
+    assert config.train == tuned.train != RunConfig().train
     assert (config.virtual.loss == "overlay") == is_measured
 
 

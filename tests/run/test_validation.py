@@ -16,26 +16,27 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import resolve
+from p2pgan.run import compatibility
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.own_code.loading import admit
 from p2pgan.run.prepare import prepare
 from p2pgan.run.validation import (
     check_arrivals,
-    check_attack,
-    check_codec,
     check_members,
     check_parties,
     check_privacy,
     check_rules,
     check_secure,
     check_together,
-    check_tracking,
-    check_weighting,
 )
 from p2pgan.seeds import stream
 
 DIGITS = model("mlp-digits")
 PRIVATE = PrivacyConfig(noise=1.0)
+
+
+def check_combination(config, chosen):
+    compatibility.check(config, None, chosen)
 
 
 def split(workers: int = 4, lose_every: int = 0, iterations: int = 40, **md: Any) -> None:
@@ -214,8 +215,8 @@ def test_rules_that_would() -> None:
 def test_attacks_that_would_do_nothing(name: str, kind: Any, fine: Any) -> None:
     """Whoever tries a rule against them would think that it withstands."""
     with pytest.raises(ConfigError, match=rf"{kind}`.* - at attack\.kind"):
-        check_attack(RunConfig(attack=AttackConfig(kind=kind)), algorithm(name))
-    check_attack(RunConfig(attack=AttackConfig(kind=fine)), algorithm(name))
+        check_combination(RunConfig(attack=AttackConfig(kind=kind)), algorithm(name))
+    check_combination(RunConfig(attack=AttackConfig(kind=fine)), algorithm(name))
 
 
 @pytest.mark.parametrize(
@@ -308,11 +309,11 @@ def test_what_cannot_be_masked_is_refused(settings: dict[str, Any], workers: int
 def test_what_has_to_stay_exact_is_not_rounded(settings: dict[str, Any]) -> None:
     config = RunConfig(codec=CodecConfig(format="int8"), **settings)
     with pytest.raises(ConfigError) as told:
-        check_codec(config, algorithm(config.algorithm))
+        check_combination(config, algorithm(config.algorithm))
     assert "codec.format" in told.value.at.split(", ")
     exact = msgspec.structs.replace(config, codec=CodecConfig())
-    check_codec(exact, algorithm(config.algorithm))
-    check_codec(RunConfig(codec=CodecConfig(format="int8")), algorithm("gossip"))
+    check_combination(exact, algorithm(config.algorithm))
+    check_combination(RunConfig(codec=CodecConfig(format="int8")), algorithm("gossip"))
 
 
 @pytest.mark.parametrize("name", ["gossip-swap", "gosgd", "ad-psgd", "fl-gan", "standalone"])
@@ -320,11 +321,11 @@ def test_only_one_plain_mean_counts_by_images(name: str) -> None:
     exchange = ExchangeConfig(weighting="samples")
     config = RunConfig(algorithm=name, exchange=exchange)
     with pytest.raises(ConfigError, match=r"at exchange.weighting"):
-        check_weighting(config, algorithm(name))
-    check_weighting(RunConfig(exchange=exchange), algorithm("gossip"))
+        check_combination(config, algorithm(name))
+    check_combination(RunConfig(exchange=exchange), algorithm("gossip"))
     wary = RunConfig(exchange=exchange, robust=RobustConfig(generator="median"))
     with pytest.raises(ConfigError, match=r"at exchange.weighting"):
-        check_weighting(wary, algorithm("gossip"))
+        check_combination(wary, algorithm("gossip"))
 
 
 @pytest.mark.parametrize(
@@ -343,10 +344,10 @@ def test_a_codec_that_changes_nothing_is_refused(
     """But where nothing is sent at all: that is for comparing."""
     config = RunConfig(algorithm=name, codec=codec)
     if at is None:
-        check_codec(config, algorithm(name))
+        check_combination(config, algorithm(name))
         return
     with pytest.raises(ConfigError) as told:
-        check_codec(config, algorithm(name))
+        check_combination(config, algorithm(name))
     assert told.value.at == at
 
 
@@ -426,17 +427,17 @@ def test_neighbors_always_judge_together() -> None:
 def test_corrections_that_would_wander_off_are_refused(name: str, settings: dict[str, Any]) -> None:
     config = RunConfig(**settings, train=TrainConfig(tracking=True))
     with pytest.raises(ConfigError) as caught:
-        check_tracking(config, algorithm(name))
+        check_combination(config, algorithm(name))
     assert "train.tracking" in caught.value.at.split(", ")
     assert "\n" not in str(caught.value)
-    check_tracking(RunConfig(**settings), algorithm(name))
+    check_combination(RunConfig(**settings), algorithm(name))
 
 
 @pytest.mark.parametrize(
     "name", ["gossip", "gossip-ind", "ad-psgd", "fl-gan", "standalone", "centralised", "md-gan"]
 )
 def test_steps_can_be_corrected_where_sums_are_kept(name: str) -> None:
-    check_tracking(RunConfig(train=TrainConfig(tracking=True)), algorithm(name))
+    check_combination(RunConfig(train=TrainConfig(tracking=True)), algorithm(name))
 
 
 def test_own_networks_are_no_further_discriminators_and_have_no_dropout_with_privacy() -> None:
