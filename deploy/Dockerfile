@@ -18,7 +18,7 @@ RUN pip install --no-cache-dir -c constraints/py311-cpu.txt torch --index-url ht
     && pip install --no-cache-dir -c constraints/py311-cpu.txt '.[privacy,dicom,nifti]' \
     && useradd --create-home --uid 10001 p2pgan \
     && install -d -o p2pgan /var/lib/p2pgan /var/lib/p2pgan-keys
-COPY deploy/start-node.sh deploy/start-study.sh /usr/local/bin/
+COPY deploy/start-node.sh /usr/local/bin/
 
 USER p2pgan
 EXPOSE 5550 9464

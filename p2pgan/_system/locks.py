@@ -89,8 +89,8 @@ def alone_in(folder: Path, refusal: Callable[[], Exception]) -> Iterator[None]:
     """Keeps other processes from using a folder, or raises `refusal()` if one is using it.
 
     It locks a file in the folder, because NFS tells other hosts only of the locks of files. It also
-    locks the folder itself, as version 0.6.0 does, which works on a full disk too. Where neither
-    can be locked, the folder is not protected.
+    locks the folder itself, which works on a full disk too. Where neither can be locked, the
+    folder is not protected.
     """
     with ExitStack() as stack:
         for hold in (_hold_folder, _hold_file):

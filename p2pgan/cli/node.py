@@ -14,12 +14,9 @@ from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.options import Sources, TrackOption, with_sources
 from p2pgan.cli.terminal import say
-from p2pgan.library.node_options import NodeOptions
-from p2pgan.library.node_options import Role as Role
+from p2pgan.library.node_options import NodeOptions, Role
 
 app = group("Start one daemon, or query and control running ones.")
-
-Wish = NodeOptions  # its released name
 
 HttpOption = Annotated[
     str | None,

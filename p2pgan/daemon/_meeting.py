@@ -9,11 +9,11 @@ from contextlib import closing
 from queue import SimpleQueue
 from typing import Final, NamedTuple, Self
 
-from p2pgan import optional
 from p2pgan.config._editions import DIALS_OUT, edition_number
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, P2PGanError, TransportError
+from p2pgan.inspect.progress import left_text
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links._handover import Giver, Taker
 from p2pgan.protocol.links._meeting import NO_IMAGES, Meeting
@@ -276,9 +276,7 @@ def waiting_lines(
     absent = [node for node in awaited if node in meeting.absent]
     groups = {"to start": absent, "to get ready": [*{*awaited} - {*absent}]}
     who = " and for ".join(f"{names_text(nodes)} {what}" for what, nodes in groups.items() if nodes)
-    limit = (
-        f", for up to {optional.time_left.left_text(left_s)} more" if math.isfinite(left_s) else ""
-    )
+    limit = f", for up to {left_text(left_s)} more" if math.isfinite(left_s) else ""
     lines = [f"waiting for {who}{limit}"]
     for node in absent:
         if node in meeting.strangers:

@@ -4,8 +4,8 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from p2pgan import optional
 from p2pgan.config.run import RunConfig
+from p2pgan.inspect.progress import left_text, time_left_s
 from p2pgan.run.experiment import Experiment
 from p2pgan.text.wording import count_text, names_text, printable
 
@@ -21,7 +21,7 @@ def plan_line(experiment: Experiment, node: str, neighbors: Sequence[str]) -> st
     """Returns the line that says what a node is about to do."""
     config = experiment.config
     if config.minutes:
-        length = optional.time_left.left_text(60 * config.minutes)
+        length = left_text(60 * config.minutes)
     else:
         length = count_text(config.iterations, "iteration")
     work = f"coordinates {count_text(len(neighbors), 'worker')}"
@@ -67,13 +67,11 @@ class Progress:
             head += f"/{self._config.iterations}"
         elif self._share:  # a coordinator does not tell its workers the time
             head += f" ({self._share:.0%})"
-        left = f"{optional.time_left.left_text(left_s)} left" if (left_s := self._left_s()) else ""
+        left = f"{left_text(left_s)} left" if (left_s := self._left_s()) else ""
         return ": ".join(filter(None, (head, ", ".join(filter(None, (figures, left))))))
 
     def _left_s(self) -> float | None:
         if self._config.minutes:
             return 60 * self._config.minutes * (1 - self._share) if self._share else None
         first_s, first = self._first or (0.0, self._share)
-        return optional.time_left.time_left_s(
-            self._share - first, 1 - first, self._clock() - first_s
-        )
+        return time_left_s(self._share - first, 1 - first, self._clock() - first_s)

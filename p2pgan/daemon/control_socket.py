@@ -105,11 +105,6 @@ def remove(address: str) -> None:
         os.unlink(path_of(address))
 
 
-def protect(address: str) -> None:
-    """Closes a socket's file to other users, so that only its owner can connect."""
-    keep_secret(Path(path_of(address)))
-
-
 def _folders() -> Iterator[Path]:
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # a missing runtime folder is expected
@@ -213,7 +208,7 @@ class ControlSocket:
         assert isinstance(descriptor, int)
         return descriptor
 
-    def _awaited(self) -> dict[Any, bool]:
+    def awaited(self) -> dict[Any, bool]:
         """Returns the sockets for which `look` has work once they are ready, on any system.
 
         The value says whether a socket must be ready for writing, rather than for reading.

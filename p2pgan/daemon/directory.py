@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
-from p2pgan import optional
 from p2pgan._system.locks import alone_in
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
@@ -39,8 +38,10 @@ from p2pgan.record.reader import skimmed
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.record.schema import NodeStarted
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results.saved import Run
 from p2pgan.run.resume import extend_daemons, extended, stored_config
 from p2pgan.run.start import commit, start_of, versions
+from p2pgan.stored.settings import FORMAT
 
 
 @contextmanager
@@ -228,7 +229,7 @@ def _make_shared(experiment: Experiment, directory: RunDirectory, run: str) -> N
 
 def _write_run_toml(experiment: Experiment, directory: RunDirectory, run: str) -> None:
     """Creates `run.toml`. Of nodes that do so at once the first wins, since each relies on it."""
-    about = {"name": run, "versions": versions(), "commit": commit() or ""}
+    about = {"name": run, "format": FORMAT, "versions": versions(), "commit": commit() or ""}
     config = experiment.config
     if config.start_fingerprint and config.start_from:
         config = replace(config, start_from=str(directory.start))
@@ -256,7 +257,7 @@ def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> Non
     if name == run and not unlike:
         if config.model != there.model:
             # Raises if the user-defined networks differ from the run's.
-            optional.saved_runs.Run.open(directory.path, config.model)
+            Run.open(directory.path, config.model)
         return
     raise RecordError(
         message=f"the directory holds run `{name}`{_listed(unlike, theirs)}, but this is run "
@@ -286,7 +287,7 @@ def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirec
     matches = [
         RunDirectory(path)
         for path in paths
-        if _was_started(RunDirectory(path), node) and _has(RunDirectory(path), given)
+        if _was_started(RunDirectory(path), node) and _agrees_with(RunDirectory(path), given)
     ]
     same_length = [
         one for one in matches if _length(stored_config(one)) == _length(resumed_config(one, given))
@@ -313,7 +314,7 @@ def _was_started(directory: RunDirectory, node: str | None) -> bool:
     return is_there(directory.node_events(node)) if node else len(directory.event_files()) == 1
 
 
-def _has(directory: RunDirectory, given: Mapping[str, Any]) -> bool:
+def _agrees_with(directory: RunDirectory, given: Mapping[str, Any]) -> bool:
     with suppress(ConfigError, CheckpointError):
         resumed_config(directory, given)
         return True
@@ -373,8 +374,9 @@ def resumed_config(
     if is_known:
         site, asked_site = asdict(was.site), asdict(wanted.site)
         unlike += [f"site.{key}" for key in site if site[key] != asked_site[key]]
-        # These chose the other settings at the first start, so a new value would do nothing.
-        unlike += [k for k in ("defaults", "revision") if getattr(was, k) != getattr(wanted, k)]
+        # It chose the other settings at the first start, so a new value would do nothing.
+        if was.defaults != wanted.defaults:
+            unlike.append("defaults")
     if has_its_overlay and was.overlay != wanted.overlay:
         unlike.insert(0, "overlay")
     if unlike:
@@ -390,7 +392,7 @@ def resumed_config(
         )
     if wanted.model != was.model:
         # Raises if the user-defined networks differ from the run's.
-        optional.saved_runs.Run.open(directory.path, wanted.model)
+        Run.open(directory.path, wanted.model)
     if directory.start.is_file() and (was.start_fingerprint or wanted.start_from == was.start_from):
         return replace(wanted, start_from=str(directory.start))
     return wanted

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
-from p2pgan import optional
 from p2pgan.daemon._waits import Waits
+from p2pgan.inspect.terminal.sentences import way_in_words
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.statistics import PeerMachineStatistics
@@ -60,9 +60,7 @@ class Reach:
         self.gaps, news = [], []
         for link, ways in self._lasting(links, now):
             if ways < 2:
-                self.gaps.append(
-                    Gap(is_one_way=ways == 1, text=optional.sentences.way_in_words(link))
-                )
+                self.gaps.append(Gap(is_one_way=ways == 1, text=way_in_words(link)))
             usual = LinkChanged(peer=link.peer, outward="direct", inward="direct")
             if _ways(link) != _ways(self._told.get(link.peer, usual)):
                 self._told[link.peer] = link

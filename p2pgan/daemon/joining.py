@@ -15,14 +15,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from p2pgan import optional
-from p2pgan.config._behaviors import last_without
-from p2pgan.config._model_kind import model_kind
 from p2pgan.config._told_form import told_form
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import LOCAL_KEYS, as_continued, flat, merge, nested, tables_of
+from p2pgan.config.toml import LOCAL_KEYS, flat, merge, nested, tables_of
 from p2pgan.daemon._local import local_of, node_settings
+from p2pgan.daemon.doctor import reach
 from p2pgan.daemon.network.client import conversation, numeric
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import LOOKUP_S
@@ -74,7 +72,7 @@ def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> 
         TransportError: if that node is unreachable, rejects our key or does not answer in time.
         RemoteProtocolError: if its answer is malformed, or the run admits no new nodes.
     """
-    if address.startswith("tcp://") and (problem := optional.doctor.reach(address, timeout_s)):
+    if address.startswith("tcp://") and (problem := reach(address, timeout_s)):
         raise TransportError(
             message=f"cannot reach the node through which to join the run: {problem}",
             at=f"`{address}`",
@@ -136,21 +134,8 @@ def any_name() -> str:
 
 
 def settings_of(charter: Charter) -> dict[str, Any]:
-    """Returns the settings that all nodes of the run share, as TOML tables.
-
-    Raises:
-        ConfigError: if the run's generator has no room for a node that was not in its overlay.
-    """
-    # Of the revisions that members do not tell, the latest suits all the others.
-    tables = as_continued(tables_of(charter.config, "the run's settings"))
-    tables = {"revision": last_without("told_revision"), **tables}
-    if not model_kind(str(tables.get("model"))).traits.admits_newcomers:
-        raise ConfigError(
-            message="this run's generator has a part for each of its first nodes, and none for a "
-            "node that joins",
-            at="--join",
-            hint="start the run with a `joint-` model, or run a `p2pgan study`",
-        )
+    """Returns the settings that all nodes of the run share, as TOML tables."""
+    tables = tables_of(charter.config, "the run's settings")
     common = {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
     form = (nested(key, value) for key, value in told_form(flat(tables)).items())
     common = merge(common, *form)

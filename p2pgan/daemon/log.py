@@ -9,11 +9,11 @@ from typing import Final
 
 import msgspec
 
-from p2pgan import optional
 from p2pgan.daemon._progress import OF_PROGRESS, Progress
 from p2pgan.daemon._waits import Waits
 from p2pgan.daemon.startup import NodePlan, Say, earlier_records, restores_checkpoint
 from p2pgan.errors import CheckpointError, RecordError
+from p2pgan.inspect.terminal.sentences import Teller
 from p2pgan.node._facts import new_facts
 from p2pgan.node.saving import Resumption
 from p2pgan.protocol.instructions import Record
@@ -36,14 +36,6 @@ ADVICE: Final = (
     "`membership.preset=lan` (hint: start all nodes with `--set membership.preset=wan`)"
 )
 
-_EARLIER_RELEASE: Final = (
-    "hint: all nodes need the same settings; to pair with release 0.4, start this one anew, in "
-    "another `--out`, with `--set revision=6`, and for an earlier release with `--set revision=5`"
-)
-_OF_DEFAULTS: Final = ("architecture", "classes", "images", "run", "scorer")
-"""The reasons for a refusal that the defaults of another release can cause. A run's default name
-derives from its settings, so it is among them."""
-
 _LONG_WAIT_S: Final = 3.0
 """A single wait is told from this length on, which is before a silent partner is given up."""
 
@@ -53,13 +45,11 @@ class Log:
 
     def __init__(self, writer: RecordWriter, directory: RunDirectory, say: Say) -> None:
         self._writer, self._directory, self._say = writer, directory, say
-        self._teller = optional.sentences.Teller()
+        self._teller = Teller()
         self._repeats = Repeats(say, time.monotonic)
         self._saved = ""
         self._progress: Progress | None = None
         self._slow: SlowLinks | None = None
-        self._hint = ""
-        """What to say at the first refusal that an earlier release could explain."""
         self._node, self._facts = "", Facts({})
         self._conclude: Callable[[Facts], schema.RunOutcome] = assess
         self.outcome: schema.RunOutcome | None = None
@@ -79,9 +69,6 @@ class Log:
             record = Record.of(body, record.clock)
         self._write(body, record.clock)
         self._show(record)
-        if self._hint and _may_be_of_release(body):
-            self._say(self._hint)
-            self._hint = ""
         if self._slow is not None and (advice := self._slow.advice(body)):
             self._say(advice)
 
@@ -111,8 +98,6 @@ class Log:
         self._progress = Progress(plan.config, time.monotonic)
         if plan.config.membership.preset in ("auto", "lan"):
             self._slow = SlowLinks()
-        if plan.config._has.tuned_daemons and plan.newcomer is None:
-            self._hint = _EARLIER_RELEASE
         if resumption is None:
             is_anew = restores_checkpoint(plan, experiment)
             self._write(first_record(experiment, node=plan.node, is_anew=is_anew), clock=0)
@@ -171,11 +156,6 @@ class Log:
             _, _, figures = line.partition(": ")
             is_over = bool(record.fields.get("after"))
             self._say(progress.line(record.fields["iterations"], figures, is_over=is_over))
-
-
-def _may_be_of_release(body: Body) -> bool:
-    """Returns whether a record is a refusal without a known cause, as between two releases."""
-    return isinstance(body, schema.PeerRefused) and body.reason in _OF_DEFAULTS and not body.detail
 
 
 class SlowLinks:

@@ -13,13 +13,14 @@ from typing import Final
 
 import msgspec
 
-from p2pgan import optional
 from p2pgan.daemon import control
 from p2pgan.daemon._meeting import send_all
 from p2pgan.daemon._waits import WaitMeter
 from p2pgan.daemon.health import Health, Observed, Reach, Watcher, standing
 from p2pgan.daemon.network.transport import ControlRequest, Transport
+from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.trainer import Trainer
+from p2pgan.node.differences import Differences
 from p2pgan.node.host import Ended, EventHandler, Forger, Host, Recorder, Surroundings
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
@@ -83,7 +84,7 @@ class NodeLoop:
         self._requests: deque[ev.Event] = deque()
         self._settle: Callable[[], None] = lambda: None
         self._records_lost: Callable[[], int] = lambda: 0
-        self._log_server: optional.remote_logs.LogServer | None = None
+        self._log_server: LogServer | None = None
         self._giver: Giver | None = None
 
     @property
@@ -97,7 +98,7 @@ class NodeLoop:
         seal: Callable[[bytes], bytes],
         voice: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
-        differences: "optional.differences.Differences | None" = None,
+        differences: Differences | None = None,
     ) -> None:
         """Sets the initial weights and the hooks for sending and saving; see `Host.provide`."""
         self._host.provide(snapshot, seal, voice, write, differences)
@@ -121,14 +122,12 @@ class NodeLoop:
         """
         self._records_lost = records_lost
 
-    def lend(
-        self, librarian: "optional.remote_logs.LogServer", *, _giver: Giver | None = None
-    ) -> None:
+    def lend(self, log_server: LogServer, giver: Giver | None = None) -> None:
         """Sets the server that lets other machines fetch this node's log.
 
-        Without one, such requests get no answer. `_giver` answers the nodes that start late.
+        Without one, such requests get no answer. `giver` answers the nodes that start late.
         """
-        self._log_server, self._giver = librarian, _giver
+        self._log_server, self._giver = log_server, giver
 
     def watch(self, watcher: Watcher) -> None:
         """Registers a callback for health snapshots."""

@@ -17,7 +17,6 @@ from typing import Final, NoReturn, TypeVar
 
 import torch
 
-from p2pgan import optional
 from p2pgan._system.signals import stop_signals
 from p2pgan._temporary import exit_at_once
 from p2pgan.config.run import RunConfig
@@ -27,6 +26,7 @@ from p2pgan.daemon.health import Health
 from p2pgan.daemon.log import Log
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.network.transport import Transport
+from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.startup import (
     NodePlan,
     Say,
@@ -42,29 +42,25 @@ from p2pgan.files import Reached, unwatched
 from p2pgan.gan.sites._shared.lanes import LANES_MAX
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
+from p2pgan.node.tape import Tape, TapeHeader
 from p2pgan.overlay import files as overlay_files
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.links._handover import Giver
 from p2pgan.record._closing import next_command, outcome_lines
-from p2pgan.record._problems import INCOMPLETE, INTERRUPTED, SUCCEEDED, warnings_of
+from p2pgan.record._problems import warnings_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run._start_file import StartFile
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
+from p2pgan.run.privacy_notice import notice
 from p2pgan.run.promise import recorded
+from p2pgan.run.results._finished import to_sample
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.types import COORDINATOR
 
-EXIT_DONE: Final = SUCCEEDED
-EXIT_INTERRUPTED: Final = INTERRUPTED
-"""Exit status of an aborted node; a graceful stop gives `EXIT_DONE`."""
-
 _DIVERGED: Final = "diverged"
-
-EXIT_ALONE: Final = INCOMPLETE
-"""Exit status of a node that finished alone, or without a neighbor whose images it needs."""
 
 ABORTED: Final = "aborted"
 """The stop reason after a second interrupt."""
@@ -118,15 +114,15 @@ def _run_locked(
     experiment = with_secret(experiment)
     directory = RunDirectory(plan.directory)
     if guarantee := recorded(experiment, plan.node, directory):
-        for line in optional.privacy_notice.notice(experiment, plan.node, guarantee):
+        for line in notice(experiment, plan.node, guarantee):
             say(line)
     overlay = overlay_files.read(plan.overlay_file)
     keys = keyring_of(plan, overlay, say)
     place = place_of(plan, experiment, keys, reached, say)
     known = known_members(plan, experiment, overlay)
-    tape = optional.tape.Tape(
+    tape = Tape(
         directory.checkpoint(plan.node).parent,
-        lambda: optional.tape.TapeHeader.of(experiment, overlay, place, known),
+        lambda: TapeHeader.of(experiment, overlay, place, known),
         int(plan.config.daemon.tape_mb * MEGABYTE),
     )
     parts = assemble(experiment, overlay, place, known, tape.settings)
@@ -162,7 +158,7 @@ def _run_locked(
             loop.settle_by(log.settle)
             loop.provide(parts.snapshot, parts.seal, parts.attacker, parts.write, parts.differences)
             loop.overhear(tape.through)
-            loop.lend(log_server, _giver=_giver(plan.config, overlay.nodes))
+            loop.lend(log_server, _giver(plan.config, overlay.nodes))
             loop.count_lost(lambda: writer.lost)
             loop.watch(partial(_stop_if_diverged, plan, experiment, loop))
             loop.watch(lambda health: log.tell_lasting(health.waits))
@@ -203,11 +199,9 @@ def _giver(config: RunConfig, nodes: Collection[str]) -> Giver:
     return Giver(nodes, config.edition, config.start_fingerprint, content)
 
 
-def _log_server(
-    plan: NodePlan, directory: RunDirectory, transport: Transport
-) -> "optional.remote_logs.LogServer":
+def _log_server(plan: NodePlan, directory: RunDirectory, transport: Transport) -> LogServer:
     log, readers = directory.node_events(plan.node), plan.config.daemon.readers
-    return optional.remote_logs.LogServer(log, plan.node, plan.run, readers, transport.wake)
+    return LogServer(log, plan.node, plan.run, readers, transport.wake)
 
 
 def with_secret(experiment: Experiment) -> Experiment:
@@ -301,7 +295,7 @@ def _tell(
     for line in outcome_lines(outcome):
         say(line)
     if outcome.state != "finished":
-        optional.last_result.to_sample(plan.directory, "last", say)  # it names any earlier result
+        to_sample(plan.directory, "last", say)  # it names any earlier result
     if outcome.state == "interrupted":
         say("next: continue with the same command and `--resume`")
     else:

@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     told_settings,
@@ -16,6 +15,7 @@ from p2pgan.config.toml import (
 from p2pgan.daemon._listening import prepared_address
 from p2pgan.daemon._local import Local
 from p2pgan.daemon.joining import Newcomer
+from p2pgan.daemon.network.circuits.routing import Station
 from p2pgan.daemon.network.keys import Keyring, check_exposure, folder_of
 from p2pgan.daemon.network.names import is_wildcard, look_up
 from p2pgan.daemon.network.transport import Transport
@@ -191,7 +191,7 @@ def open_transport(
     address = plan.address or _address(overlay, plan.node)
     check_exposure(address, has_keys=keys is not None, is_insecure=plan.is_insecure)
     address = prepared_address(address, say, is_open=keys is None and plan.is_insecure)
-    station = optional.routing.Station(plan.node, plan.config.daemon.relays, _as_bytes(keys))
+    station = Station(plan.node, plan.config.daemon.relays, _as_bytes(keys))
     return Transport(address, neighbors, say=say, keys=keys, station=station)
 
 

@@ -53,7 +53,7 @@ class Trainer:
         make_work: builds the networks. It is called in the training thread, which owns them.
         wake: called in the training thread when a job has finished.
         stalled_s: the time without a heartbeat after which training counts as stalled.
-        _together: the number of iterations that the networks compute at once.
+        together: the number of iterations that the networks compute at once.
     """
 
     def __init__(
@@ -61,9 +61,9 @@ class Trainer:
         make_work: Callable[[], NodeWork],
         wake: Callable[[], None],
         stalled_s: float = math.inf,
-        _together: int = 1,
+        together: int = 1,
     ) -> None:
-        self._together = _together
+        self._together = together
         self._make_work, self._wake, self._stalled_s = make_work, wake, stalled_s
         self._sign: Heartbeat | None = None
         """The latest heartbeat, replaced atomically; `None` while idle."""

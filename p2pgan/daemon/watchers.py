@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from p2pgan import optional
 from p2pgan.daemon.health import Health, Watcher
 
 ABSTRACT: Final = "@"
@@ -134,7 +133,9 @@ def watchers(
         if not http:
             yield systemd
             return
-        server = optional.health.HealthServer(http)
+        from p2pgan.daemon.http import HealthServer  # Prometheus loads only if it is asked for
+
+        server = HealthServer(http)
         say(f"health and metrics at {server.url}")
         try:
             yield [*systemd, server.tell]

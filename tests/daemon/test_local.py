@@ -55,19 +55,15 @@ def test_each_node_resumes_as_it_began(start, seed):
     assert {node: start(node, resume=True) for node in "01"} == began
 
 
-@pytest.mark.parametrize(
-    ("key", "began", "other"),
-    [("revision", 7, 6), ("revision", 6, 7), ("defaults", "best", "plain")],
-)
-def test_a_setting_that_only_chooses_others_cannot_change_on_resume(start, key, began, other):
-    first = start("0", [f"{key}={began}"])
-    assert start("0", [f"{key}={began}"], resume=True) == first
-    with pytest.raises(ConfigError, match=f"cannot change `{key}`"):
-        start("0", [f"{key}={other}"], resume=True)
+def test_a_setting_that_only_chooses_others_cannot_change_on_resume(start):
+    first = start("0", ["defaults=best"])
+    assert start("0", ["defaults=best"], resume=True) == first
+    with pytest.raises(ConfigError, match="cannot change `defaults`"):
+        start("0", ["defaults=plain"], resume=True)
 
 
 @pytest.mark.slow
-def test_a_damaged_file_is_named_and_an_older_run_needs_none(start, tmp_path):
+def test_a_damaged_file_is_named_and_can_be_deleted(start, tmp_path):
     began, stored = start("0", ["daemon.http=9000"]), tmp_path / "run/nodes/0/local.json"
     stored.write_text("{")
     with pytest.raises(RecordError, match=r"local\.json"):

@@ -87,21 +87,6 @@ def test_scores_that_are_not_finite_can_be_shown(log: Any) -> None:
     assert "diverged" in said[0]
 
 
-@pytest.mark.parametrize("revision", [5, 6])
-@pytest.mark.parametrize("reason", ["run", "architecture"])
-def test_a_refusal_names_the_option_that_pairs_releases(
-    log: Any, monkeypatch: pytest.MonkeyPatch, revision: int, reason: str
-) -> None:
-    monkeypatch.setattr("p2pgan.daemon.log.restores_checkpoint", Mock())
-    monkeypatch.setattr("p2pgan.daemon.log.first_record", Mock())
-    write, said = log(Written())
-    write.begin(Mock(config=RunConfig(revision=revision), newcomer=None), Mock(attackers=()), None)
-    for by in ("them", "us"):
-        fields = {"peer": "1", "reason": reason, "by": by}
-        write(Record(kind="peer_refused", fields=fields, clock=1))
-    assert sum("`--set revision=5`" in line for line in said) == (revision == 6)
-
-
 def test_a_full_disk_is_a_warning_not_the_end(log: Any) -> None:
     write, said = log(Written(fails=True))
     write(Record(kind="peer_joined", fields={"peer": "1"}, clock=1))

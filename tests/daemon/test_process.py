@@ -38,6 +38,7 @@ from p2pgan.node.work.gossip import CohortWork
 from p2pgan.overlay import files as overlay_files
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
+from p2pgan.record._problems import INCOMPLETE, SUCCEEDED
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, PeerJoined, Problem
 from p2pgan.run.prepare import prepare
@@ -118,7 +119,7 @@ def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path: Path) -> No
         systemd.bind(str(tmp_path / "notify"))
         variables = {"NOTIFY_SOCKET": str(tmp_path / "notify")}
         plan = plan_of(experiment, tmp_path, environment=variables)
-        assert process.run_node(plan, say, experiment) == process.EXIT_DONE
+        assert process.run_node(plan, say, experiment) == SUCCEEDED
         systemd.setblocking(False)
         told = [systemd.recv(4096).decode()]
         with suppress(BlockingIOError):
@@ -179,7 +180,7 @@ def test_a_full_disk_ends_a_run_only_at_its_end(
     experiment = experiment_of(tmp_path, iterations=6, exchange_every=2, daemon=daemon)
     plan = plan_of(experiment, tmp_path)
     if failures < 6:
-        assert process.run_node(plan, lambda line: None, experiment) == process.EXIT_DONE
+        assert process.run_node(plan, lambda line: None, experiment) == SUCCEEDED
     else:
         with pytest.raises(CheckpointError, match="expected room"):
             process.run_node(plan, lambda line: None, experiment)
@@ -209,7 +210,7 @@ def test_who_is_there_already_is_not_started_beside_itself(tmp_path: Path) -> No
         with pytest.raises(RecordError, match="node `0` is already running"):
             process.run_node(plan, lambda line: None, experiment)
     assert part.exists()
-    assert process.run_node(plan, lambda line: None, experiment) == process.EXIT_DONE
+    assert process.run_node(plan, lambda line: None, experiment) == SUCCEEDED
 
 
 def test_a_listener_that_is_gone_does_not_stop_the_node(tmp_path: Path) -> None:
@@ -300,7 +301,7 @@ def test_a_full_disk_keeps_nobody_from_starting_again(
     try:
         resource.setrlimit(resource.RLIMIT_FSIZE, (size, hard))
         again = dataclasses.replace(plan, resume=True)
-        assert process.run_node(again, said.append, experiment) == process.EXIT_DONE
+        assert process.run_node(again, said.append, experiment) == SUCCEEDED
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
     assert sum(line.startswith("warning") and "cannot write the log" in line for line in said) == 1
@@ -342,7 +343,7 @@ def test_a_node_that_never_met_a_neighbor_says_so_however_often_it_starts(tmp_pa
     for resume in (False, True):
         said = []
         plan = plan_of(addressed(tmp_path), tmp_path, resume=resume)
-        assert process.run_node(plan, said.append) == process.EXIT_ALONE
+        assert process.run_node(plan, said.append) == INCOMPLETE
         assert any(line.startswith("warning: no neighbor") for line in said)
 
 

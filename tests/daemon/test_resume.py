@@ -14,6 +14,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.node.saving import previous_of
+from p2pgan.record._problems import INCOMPLETE, SUCCEEDED
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import CheckpointFailed, CheckpointRestored, CheckpointSaved
 from p2pgan.run.experiment import Experiment
@@ -46,7 +47,7 @@ def stopped_after(plan: process.NodePlan, experiment: Experiment, scores: int) -
         if "FID" in line and told[0] == scores:
             os.kill(os.getpid(), signal.SIGTERM)
 
-    assert process.run_node(plan, say, experiment) == process.EXIT_DONE
+    assert process.run_node(plan, say, experiment) == SUCCEEDED
 
 
 @pytest.mark.sampled
@@ -64,7 +65,7 @@ def test_a_run_that_was_stopped_twice_ends_as_one_that_was_not(
     overlay = experiment.overlay.with_addresses({node: closed_address() for node in "01"})
     experiment = dataclasses.replace(experiment, overlay=overlay)
     whole, cut = (plan_of(experiment, path) for path in paths)
-    status = process.EXIT_DONE if algorithm == "standalone" else process.EXIT_ALONE
+    status = SUCCEEDED if algorithm == "standalone" else INCOMPLETE
     assert process.run_node(whole, lambda line: None, experiment) == status
     stopped_after(cut, experiment, 1)
     again = dataclasses.replace(cut, resume=True)
@@ -83,14 +84,14 @@ def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path: Path
     daemon = DaemonConfig(wait_s=0.0, checkpoint_every=1)
     experiment = experiment_of(tmp_path, daemon=daemon)
     plan = plan_of(experiment, tmp_path)
-    assert process.run_node(plan, lambda line: None, experiment) == process.EXIT_DONE
+    assert process.run_node(plan, lambda line: None, experiment) == SUCCEEDED
     path = RunDirectory(tmp_path).checkpoint("0")
     expected = contents(path, experiment.model)
     (tmp_path / "nodes" / "0" / ".checkpoint.safetensors.1.part").write_bytes(b"half")
     path.write_bytes(path.read_bytes()[:-1])
     said: list[str] = []
     again = dataclasses.replace(plan, resume=True)
-    assert process.run_node(again, said.append, experiment) == process.EXIT_DONE
+    assert process.run_node(again, said.append, experiment) == SUCCEEDED
     assert f"from {previous_of(path)}" in said[0]
     (restored,) = bodies(tmp_path, CheckpointRestored)
     assert restored.path == "nodes/0/checkpoint.previous.safetensors"
@@ -125,7 +126,7 @@ def test_a_disk_that_fails_for_a_while_is_borne(
     experiment = experiment_of(tmp_path, daemon=daemon)
     plan = plan_of(experiment, tmp_path)
     monkeypatch.setattr(os, "fsync", refuse)
-    assert process.run_node(plan, lambda line: None, experiment) == process.EXIT_DONE
+    assert process.run_node(plan, lambda line: None, experiment) == SUCCEEDED
     reasons = [body.reason for body in bodies(tmp_path, CheckpointFailed)]
     assert len(reasons) == 2
     assert all("Input/output error" in reason for reason in reasons)

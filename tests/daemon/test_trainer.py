@@ -265,7 +265,7 @@ def test_the_networks_take_longer_to_build_than_a_slice_to_train(
 
 @pytest.mark.parametrize("took_s", [0.01, 0.3, 0.6, 100.0])
 def test_a_slice_fills_both_lanes_of_a_site_model(work: Any, took_s: float) -> None:
-    trainer = Trainer(lambda: work, lambda: None, _together=2)
+    trainer = Trainer(lambda: work, lambda: None, together=2)
     trainer.close(30.0)
     for count in range(1, 9):
         trainer._resize(count, took_s)

@@ -22,7 +22,7 @@ from p2pgan.cli.app import app
 words = "simulate -n 2 -i 1 --no-pictures --set score.samples=8 --set score.times=1"
 app(words.split(), standalone_mode=False)
 import p2pgan.library.training
-print([name for name in sys.modules if name.startswith(("zmq", "p2pgan.daemon", "p2pgan.study"))])
+print([name for name in sys.modules if name.startswith(("zmq", "p2pgan.daemon"))])
 """
 
 
@@ -58,7 +58,7 @@ def test_a_control_port_hears_only_who_can_read_its_file(control):
     answers = []
     owner = threading.Thread(target=lambda: answers.append(ask(control.address, b"status", 60)))
     owner.start()
-    while owner.is_alive() or len(control._awaited()) > 1:
+    while owner.is_alive() or len(control.awaited()) > 1:
         if (request := control.look()) is not None:
             assert request == b"status"
             control.answer(b"fine")

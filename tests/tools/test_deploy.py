@@ -201,7 +201,7 @@ def test_what_the_headers_tell_people_to_type_is_understood(line: str) -> None:
 
 def test_every_file_says_what_is_tested_and_what_is_not() -> None:
     paths = [path for path in DEPLOY.iterdir() if path.suffix != ".json"]
-    assert len(paths) == 9
+    assert len(paths) == 6
     for path in paths:
         text = path.read_text()
         assert "# Tested (tests/tools/test_deploy.py)" in text, path
@@ -435,17 +435,3 @@ def test_slurm_s_signal_reaches_the_node() -> None:
     assert "\nexec " in text
     assert "NODE_RESTARTS" not in text
     assert "\n    exec p2pgan " in (DEPLOY / STARTS).read_text()
-
-
-@pytest.mark.parametrize("has_joined", [False, True])
-def test_a_site_of_a_study_joins_once_and_then_continues(tmp_path, shims, has_joined):
-    (tmp_path / "ticket").write_text("p2pgan1abc\n")
-    (tmp_path / "study").mkdir()
-    (tmp_path / "study" / ("site.json" if has_joined else "other")).touch()
-    wanted = {"STUDY_TICKET": str(tmp_path / "ticket"), "STUDY_DATA": "scans"}
-    command = [DEPLOY / "start-study.sh", tmp_path]
-    told = subprocess.check_output(command, env=shims('printf "%s\\n" "$@"') | wanted, text=True)
-    parse(tuple(told.splitlines()))
-    assert told.splitlines()[1] == ("run" if has_joined else "join")
-    for name in ("p2pgan-study@.service", "study.compose.yaml"):
-        assert all(word in (DEPLOY / name).read_text() for word in ("start-study.sh", *wanted))

@@ -16,13 +16,14 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 import zmq
-from msgspec.structs import replace
 from zmq.utils.monitor import recv_monitor_message
 
-from p2pgan import optional
 from p2pgan.daemon.control_socket import ControlSocket
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.daemon.network.auth import Authenticator
+from p2pgan.daemon.network.circuits.routing import Routing, Station
+from p2pgan.daemon.network.circuits.sealing import is_envelope
+from p2pgan.daemon.network.circuits.switch import End, Handshakes, Trunk
 from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.intake import Intake, Source
 from p2pgan.daemon.network.keys import Keyring
@@ -50,8 +51,6 @@ KEYS_S: Final = 0.5
 
 EARLY_CHECKS: Final = 4
 """Maximum extra checks of the key files per interval, triggered by callers with unknown keys."""
-
-TOO_OLD: Final = "its version of p2pgan needs an open port on both sides"
 
 LAST_WORDS_S: Final = 1.0
 """Time to read a closed connection's last messages before its trunk ends."""
@@ -89,7 +88,7 @@ class Transport:
         clock: Callable[[], float] = time.monotonic,
         say: Callable[[str], None] = lambda line: None,
         keys: Keyring | None = None,
-        station: "optional.routing.Station | None" = None,
+        station: Station | None = None,
     ) -> None:
         self._control = ControlSocket()
         self._polled_control: dict[Any, bool] = {}
@@ -107,11 +106,9 @@ class Transport:
         self._has_circuits = station is not None
         self._listed = dict(neighbors) if station is not None else {}
         """The overlay's addresses, which stay a fallback when members report others."""
-        self._routing = optional.routing.Routing(
-            station or optional.routing.Station("", 0), self._dialer, self.tallies, clock
-        )
+        self._routing = Routing(station or Station("", 0), self._dialer, self.tallies, clock)
         self._switch, self._events = self._routing.switch, self._routing.events
-        self._handshakes = optional.switch.Handshakes(self._switch, self._dialer.write, self._write)
+        self._handshakes = Handshakes(self._switch, self._dialer.write, self._write)
         self._routes: dict[int, set[bytes]] = {}
         """The routes of incoming connections by descriptor; empty until a caller sends `Hello`."""
         self._ended: dict[bytes, float] = {}
@@ -184,13 +181,9 @@ class Transport:
             outward = _way(ends[0], is_direct=path.is_connected and not path.is_astray)
             inward = _way(ends[1], is_direct=caller is not None)
             if outward != "direct":
-                is_old = caller is not None and not caller.knows_circuits
-                causes = self._dialer.problem(peer), path.problem, TOO_OLD if is_old else ""
-                reason = "; ".join(filter(None, causes))
+                reason = "; ".join(filter(None, (self._dialer.problem(peer), path.problem)))
             elif inward != "direct":
                 reason = f"its calls do not arrive at {self.address}"
-                if inward == "none" and peer in self._handshakes.outdated:
-                    reason += f"; {TOO_OLD}"
             relay = next((end.relay for end in ends if end and end.relay), None)
             links[peer] = LinkChanged(
                 peer=peer, outward=outward, inward=inward, relay=relay, reason=reason
@@ -240,7 +233,7 @@ class Transport:
     def _follow_control(self) -> None:
         """Has the poller wait for the control socket and for its current clients."""
         self._control.wake()
-        awaited = self._control._awaited()
+        awaited = self._control.awaited()
         if awaited != self._polled_control:
             for one in self._polled_control:
                 self._poller.unregister(one)
@@ -352,14 +345,12 @@ class Transport:
         else:
             self._ended[route] = self._clock()
 
-    def _is_carried(
-        self, trunk: "optional.switch.Trunk | None", frames: Frames, heard: Heard
-    ) -> bool:
+    def _is_carried(self, trunk: Trunk | None, frames: Frames, heard: Heard) -> bool:
         """Handles a message if it belongs to a virtual connection that runs over `trunk`.
 
         Returns `False` for an ordinary or malformed message, which the caller must then handle.
         """
-        if trunk is None or not optional.sealing.is_envelope(frames[0]):
+        if trunk is None or not is_envelope(frames[0]):
             return False
         try:
             self._switch.hear(trunk, frames)
@@ -374,7 +365,7 @@ class Transport:
     def send(self, peer: str, message: Message) -> None:
         outbox = self._outbox(peer)
         if outbox is not None:
-            post(self._marked(message), outbox, self.tallies)
+            post(message, outbox, self.tallies)
             self._flush(peer)
 
     def send_vector(self, order: SendVector, data: bytes, chunk_bytes: int) -> str | None:
@@ -399,7 +390,7 @@ class Transport:
 
     def reply(self, route: bytes, message: Message) -> None:
         self._handshakes.replying(route, message)
-        frames, trunk = encode(self._marked(message)), self._handshakes.inward(route)
+        frames, trunk = encode(message), self._handshakes.inward(route)
         if route in self._routing.callers:
             self._switch.send(self._routing.callers[route], frames)
             is_sent = True
@@ -420,11 +411,6 @@ class Transport:
                 self._ended.setdefault(route, self._clock())
             return False
         return True
-
-    def _marked(self, message: Message) -> Message:
-        if self._has_circuits and isinstance(message, Hello | Welcome):
-            return replace(message, circuits=True)
-        return message
 
     def _outbox(self, peer: str) -> Outbox | None:
         """Returns the queue of messages to send to `peer`, or `None` if there is no link to it."""
@@ -504,7 +490,7 @@ class Transport:
                 self._changed(change)
 
 
-def _way(end: "optional.switch.End | None", *, is_direct: bool) -> Way:
+def _way(end: End | None, *, is_direct: bool) -> Way:
     if end is None:
         return "direct" if is_direct else "none"
     return "reverse" if end.relay is None else "relayed"

@@ -55,7 +55,7 @@ class ChildPlan:
     """An unused pipe end; the guard sees when all nodes have closed theirs."""
     code: tuple[tuple[str, str], ...] = ()
     """The key and source of each piece of custom code that the user named for this run."""
-    _environment: Mapping[str, str] = field(default_factory=os.environ.copy, repr=False)
+    environment: Mapping[str, str] = field(default_factory=os.environ.copy, repr=False)
     """The supervisor's variables. The fork server keeps those that its process had at first."""
 
 
@@ -73,7 +73,7 @@ def run_child(post: ChildPlan) -> None:
     # In its own process group, a terminal's Ctrl-C reaches only the supervisor, which forwards it.
     os.setpgid(0, 0)
     os.environ.clear()
-    os.environ.update(post._environment)
+    os.environ.update(post.environment)
     _die_with_fork_server()
     file = post.stderr.open("a", buffering=1)
     os.dup2(file.fileno(), 1)

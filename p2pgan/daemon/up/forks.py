@@ -7,18 +7,24 @@ use a new one. This module is light, so that the server's imports run beside the
 import multiprocessing as mp
 import os
 import signal
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from multiprocessing import util
 from typing import Final
 
-from p2pgan.daemon.system import require_unix
+from p2pgan.errors import ConfigError
 
-require_unix()
+if sys.platform == "win32":
+    raise ConfigError(
+        message="`p2pgan up` needs Linux, macOS or WSL",
+        at="Windows",
+        hint="use WSL, or start each daemon with `p2pgan node start`, or use `p2pgan simulate`",
+    )
 
-from multiprocessing import forkserver, resource_tracker  # noqa: E402
-from multiprocessing.context import ForkServerContext  # noqa: E402
+from multiprocessing import forkserver, resource_tracker
+from multiprocessing.context import ForkServerContext
 
 _TEMPORARY_BYTES_MAX: Final = 64
 """Maximum length of the temporary folder's path.

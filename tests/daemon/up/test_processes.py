@@ -15,7 +15,6 @@ import msgspec
 import pytest
 
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon.process import EXIT_ALONE
 from p2pgan.daemon.up import processes as family_module
 from p2pgan.daemon.up.children import STOP_EXTRA_S
 from p2pgan.daemon.up.forks import warm_up
@@ -29,6 +28,7 @@ from p2pgan.daemon.up.processes import (
 )
 from p2pgan.errors import ConfigError
 from p2pgan.record._outcome import Facts, assess
+from p2pgan.record._problems import INCOMPLETE
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Problem, RoundFinished, Scores
@@ -252,7 +252,7 @@ def test_each_started_node_gets_its_own_port_and_the_run_s_folders(mocked, tmp_p
         (-signal.SIGTERM, True, "", {}),
         (-signal.SIGTERM, False, "", {"0": 1}),
         (-signal.SIGKILL, True, "signal 9", {}),
-        (EXIT_ALONE, False, "no neighbor", {}),
+        (INCOMPLETE, False, "no neighbor", {}),
         (1, False, "diverged", {}),
     ],
 )
@@ -261,7 +261,7 @@ def test_only_a_node_that_dies_unasked_is_restarted(mocked, code, is_asked, caus
     if is_asked:
         family.stop()
     family.children[0].process.exitcode = code
-    if lasting := {EXIT_ALONE: "alone", 1: "diverged"}.get(code):
+    if lasting := {INCOMPLETE: "alone", 1: "diverged"}.get(code):
         facts = Facts({})
         facts.tell("0", NodeStopped(reason="finished", iterations=1, rounds=1))
         facts.problems.append(Problem(code=lasting, nodes=["0"]))

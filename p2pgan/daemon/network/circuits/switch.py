@@ -413,8 +413,8 @@ def _cost(frames: Frames) -> int:
 
 # `Handshakes` finds the trunks among a node's connections.
 #
-# The state machine decides who is a member. A connection becomes a trunk with its `Welcome` if both
-# sides support circuits. It stops being one when it is refused or closed.
+# The state machine decides who is a member. A connection becomes a trunk with its `Welcome`. It
+# stops being one when it is refused or closed.
 
 
 @dataclass(slots=True, kw_only=True)
@@ -422,7 +422,6 @@ class Caller:
     """An incoming connection on which a peer has begun the handshake by sending `Hello`."""
 
     peer: str
-    knows_circuits: bool
     trunk: Trunk | None = None
 
 
@@ -447,8 +446,6 @@ class Handshakes:
         self._switch, self._to_peer, self._to_caller = switch, to_peer, to_caller
         self.outward: dict[str, Trunk] = {}
         """Our own connections, by peer."""
-        self.outdated: set[str] = set()
-        """Peers that accepted our connection but do not support circuits."""
         self._callers: dict[bytes, Caller] = {}
         self._welcomed: dict[str, bytes] = {}
         """The route of each peer whose call was accepted."""
@@ -473,20 +470,17 @@ class Handshakes:
     def answered(self, peer: str, message: Message) -> None:
         """Examines a peer's reply on our outgoing connection for the result of the handshake.
 
-        A `Welcome` adds the connection to the switch if the peer supports virtual connections. A
-        refusal removes it, unless it only says that the peer is leaving.
+        A `Welcome` adds the connection to the switch. A refusal removes it, unless it only says
+        that the peer is leaving.
         """
         if _dismisses(message):
             self.lost(peer)
-        if isinstance(message, Welcome) and not message.circuits:
-            self.outdated.add(peer)
-        is_trunk = isinstance(message, Welcome) and message.circuits and message.node == peer
+        is_trunk = isinstance(message, Welcome) and message.node == peer
         if is_trunk and peer not in self.outward:
             self.outward[peer] = self._switch.add(peer, partial(self._to_peer, peer))
 
     def lost(self, peer: str) -> None:
         """Removes our outgoing connection to `peer` from the switch, after it has ended."""
-        self.outdated.discard(peer)
         if peer in self.outward:
             self._switch.remove(self.outward.pop(peer))
 
@@ -498,7 +492,7 @@ class Handshakes:
         peer, known = event.caller or hello.node, self._callers.get(event.route)
         if known is None or known.peer != peer:
             self.left(event.route)
-            self._callers[event.route] = Caller(peer=peer, knows_circuits=bool(hello.circuits))
+            self._callers[event.route] = Caller(peer=peer)
 
     def replying(self, route: bytes, message: Message) -> None:
         """Examines a reply that is about to be sent on the incoming connection `route`.
@@ -515,8 +509,7 @@ class Handshakes:
             if caller.peer in self._welcomed:
                 self._dismiss(self._welcomed[caller.peer])
             self._welcomed[caller.peer] = route
-            if caller.knows_circuits:
-                caller.trunk = self._switch.add(caller.peer, partial(self._to_caller, route))
+            caller.trunk = self._switch.add(caller.peer, partial(self._to_caller, route))
 
     def left(self, route: bytes) -> None:
         """Forgets an incoming connection that has ended."""

@@ -8,7 +8,7 @@ import pytest
 from p2pgan.daemon.network.circuits import routing, switch
 from p2pgan.daemon.network.circuits.sealing import Data, Open, encode, fresh_pair
 from p2pgan.daemon.network.keys import Keyring, create
-from p2pgan.daemon.network.transport import TOO_OLD, Transport
+from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.node.host import carry
 from p2pgan.node.wire import NodeKeys, Tallies, queued
@@ -140,10 +140,10 @@ class Nodes:
         held.bind(("127.0.0.1", 0))
         self.closed_port = f"tcp://127.0.0.1:{held.getsockname()[1]}"
 
-    def add(self, name, is_old=False, **peers):
+    def add(self, name, **peers):
         ring = self.keys and Keyring(self.keys, name)
         keys = ring and NodeKeys(secret=ring.secret_bytes, public_of=ring.bytes_of)
-        station = None if is_old else routing.Station(name, 8, keys)
+        station = routing.Station(name, 8, keys)
         self.all[name] = Transport("tcp://127.0.0.1:*", peers, keys=ring, station=station)
         self.stack.callback(self.end, name)
         self.came[name] = bytearray()
@@ -231,13 +231,6 @@ def test_a_caller_that_is_refused_carries_nothing(nodes, until):
     until(lambda: nodes.ways("ab") == ("reverse", "direct"))
     a.reply(nodes.routes["ba"], Refuse(clock=2, node="a", code="faults", text=""))
     assert nodes.ways("ab") == ("none", "none")
-
-
-def test_a_peer_without_circuits_is_named_as_the_cause(nodes, until):
-    a = nodes.add("a", b=nodes.closed_port)
-    nodes.add("b", is_old=True, a=a.address)
-    until(lambda: nodes.ways("ab") == ("none", "direct"))
-    assert a.ways()["b"].reason == f"{nodes.closed_port}: no answer; {TOO_OLD}"
 
 
 @pytest.mark.parametrize("rumor", range(3))
