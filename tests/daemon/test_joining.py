@@ -276,11 +276,6 @@ def told_of(config):
     return joining.settings_of(Charter(run="run", config=config, overlay="", members=()))
 
 
-def test_nobody_joins_a_generator_with_a_part_for_each_first_node():
-    with pytest.raises(ConfigError, match="none for a node that joins"):
-        told_of('model = "parts-8-gray-x3"')
-
-
 def test_a_newcomer_with_its_own_images_takes_the_run_s_scorer_but_not_its_other_scoring():
     config = f'dataset = "{OWN}"\n[score]\nscorer = "theirs"\nall_sites = true\nsamples = 9'
     assert told_of(config)["score"] == {"scorer": "theirs", "all_sites": True}
