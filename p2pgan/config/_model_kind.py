@@ -9,6 +9,7 @@ from functools import lru_cache
 from typing import Final, Literal, NamedTuple, cast
 
 from p2pgan.config._mask_labels import LABELS_MAX
+from p2pgan.errors import ConfigError
 from p2pgan.user_code import is_own
 
 Family = Literal["joint", "parts", "projected", "pixel", "mixture", "convolutional", "dense", "own"]
@@ -29,6 +30,8 @@ class _Traits(NamedTuple):
     merging: Merging = "average"
     algorithms: tuple[str, ...] = ()
     """The only algorithms that train the model; empty if its training step alone decides."""
+    is_read_only: bool = False
+    """Whether stored generators can be used, but none can be trained (`stored/generators.py`)."""
     is_pretrained: bool = False
     is_fallback: bool = False
     """Whether it is the default of a site that cannot get the pretrained network."""
@@ -75,20 +78,9 @@ TRAITS: Final[dict[Family, _Traits]] = {
         is_paced=True,
         makes_masks=True,
     ),
-    "parts": _Traits(
-        8,
-        16,
-        "newest",
-        ("gossip-sites", "gossip-swap", *_ALONE),
-        is_pretrained=True,
-        small_classes="warned of",
-        admits_newcomers=False,
-        starts_by_site=True,
-        has_lanes=True,
-        has_own_optimizer=True,
-    ),
-    "projected": _Traits(8, is_pretrained=True),
-    "pixel": _Traits(8, is_fallback=True),
+    "parts": _Traits(8, 16, "newest", is_read_only=True),
+    "projected": _Traits(8, is_read_only=True),
+    "pixel": _Traits(8, is_read_only=True),
     "mixture": _Traits(4, 32, algorithms=("gossip-sites", "gossip", *_ALONE), is_private=True),
     "convolutional": _Traits(),
     "dense": _Traits(),
@@ -148,6 +140,21 @@ class ModelKind:
         return self.traits.is_pretrained
 
     @property
+    def is_read_only(self) -> bool:
+        return self.traits.is_read_only
+
+    def check_trainable(self) -> None:
+        """Raises a `ConfigError` if the model is read only."""
+        if self.is_read_only:
+            joint = ModelKind("joint", self.side, self.is_gray).name
+            raise ConfigError(
+                message=f"`{self.family}-` models are read only: their runs can be sampled, "
+                "scored, audited, exported and withdrawn from, but not trained",
+                at=f"model={self.name}",
+                hint=f"start a new run, without `--from` or `--resume`, with `--set model={joint}`",
+            )
+
+    @property
     def is_joint(self) -> bool:
         """Whether the generator decodes descriptions of images, which all sites teach it alike."""
         return self.family == "joint"
@@ -174,7 +181,7 @@ class ModelKind:
     @property
     def suits_rotation(self) -> bool:
         """Whether sites with alike images gain from passing their parts round."""
-        return self.has_parts and not self.is_deep
+        return False
 
     def with_slots(self, slots: int) -> "ModelKind":
         """Returns the same model with room for so many sites."""

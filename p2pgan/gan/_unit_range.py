@@ -5,15 +5,16 @@ from dataclasses import dataclass
 
 from torch import Tensor
 
-from p2pgan.gan.layers import Layer, Pullback
+from p2pgan.gan.layers import Layer, Pullback, signature
 
 
 @dataclass(frozen=True)
 class UnitRange(Layer):
     """Maps pixels from [-1, 1], the range of all images in p2pgan, to [0, 1]."""
 
-    def __repr__(self) -> str:
-        return "_UnitRange()"  # hashed into the digests that checkpoints and handshakes hold
+    @property
+    def signature(self) -> str:
+        return signature("_UnitRange")
 
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         return (x + 1) / 2

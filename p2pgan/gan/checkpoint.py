@@ -24,6 +24,7 @@ from p2pgan import optional
 from p2pgan.errors import CheckpointError
 from p2pgan.files import write_atomic
 from p2pgan.gan.models import Model
+from p2pgan.stored import checkpoints as stored
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import one_line
 
@@ -109,6 +110,7 @@ class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
     networks must give byte-identical files.
     """
 
+    format: int = stored.FORMAT
     model: str
     layout: str
     run: str
@@ -132,11 +134,15 @@ def about_of(path: Path) -> CheckpointHeader | None:
     """Reads only a checkpoint's header. Returns `None` if the file is missing or invalid."""
     try:
         with safetensors.safe_open(path, framework="np") as file:
-            return msgspec.json.decode(
-                (file.metadata() or {}).get(METADATA_KEY, ""), type=CheckpointHeader
-            )
-    except (SafetensorError, OSError, ValueError, RecursionError):
+            return _decoded((file.metadata() or {}).get(METADATA_KEY, ""), path)
+    except (CheckpointError, SafetensorError, OSError, ValueError, RecursionError):
         return None
+
+
+def _decoded(header: str, path: Path) -> CheckpointHeader:
+    is_current = stored.format_of(header, str(path)) == stored.FORMAT
+    about = msgspec.json.decode(header, type=CheckpointHeader)
+    return about if is_current else stored.current_header(about)
 
 
 def save(path: Path, checkpoint: Checkpoint, model: Model) -> None:
@@ -201,12 +207,9 @@ def load(path: Path, model: Model | None) -> Checkpoint:
                     at=str(path),
                     hint="give a file of a run, such as `nodes/0/best.safetensors`",
                 )
-            about = msgspec.json.decode(header, type=CheckpointHeader)
-            if model is not None:
-                _check_model(path, about, model)
-            stored = file.keys()
-            names = [name for name in (*NETS, EMA) if name in stored]
-            names += sorted(name for name in stored if name.startswith(KEPT))
+            about, held = _decoded(header, path), file.keys()
+            names = [name for name in (*NETS, EMA) if name in held]
+            names += sorted(name for name in held if name.startswith(KEPT))
             # Without the copies, the file would stay mapped, and Windows could not replace it.
             tensors: dict[str, Tensor] = {name: file.get_tensor(name).clone() for name in names}
             state = base64.b64decode(about.state, validate=True)
@@ -215,6 +218,9 @@ def load(path: Path, model: Model | None) -> Checkpoint:
         raise CheckpointError(
             message=f"cannot read the checkpoint: `{error}`", at=str(path)
         ) from None
+    about, tensors = stored.current_tensors(about, tensors, model)
+    if model is not None:
+        _check_model(path, about, model)
     if not tensors.keys() & {*NETS}:
         raise CheckpointError(
             message="the checkpoint contains no generator or discriminator weights", at=str(path)

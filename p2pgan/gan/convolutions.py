@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan.gan.layers import Layer, Pullback, Slot
+from p2pgan.gan.layers import Layer, Pullback, Slot, signature
 
 THIN = 4
 """The most channels for which an image is computed with our own matrix product.
@@ -32,6 +32,17 @@ class Conv(Layer):
     kernel: int
     stride: int = 1
     padding: int = 0
+
+    @property
+    def signature(self) -> str:
+        return signature(
+            "Conv",
+            inputs=self.inputs,
+            outputs=self.outputs,
+            kernel=self.kernel,
+            stride=self.stride,
+            padding=self.padding,
+        )
 
     def slots(self) -> tuple[Slot, ...]:
         area = self.kernel * self.kernel
@@ -97,6 +108,18 @@ class Deconv(Layer):
     stride: int
     padding: int
     output_padding: int = 0
+
+    @property
+    def signature(self) -> str:
+        return signature(
+            "Deconv",
+            inputs=self.inputs,
+            outputs=self.outputs,
+            kernel=self.kernel,
+            stride=self.stride,
+            padding=self.padding,
+            output_padding=self.output_padding,
+        )
 
     def slots(self) -> tuple[Slot, ...]:
         # An output pixel depends on kernel² / stride² pixels of each input channel, on average.

@@ -28,6 +28,17 @@ BATCH_NORM_EPSILON = 1e-5
 """Added to variances (PyTorch's default)."""
 
 
+def signature(kind: str, **values: object) -> str:
+    """Returns the text by which digests know a layer. Checkpoints depend on each character."""
+    listed = ", ".join(f"{name}={value}" for name, value in values.items())
+    return f"{kind}({listed})"
+
+
+def signature_of(layers: "Sequence[Layer]") -> str:
+    """Returns the signature of layers that follow each other."""
+    return f"({', '.join(layer.signature for layer in layers)}{',' * (len(layers) == 1)})"
+
+
 @dataclass(frozen=True)
 class Slot:
     """Describes one parameter or buffer of a layer: its shape, role and initialization.
@@ -41,6 +52,11 @@ class Slot:
     fan_in: int = 0
     fan_out: int = 0
     starts_at_zero: bool = field(default=False, repr=False)
+
+    @property
+    def signature(self) -> str:
+        fans = {"fan_in": self.fan_in, "fan_out": self.fan_out}
+        return signature("Slot", shape=self.shape, role=f"'{self.role}'", **fans)
 
     @property
     def size(self) -> int:
@@ -77,6 +93,11 @@ class Layer(ABC):
     Training calls `vjp`, which computes the same and keeps what the gradient needs. Speed-critical
     layers implement it explicitly, and the others use autograd.
     """
+
+    @property
+    def signature(self) -> str:
+        """What a digest says of a built-in layer. A network of modules has an outline instead."""
+        raise NotImplementedError
 
     def slots(self) -> tuple[Slot, ...]:
         """Describes each parameter and buffer that `apply` takes, with its shape for one node."""
@@ -158,6 +179,10 @@ class Linear(Layer):
     inputs: int
     outputs: int
 
+    @property
+    def signature(self) -> str:
+        return signature("Linear", inputs=self.inputs, outputs=self.outputs)
+
     def slots(self) -> tuple[Slot, ...]:
         return (
             Slot((self.inputs, self.outputs), "weight", self.inputs, self.outputs),
@@ -212,6 +237,10 @@ class BatchNorm(Layer):
     """
 
     channels: int
+
+    @property
+    def signature(self) -> str:
+        return signature("BatchNorm", channels=self.channels)
 
     def slots(self) -> tuple[Slot, ...]:
         shape = (self.channels,)
@@ -282,6 +311,10 @@ class Reshape(Layer):
 
     shape: tuple[int, ...]
 
+    @property
+    def signature(self) -> str:
+        return signature("Reshape", shape=self.shape)
+
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         return x.reshape(*x.shape[:2], *self.shape)
 
@@ -298,6 +331,10 @@ class Reshape(Layer):
 class MaxPool(Layer):
     """Applies 2 x 2 max pooling."""
 
+    @property
+    def signature(self) -> str:
+        return signature("MaxPool")
+
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         return torch.unflatten(functional.max_pool2d(x.flatten(0, 1), 2), 0, x.shape[:2])
 
@@ -310,6 +347,10 @@ class Activation(Layer):
     function: Callable[[Tensor], Tensor] = field(compare=False, repr=False)
     pull: Callable[[Tensor, Tensor], Tensor] = field(compare=False, repr=False)
     """`pull(gradient, output)` returns the input's gradient, overwriting `gradient`."""
+
+    @property
+    def signature(self) -> str:
+        return signature("Activation", name=f"'{self.name}'")
 
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         return self.function(x)
@@ -363,6 +404,15 @@ class MinibatchDiscrimination(Layer):
     kernels: int
     dimensions: int
 
+    @property
+    def signature(self) -> str:
+        return signature(
+            "MinibatchDiscrimination",
+            inputs=self.inputs,
+            kernels=self.kernels,
+            dimensions=self.dimensions,
+        )
+
     def slots(self) -> tuple[Slot, ...]:
         outputs = self.kernels * self.dimensions
         return (Slot((self.inputs, outputs), "weight", self.inputs, outputs),)
@@ -412,6 +462,10 @@ class Residual(Layer):
     """
 
     branch: tuple[Layer, ...]
+
+    @property
+    def signature(self) -> str:
+        return signature("Residual", branch=signature_of(self.branch))
 
     def slots(self) -> tuple[Slot, ...]:
         *first, last = self.branch

@@ -9,10 +9,9 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import Any, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
-from p2pgan import optional
-from p2pgan.config._model_kind import TRAITS, Family, ModelKind, family_of, model_kind, pattern_of
+from p2pgan.config._model_kind import ModelKind, family_of, model_kind, pattern_of
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.gan._unit_range import UnitRange
 from p2pgan.gan.convolutions import Conv, Deconv
@@ -32,6 +31,12 @@ from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, identity, is_own
+
+if TYPE_CHECKING:
+    from p2pgan.gan.sites._family import Family, NamedFamily
+
+NO_DISCRIMINATOR: Final = Network((Linear(1, 1),))
+"""Stands for the discriminator of a model that has none."""
 
 
 class Completion(NamedTuple):
@@ -97,10 +102,11 @@ class Model:
         return model_kind(self.name)
 
     @property
-    def family(self) -> "optional.family.Family":
+    def family(self) -> "Family":
         """What the model does in its family's own way, such as training, merging and erasing."""
-        load = _FAMILIES.get(self.kind.family)
-        return load()(self) if load else optional.family.Family(self)
+        from p2pgan.gan.sites._family import Family
+
+        return _family_class(self.kind)(self) if self.kind.side else Family(self)
 
     def digest(self) -> str:
         """Returns a hash of both architectures. Nodes can exchange weights if theirs match."""
@@ -414,7 +420,7 @@ def single(network: Network, inputs: Any, objective: Objective, **more: Any) -> 
         image_shape=inputs,
         classes=0,
         generator=network,
-        discriminator=Network((Linear(1, 1),)),
+        discriminator=NO_DISCRIMINATOR,
         objective=objective,
         **{"batch_size": 10, "learning_rate": 0.0, **more},
     )
@@ -439,13 +445,6 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
     return single(Network(tuple(layers[:-1])), (1, side, side), objective, name=name)
 
 
-PROJECTED, PIXEL = "projected-", "pixel-"
-"""The name prefixes of site models with and without a pretrained network."""
-
-MIXTURE: Final = "mixture-"
-MIXTURE_SITES_MAX: Final = TRAITS["mixture"].slots_max
-
-
 def is_mixture(name: str | None) -> bool:
     """Returns whether `name` is that of a Gaussian-mixture model, such as `mixture-28-gray-x4`.
 
@@ -455,7 +454,7 @@ def is_mixture(name: str | None) -> bool:
 
 
 def is_site_model(name: str | None) -> bool:
-    """Returns whether `name` is that of a `joint-`, `parts-`, `projected-` or `pixel-` model.
+    """Returns whether `name` is that of a `joint-` model, or of a read-only one.
 
     These "site models" condition the generator on the data owner (site) that an image is from.
     """
@@ -463,28 +462,33 @@ def is_site_model(name: str | None) -> bool:
 
 
 def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = None) -> str:
-    """Returns the name of the `projected-*` model that suits images of these `(C, H, W)` shapes.
+    """Returns the name of the `joint-` model that suits images of these `(C, H, W)` shapes.
 
     It is gray unless an image has color. Its resolution is `side` if given, and otherwise the
     shorter side of the largest image, up to 128.
     """
     side = side or min(128, max(min(shape[1:]) for shape in shapes))
-    return ModelKind("projected", side, is_gray=all(shape[0] < 3 for shape in shapes)).name
+    return ModelKind("joint", side, is_gray=all(shape[0] < 3 for shape in shapes)).name
 
 
-_FAMILIES: Final[dict[Family, Callable[[], "type[optional.family.NamedFamily]"]]] = {
-    "joint": lambda: optional.joint_family.JointFamily,
-    "parts": lambda: optional.parts_family.PartsFamily,
-    "projected": lambda: optional.averaged_family.AveragedFamily,
-    "pixel": lambda: optional.averaged_family.AveragedFamily,
-    "mixture": lambda: optional.mixture_family.MixtureFamily,
-}
-"""How to load the class of each family that has a pattern of names."""
+def _family_class(kind: ModelKind) -> "type[NamedFamily]":
+    """Returns the class of a family that has a pattern of names. They all import this module."""
+    if kind.is_read_only:
+        from p2pgan.stored.generators import AveragedFamily, PartsFamily
+
+        return PartsFamily if kind.slots else AveragedFamily
+    if kind.is_fitted:
+        from p2pgan.gan.mixture._family import MixtureFamily
+
+        return MixtureFamily
+    from p2pgan.gan.sites._joint.family import JointFamily
+
+    return JointFamily
 
 
 @cache
 def _named_model(kind: ModelKind, classes: int) -> Model:
-    return _FAMILIES[kind.family]().build(kind, classes)
+    return _family_class(kind).build(kind, classes)
 
 
 CLASSIFIERS: Final = {
@@ -520,11 +524,8 @@ MODELS: dict[str, Callable[[], Model]] = {
 
 BUILT_IN: Final = (
     *MODELS,
-    *(f"{kind}{size}" for kind in (PROJECTED, PIXEL) for size in ("64-gray", "64", "128")),
     "joint-64-gray",
     "joint-64",
-    "parts-64-gray-x3",
-    "parts-64-deep-x3",
     *CLASSIFIERS,
 )
 """The names of all built-in GANs and single networks, with some example site models."""
@@ -560,11 +561,15 @@ def model(name: str) -> Model:
     Raises:
         ConfigError: if the name is unknown. The hint suggests the nearest match.
     """
+    from p2pgan.stored.checkpoints import signed_classifier
+
     if is_own(name):
         return OWN_MODELS[name]
+    if signed := signed_classifier(name):
+        return signed
     if name in CLASSIFIERS:
         return _classifier(name, *CLASSIFIERS[name])
-    if (kind := model_kind(name)).family in _FAMILIES:
+    if (kind := model_kind(name)).side:
         return _named_model(kind, 0)
     if (family := family_of(name)) is not None:
         pattern, limits = pattern_of(family)
@@ -593,8 +598,13 @@ def as_stored(name: str, stored: str | None) -> str:
 
 def is_single(name: str | None) -> bool:
     """Returns whether `name` is a known non-GAN model, such as a classifier."""
-    is_known = name is not None and (name in CLASSIFIERS or name in OWN_MODELS)
-    return is_known and model(name or "").objective is not None
+    from p2pgan.stored.checkpoints import is_signed
+
+    if name is None:
+        return False
+    if name in OWN_MODELS:
+        return OWN_MODELS[name].objective is not None
+    return name in CLASSIFIERS or is_signed(name)
 
 
 def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single", "own", "autograd"]:

@@ -15,7 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.layers import LEAKY_SLOPE, Layer, Slot
+from p2pgan.gan.layers import LEAKY_SLOPE, Layer, Slot, signature_of
 
 Init = Literal["he", "glorot"]
 
@@ -64,7 +64,7 @@ class Network:
 
     def digest(self) -> str:
         """Returns a short hash of the architecture. Nodes can exchange weights if theirs match."""
-        return hashlib.blake2b(repr(self.layers).encode(), digest_size=8).hexdigest()
+        return hashlib.blake2b(signature_of(self.layers).encode(), digest_size=8).hexdigest()
 
     def views(self, vector_NP: Tensor) -> list[Tensor]:
         """Splits flat weights `(nodes, size)` into one view `(nodes, *shape)` for each tensor."""

@@ -16,7 +16,7 @@ from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import diverged, with_local
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
 from p2pgan.gan.models import Model
-from p2pgan.gan.sites.networks import SiteGenerator
+from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.pixels import Floats
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.wording import names_text
@@ -111,7 +111,7 @@ class Sampler:
             z_KZ = math.cos(t) * z_KLZ[:, start] + math.sin(t) * z_KLZ[:, (start + 1) % latents]
             ask_for(labels_K, z_KZ, classes)
             if self.model.sites:  # groups are discrete, so each image keeps its own
-                z_KZ[:, : SiteGenerator.CHOOSERS] = z_KLZ[:, 0, : SiteGenerator.CHOOSERS]
+                z_KZ[:, : JointGenerator.CHOOSERS] = z_KLZ[:, 0, : JointGenerator.CHOOSERS]
             dealt = zip(self.generators, torch.split(z_KZ, counts), strict=True)
             yield np.concatenate(
                 [_finite(part, node) for node, z in dealt if len(z) for part in self._of(node, z)]

@@ -5,7 +5,7 @@ All nodes make the same iterations there, so the run stores those and not the ti
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
@@ -18,9 +18,6 @@ from p2pgan.run.images import Say, unheard
 from p2pgan.sim.lockstep._time_limit import WallLimit
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.text.wording import printable
-
-_PERIODS: Final = {"exchange_every", "exchange_epochs"}
-_ROUNDS_MIN: Final = 16
 
 
 def without_minutes(config: RunConfig) -> tuple[RunConfig, float | None]:
@@ -61,10 +58,6 @@ def fitted(config: RunConfig, minutes: float, given: Collection[str], say: Say) 
     if batch := smaller_batch(forecast, 60 * minutes, given):
         forecast = survey_run(with_settings(config, batch), unheard)
     every = forecast.experiment.exchange_every
-    if forecast.experiment.model.kind.merging == "newest" and _PERIODS.isdisjoint(given):
-        # Many sites have a long period, but the time limit is checked only between rounds.
-        fitting = int(60 * minutes / forecast.iteration_s / _ROUNDS_MIN)
-        every = max(4, min(every, fitting // 4 * 4))
     rounds = max(2, round(forecast._fitting(60 * minutes) / every))
     planned = {"exchange_every": every, "iterations": rounds * every}
     planned |= scores_in_time(config.score, sample_s(forecast.experiment), 60 * minutes, given)

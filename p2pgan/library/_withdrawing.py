@@ -18,8 +18,8 @@ from p2pgan.record.writer import exclusive
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.results._erasure import Erasure
 from p2pgan.run.results.saved import Run
-from p2pgan.study.folder import StudyFolder
-from p2pgan.text.escaping import printable, shell_word
+from p2pgan.stored.studies import Study, study_in
+from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
 
@@ -47,18 +47,16 @@ class Withdrawal:
                 at=str(run.directory),
                 hint="train again without that site",
             )
-        is_study = StudyFolder(run.directory.path).exists
-        return cls._of_study(run, site) if is_study else cls._of_run(run, site)
+        study = study_in(run.directory.path)
+        return cls._of_study(run, study, site) if study else cls._of_run(run, site)
 
     @classmethod
-    def _of_study(cls, run: Run, site: str) -> "Withdrawal":
-        members = StudyFolder(run.directory.path).members()
-        if site not in members.admitted:
-            raise unknown_name(ConfigError, "a site of the study", site, members.admitted, "SITE")
-        slots = members._slots_of([site], run.model.sites)
-        erasure = Erasure(directory=run.directory, model=run.model, slots=slots, keeps_state=True)
-        has_rotated = members.terms.rotates or members.terms.continues
-        return cls(run=run, node=site, erasure=erasure, has_rotated=has_rotated)
+    def _of_study(cls, run: Run, study: Study, site: str) -> "Withdrawal":
+        if site not in study.admitted:
+            raise unknown_name(ConfigError, "a site of the study", site, study.admitted, "SITE")
+        slot = study.slots(run.model.sites[1])[site]
+        erasure = Erasure(directory=run.directory, model=run.model, slots=[slot])
+        return cls(run=run, node=site, erasure=erasure, has_rotated=study.has_rotated)
 
     @classmethod
     def _of_run(cls, run: Run, site: str) -> "Withdrawal":
@@ -84,13 +82,7 @@ class Withdrawal:
 
     def check(self) -> None:
         """Raises a `ConfigError` unless the directory has a result that can do without the site."""
-        run, at = self.run, str(self.run.directory)
-        folder = StudyFolder(run.directory.path)
-        is_member = folder.exists and self.node in folder.members().current
-        if is_member and not run.directory.summary.is_file():
-            remove = f"p2pgan study remove {shell_word(at)} {self.node}"
-            hint = f"a steward takes the site out with `{remove}`"
-            raise ConfigError(message="this study has no result yet", at=at, hint=hint)
+        at = str(self.run.directory)
         if not any(one._leaves_a_generator() for one in (self, *self._of_earlier_results())):
             message = "no generator here makes the images of any other site, so none would be left"
             raise ConfigError(message=message, at=at, hint="delete the whole directory instead")

@@ -43,7 +43,7 @@ from p2pgan.run.results.audit import Auditor, Row, attack_on_discriminator
 from p2pgan.run.results.export import digest_of, privacy_of
 from p2pgan.run.results.saved import Run
 from p2pgan.run.scoring import spread_out
-from p2pgan.study.folder import StudyFolder
+from p2pgan.stored.studies import study_in
 from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
 
@@ -140,9 +140,8 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "images": {"training": len(data.images), "held_out": len(data.test_images)},
         "is_pooled": subject.is_complete,
         "has_separate_parts": run.model.kind.slots > 0,
-        # From revision 8 on, copies of an image form a group even if no patients are named.
-        "has_patients": data.patients is not None
-        and (data.unit != "image" or not run.config._has.thorough_reading),
+        # Copies of an image form a group even if no patients are named.
+        "has_patients": data.patients is not None and data.unit != "image",
         "scorer": run.config.scorer,
         "quality": worst["quality"],
         "copies": worst["copies"],
@@ -366,7 +365,11 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
         body = record.body
         if record.node in senders and isinstance(body, schema.VectorSent):
             kinds: list[str] = [*body.nets] or [body.purpose or ""]
-            if body.origin not in (None, record.node) and run.model.kind.has_parts and run.study:
+            if (
+                body.origin not in (None, record.node)
+                and run.model.kind.family == "parts"
+                and run.study
+            ):
                 kinds = ["relayed"]
             sent[body.peer, " and ".join(_IN_WORDS.get(kind, f"`{kind}`") for kind in kinds)] += (
                 body.bytes
@@ -431,9 +434,8 @@ def _groups(run: Run) -> tuple[tuple[str, ...], ...]:
 
 def _keys(run: Run, node: str, peers: set[str]) -> dict[str, str]:
     """Returns the peers' public CURVE keys in hexadecimal, for those known on this machine."""
-    if run.study is not None:
-        admitted = StudyFolder(run.directory.path).members().admitted
-        return {name: one.curve.hex() for name, one in admitted.items()}
+    if study := study_in(run.directory.path):
+        return {name: one.curve.hex() for name, one in study.admitted.items()}
     with suppress(P2PGanError, OSError):
         if folder := folder_of(run.config.keys, run.directory.path):
             ring = Keyring(folder, node)

@@ -30,8 +30,6 @@ _TRIAL_S: Final = 0.4
 _LISTED_CLASSES: Final = 10
 _COUNTED_ROUNDS: Final = 64
 
-_TWIN_COST: Final = 1.5
-"""How much longer an iteration of a `parts-` model takes with twins than with pairs."""
 
 _TRAINING_SHARE: Final = 0.88
 """The share of a time limit that the start, scores, previews and checkpoints leave to training."""
@@ -66,20 +64,9 @@ class Forecast(NamedTuple):
             nodes, threads = 1, experiment.config.daemon.threads
         return cls(experiment, spent_s / count * nodes / min(nodes, threads))
 
-    def _seconds(self, iterations: int, done: int = 0) -> float:
-        """Returns how long so many iterations take, in a run that has `done` some already."""
-        costly = max(0, iterations - self._cheap(done))
-        return self.iteration_s * (iterations + (_TWIN_COST - 1) * costly)
-
-    def _fitting(self, seconds: float, done: int = 0) -> float:
-        """Returns the iterations that take so long, in a run that has `done` some already."""
-        fitting, cheap = seconds / self.iteration_s, self._cheap(done)
-        return min(fitting, cheap) + max(0, fitting - cheap) / _TWIN_COST
-
-    def _cheap(self, done: int) -> float:
-        """Returns how many more iterations take `iteration_s`, before twins double the batch."""
-        plan = self.experiment
-        return max(0, plan.model.family.cheap_iterations(plan.config, plan.shards.values()) - done)
+    def _fitting(self, seconds: float) -> float:
+        """Returns the iterations that take so long."""
+        return seconds / self.iteration_s
 
     def _lines_in(self, minutes: float, done: int = 0, spent_s: float = 0.0) -> list[str]:
         """Returns the `lines` of a run in lockstep whose start took `spent_s` of its `minutes`."""
@@ -87,7 +74,7 @@ class Forecast(NamedTuple):
         closing_s = CLOSING_SCORINGS * sample_s(plan) * plan.config.score.samples
         left_s = limit_s - spent_s - min(closing_s, limit_s / 2)
         rounds_s = max(left_s, self.iteration_s)
-        fitting = self._fitting(_ROUNDS_SHARE * rounds_s, done)
+        fitting = self._fitting(_ROUNDS_SHARE * rounds_s)
         lines = self.lines(math.ceil(fitting), _done=done)
         if self._starts_untrained:
             lines += too_short(rounds_s / 60, fitting, done, other_s=spent_s + closing_s)
@@ -108,7 +95,7 @@ class Forecast(NamedTuple):
         is_timed = config.minutes and not iterations
         whole = math.ceil(self._fitting(experiment.limit_s)) if is_timed else config.iterations
         iterations = iterations or whole
-        total_s, shape = self._seconds(iterations, _done), experiment.model.image_shape
+        total_s, shape = self.iteration_s * iterations, experiment.model.image_shape
         size = " x ".join(map(str, shape[1:]))
         is_supervised = experiment.model.step == "own" and experiment.model.objective is not None
         kind = ""
@@ -116,8 +103,7 @@ class Forecast(NamedTuple):
             kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images"
         nodes = count_text(len(experiment.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
-        swaps = bool(experiment.algorithm.swapped and experiment.nodes[1:])
-        lines += experiment.model.family.notes(config, swaps=swaps)
+        lines += experiment.model.family.notes(config)
         lines += route_lines(experiment)
         if config.fl.secure and experiment.model.sites:
             lines.append(
@@ -184,9 +170,6 @@ def _table_warnings(experiment: Experiment) -> Iterator[str]:
 
 def _final_traffic(experiment: Experiment) -> str:
     """Returns the words on what a node sends in the averaging after training."""
-    if experiment.model.kind.merging == "newest":
-        whole = bytes_text(experiment.codecs["G"].bytes)
-        return f", and at the end all parts ({whole}) until every node has them"
     groups = experiment.algorithm.last_step_groups
     whole = bytes_text(sum(experiment.codecs[net].bytes for nets in groups for net in nets))
     if experiment.is_paired:

@@ -63,7 +63,7 @@ def quality_document(run: Run, samples: int | None, data: str | None) -> Documen
     by_node = {node: asdict(quality) for node, quality in measured.items()}
     document = {"scorer": run.config.scorer, "quality": summary, "nodes": by_node}
     is_unsure = all(math.isfinite(one.fid) and math.isnan(one.margin) for one in measured.values())
-    return document | ({"lacks_tests": True} if is_unsure and run.config._has.even_scores else {})
+    return document | ({"lacks_tests": True} if is_unsure else {})
 
 
 def check_samples(samples: object) -> None:

@@ -220,8 +220,6 @@ class JointCoordinator:
             merge=None if rule is None else partial(aggregate, rule),
             steps_per_iteration=parties.discriminators if config.md.asynchronous else 1,
             slows_stale=config.md.staleness == "delay",
-            adapts=config._has.fitted_step,
-            avoids_mirroring=config._has.careful_warp,
         )
 
     @recording()

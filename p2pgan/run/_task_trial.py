@@ -68,8 +68,6 @@ def tried(plan: Experiment, clock: Clock | None, say: Say) -> Experiment:
         ConfigError: if the task fails on its data, or has state that the run would lose.
         DataError: if it reads labels that mean different classes at different nodes.
     """
-    if not plan.config._has.checked_tasks:
-        return plan
     place, node = plan.model.place, next(iter(plan.shards), "")
     with (
         torch.inference_mode(False),
@@ -96,8 +94,7 @@ def tried(plan: Experiment, clock: Clock | None, say: Say) -> Experiment:
 
 def for_learner(plan: Experiment, say: Say) -> Experiment:
     """Returns the run of a user's `Learner` with its targets and its list of classes."""
-    if plan.config._has.checked_tasks:
-        plan = _with_one_class_list(plan, lambda: True, say)
+    plan = _with_one_class_list(plan, lambda: True, say)
     return for_modules(replace(plan, dataset=with_own_targets(plan.model, plan.dataset)))
 
 
@@ -109,7 +106,7 @@ def for_modules(plan: Experiment) -> Experiment:
     """
     images, shard = plan.dataset.images, next(iter(plan.shards.values()), np.arange(0))
     fits = math.prod(images.shape[1:]) == math.prod(plan.model.image_shape)
-    if not plan.config._has.checked_tasks or not len(shard) or not fits:
+    if not len(shard) or not fits:
         return plan
     chosen = shard[np.arange(_EXAMPLES) * len(shard) // _EXAMPLES]
     model = on_examples(plan.model, as_inputs(torch.from_numpy(images[chosen])))

@@ -35,8 +35,6 @@ from p2pgan.user_code import is_own
 _TRIALS: Final = (
     ("mlp-digits", "float32"),
     ("cnn-mnist-small", "float32"),
-    ("pixel-64", "float32"),
-    ("pixel-64", "bfloat16"),
     ("joint-64", "float32"),
     ("joint-64", "bfloat16"),
 )

@@ -17,26 +17,23 @@ import torch
 from torch import Tensor
 
 from p2pgan import optional
-from p2pgan.config._model_kind import model_kind
 from p2pgan.config.robust import DATA_KINDS
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
 from p2pgan.errors import CheckpointError
 from p2pgan.gan._moving_average import CARRIED_MAX
-from p2pgan.gan._old_classifiers import before_revision_5, for_unit_range
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
-from p2pgan.gan.models import CLASSIFIERS, Model, model
+from p2pgan.gan.models import Model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.overlay._editions import history_of
-from p2pgan.run._inheritance import earlier_config, header_of_start
+from p2pgan.run._inheritance import earlier_config
 from p2pgan.run._placement import Placement, placement_of
-from p2pgan.run._reading import patient_limit
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.scoring import Scoring
@@ -169,27 +166,12 @@ class Experiment(RunPlan):
 
     @cached_property
     def first_vectors(self) -> Mapping[Net, Tensor]:
-        if not self.given_vectors:
-            return {**self.random_vectors}
-        return self.model.family.start_from(self.given_vectors, self.random_vectors)
+        return {**self.random_vectors, **self.given_vectors}
 
     @cached_property
     def _given_model(self) -> Model:
-        """The model of the checkpoint `start_from`.
-
-        It is this run's, but may have any number of parts, fewer classes, or an older classifier's
-        pixel range.
-        """
-        about = header_of_start(self.config)
-        older = (
-            before_revision_5(model(self.model.name)) if self.model.name in CLASSIFIERS else None
-        )
-        if about is not None and older is not None and about.layout == older.digest():
-            return older
+        """The model of the checkpoint `start_from`: this run's, perhaps with fewer classes."""
         kind = self.model.kind
-        is_alike = about and model_kind(about.model).with_slots(kind.slots) == kind
-        if about and is_alike and kind.traits.starts_by_site:
-            return model(about.model).with_classes(self.model.classes)
         earlier = earlier_config(self.config.start_from) if kind.traits.gathers_classes else None
         known = earlier.classes if earlier and earlier.train.conditional else ()
         if known and self.model.classes and self.config.classes[: len(known)] == known:
@@ -218,8 +200,6 @@ class Experiment(RunPlan):
                 hint = "copy `model`, `classes` and `train.conditional` from its run's `run.toml`"
             raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
-        if self.model.name in CLASSIFIERS and self._given_model.digest() != self.model.digest():
-            vectors["G"] = for_unit_range(self.model, vectors["G"])
         if self.model.sites:
             vectors["G"] = self._given_model.family.carried_over(
                 vectors["G"], self.model, *self._carried_slots()
@@ -342,7 +322,6 @@ class Experiment(RunPlan):
         """Returns what the family of a model that tells sites apart needs to train these nodes."""
         assert self.size_table is not None
         own, shards = self.lessons, {node: self.shards[node] for node in nodes}
-        given_V = self.given_vectors.get("G")
         return optional.family.Setup(
             config=self.config,
             data=optional.family.SiteImages(
@@ -350,10 +329,8 @@ class Experiment(RunPlan):
             ),
             table=self.size_table,
             device=self.device,
-            sent=(*self.algorithm.mixed, *self.algorithm.swapped),
-            given=None if given_V is None else (given_V, self._given_model.sites),
+            given=self.given_vectors.get("G"),
             is_secret=self.secret is not None,
-            least=patient_limit(self.config),
         )
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:

@@ -73,7 +73,7 @@ def step_of(plan: Experiment, nodes: Sequence[str]) -> OwnStep:
     loaders = {node: plan.streams[node].loader(batch) if plan.streams else None for node in nodes}
     step = OwnStep(layer, config.seed, loaders, plan.exchange_every, config.iterations, plan.device)
     earlier = b""
-    if config.start_from is not None and config._has.inherited_state and plan.given_vectors:
+    if config.start_from is not None and plan.given_vectors:
         earlier = load(Path(config.start_from).expanduser(), plan.model).local
     for index, node in enumerate(nodes):
         if earlier:

@@ -29,7 +29,6 @@ from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.stores import packet_bytes
-from p2pgan.mixing._newest import keeping_newest
 from p2pgan.mixing._pairing import Pairings
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.own_calls import OwnExchange
@@ -229,11 +228,9 @@ class RunPlan(ABC):
     ) -> AbstractContextManager[None]:
         """Returns a context manager to wrap the overwriting of `own_P` with received weights.
 
-        It protects what the senders in `arrivals` may not overwrite: the newer parts of a generator
-        that has a part for each site, and under robust aggregation other sites' image counts.
+        It protects what the senders in `arrivals` may not overwrite: under robust aggregation,
+        other sites' image counts.
         """
-        if net == "G" and self.model.kind.merging == "newest":
-            return keeping_newest(own_P, arrivals.values(), self.model.family.take_newer)
         return counts_guarded(self.size_table, net, own_P, arrivals)
 
     @cached_property

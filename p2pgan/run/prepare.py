@@ -92,6 +92,8 @@ def prepare(
         ConfigError, OverlayError, DataError: if the configuration cannot be run.
     """
     chosen = algorithm(config.algorithm)
+    if _training != 0:
+        model_kind(config.model).check_trainable()
     config = _before_reading(config, clock)
     gather = _from_own if has_own(config) else _from_shared
     if is_coordinator and chosen.has_coordinator:

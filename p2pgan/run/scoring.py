@@ -2,8 +2,7 @@
 
 Every metric draws its images and latents from its own stream, which restarts at each call. A curve
 therefore shows changes in the generator and not sampling noise, and scoring does not affect
-training. From revision 8, all nodes are also scored on the same latents (`_draws.py`). Votes and
-merits steer training, so they are the same in every revision.
+training. All nodes are scored on the same latents (`_draws.py`).
 
 Shape letters: P values of a network, K generated images, M real ones, C H W image.
 """
@@ -132,13 +131,10 @@ class Scoring:
         return self._scored(vector_P, node, shared, draws=1)
 
     def _scored(self, vector_P: Tensor, node: str, shared: Reference | None, draws: int) -> Scores:
-        rng, own = stream(self._seed, node, "scores"), self._real_for(node, shared)
+        own = self._real_for(node, shared)
 
         def of(weights_P: Tensor, pooled: Reference | None) -> Scores:
-            if self._is_even:
-                return self._draws.scores({node: weights_P}, own, pooled, draws=draws)
-            images_KCHW = self._generated(weights_P, self._samples, rng, node)
-            return self.score_images(images_KCHW, own, pooled)
+            return self._draws.scores({node: weights_P}, own, pooled, draws=draws)
 
         if self.dataset.name != OWN or not (self.plan.config.score.all_sites and self.shards):
             return of(vector_P, shared)
@@ -171,13 +167,13 @@ class Scoring:
         plan = self.plan
         is_exact = plan.config.final == "agree" or (plan.config.final != "none" and plan.is_paired)
         is_cheap = plan.config.scorer in TRAINED and not (plan.model.outline or plan.model.sites)
-        is_wanted = self._is_even and is_cheap and (is_exact or plan.system.hubs)
+        is_wanted = is_cheap and (is_exact or plan.system.hubs)
         return min(len(plan.nodes), DRAWS_MAX) if is_wanted else 1
 
     def _initial_fid(self, node: str, shared: Reference | None) -> float | None:
         """Returns the FID, or else the loss, of the network with which the run began."""
         plan, whose = self.plan, node if node in self.tests else EVERYONE
-        if not self._is_even or (plan.model.objective and plan.model.step == "own"):
+        if plan.model.objective and plan.model.step == "own":
             return None  # a task's `evaluate` may need the state that its steps build up
         if whose not in self._initial_fids:
             first_P = plan.scored_start.to(self.device)
@@ -192,24 +188,10 @@ class Scoring:
 
     def _pool_scores(self, generators: Generators, draws: int) -> Scores:
         """Scores the pooled samples of some generators against the common test images."""
-        if self._is_even:
-            return self._draws.scores(generators, self.reference, draws=draws)
-        return self.score_images(self._pooled(generators, self._samples))
+        return self._draws.scores(generators, self.reference, draws=draws)
 
     def _pool_quality(self, generators: Generators) -> Quality:
-        if self._is_even:
-            return self._draws.quality(generators, self.yardstick)
-        count = self.plan.config.score.final_samples
-        return self.yardstick.quality(self._pooled(generators, count))
-
-    def _pooled(self, generators: Generators, samples: int) -> Tensor:
-        each, more = divmod(samples, len(generators))
-        parts = [
-            self.part_of_all(vector_P, node, count)
-            for index, (node, vector_P) in enumerate(generators.items())
-            if (count := each + (index < more))
-        ]
-        return torch.cat(parts)
+        return self._draws.quality(generators, self.yardstick)
 
     def score_images(
         self, images_KCHW: Tensor, real: Reference | None = None, shared: Reference | None = None
@@ -233,7 +215,7 @@ class Scoring:
 
         They come from the whole data set, even if the setting `images` limits training to a subset.
         """
-        order = self._order(self.whole.labels, stream(self._seed, EVERYONE, "sample"))
+        order = in_even_order(self.whole.labels, stream(self._seed, EVERYONE, "sample"))
         return torch.from_numpy(to_float(self.whole.images[order[:count]]))
 
     def part_of_all(
@@ -263,23 +245,20 @@ class Scoring:
     def _reference(self, places: np.ndarray) -> Reference:
         rng = stream(self._seed, EVERYONE, "scores")
         images_MCHW, origins = self._tests(places, self._samples, rng)
-        if origins is None or len(images_MCHW) < 2:
+        if len(images_MCHW) < 2:
             return reference(self.scorer, images_MCHW)
         return KnownReference.with_origins(activations(self.scorer, images_MCHW)[1], origins)
 
     def _tests(
         self, places: np.ndarray, count: int, rng: np.random.Generator
-    ) -> tuple[Tensor, Origins | None]:
+    ) -> tuple[Tensor, Origins]:
         """Draws up to `count` of the test images at `places`, with what their margin needs."""
         data = self.dataset
-        chosen = places[self._order(data.test_labels[places], rng)[:count]]
+        chosen = places[in_even_order(data.test_labels[places], rng)[:count]]
         patients = chosen if data.test_patients is None else data.test_patients[chosen]
         origins = Origins(data.test_labels[chosen], patients, len(chosen) / max(1, len(places)))
         images_MCHW = torch.from_numpy(to_float(data.test_images[chosen]))
-        return images_MCHW, origins if self._is_even else None
-
-    def _order(self, labels: np.ndarray, rng: np.random.Generator) -> np.ndarray:
-        return in_even_order(labels, rng) if self._is_even else rng.permutation(len(labels))
+        return images_MCHW, origins
 
     # Statistics that nodes share of their own test images.
 
@@ -413,10 +392,7 @@ class Scoring:
 
     def quality(self, vector_P: Tensor, node: str) -> Quality:
         """Computes FID, precision, recall and more from `score.final_samples` generated images."""
-        if self._is_even:
-            return self._draws.quality({node: vector_P}, self.yardstick)
-        count, rng = self.plan.config.score.final_samples, stream(self._seed, node, "quality")
-        return self.yardstick.quality(self._generated(vector_P, count, rng, node))
+        return self._draws.quality({node: vector_P}, self.yardstick)
 
     def quality_real(self) -> Quality:
         """Returns the quality metrics of real training images, as a perfect generator's baseline.
@@ -440,13 +416,7 @@ class Scoring:
             torch.from_numpy(counts / counts.sum()),
             origins,
             None if data.patients is None else torch.from_numpy(data.patients),
-            self.plan.config._has.aligned_copies,
         )
-
-    @property
-    def _is_even(self) -> bool:
-        """Whether all nodes get the same even latents, and real images have fixed class shares."""
-        return self.plan.config._has.even_scores
 
     @cached_property
     def _draws(self) -> Draws:

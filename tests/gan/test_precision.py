@@ -9,7 +9,6 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings, told_settings
 from p2pgan.gan import hardware
 from p2pgan.gan.hardware import Precision, cores, products_in
-from p2pgan.gan.sites import task
 from p2pgan.run import device_check
 from p2pgan.run.defaults import with_settings
 from tools.studies.precision import Bfloat16ByRounding
@@ -71,7 +70,6 @@ def test_a_gpu_without_room_is_one_clear_error():
         ("cnn-mnist-small", "nonsaturating"),
         ("cnn-cifar10-small", "hinge"),
         ("res-28-gray", "relativistic"),
-        ("pixel-32-gray", "hinge"),
     ],
 )
 def test_bfloat16_takes_nearly_the_steps_of_float32(monkeypatch, name, loss):
@@ -81,8 +79,7 @@ def test_bfloat16_takes_nearly_the_steps_of_float32(monkeypatch, name, loss):
 
     exact = change("float32")
     for has_it in (False, True):
-        for module in (hardware, task):
-            monkeypatch.setattr(module, "has_bfloat16", lambda _, has_it=has_it: has_it)
+        monkeypatch.setattr(hardware, "has_bfloat16", lambda _, has_it=has_it: has_it)
         with Bfloat16ByRounding():
             rounded = change("bfloat16")
         assert torch.cosine_similarity(rounded, exact, dim=0) > 0.97

@@ -1,4 +1,4 @@
-"""A run and a study of a `joint-` model that released versions wrote open, sample and train on."""
+"""Runs and studies of a `joint-` model that released versions wrote open. The runs train on."""
 
 from pathlib import Path
 
@@ -6,11 +6,9 @@ import numpy as np
 import pytest
 
 from p2pgan.gan.sites._joint.site_table import SiteTable
-from p2pgan.library import study
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done
 from tests.released.archives import unpack
-from tests.study.processes import run_stored, status
 
 
 @pytest.fixture(autouse=True, params=["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
@@ -40,12 +38,3 @@ def test_the_run_resumes():
     assert clocks_in("run", "0") == [8, 8]
     done("train images/a images/b --resume run -i 12")
     assert clocks_in("run", "0") == [12, 12]
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("pretrained")
-def test_the_study_goes_on():
-    assert [row["name"] for row in status("study")["members"]] == ["a", "b"]
-    assert study.extend(Path("a"), iterations=4) == 12
-    assert min(run_stored("a", "study")) >= 12
-    assert min(clocks_in("study", "b")) >= 12

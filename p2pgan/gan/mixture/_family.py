@@ -79,5 +79,5 @@ class MixtureFamily(NamedFamily):
         table /= table[..., :1].where(table[..., :1] > 0, 1)  # the weights from averaging
         table.copy_(torch.stack(sorted(table, key=lambda rows: digest(rows.flatten()))))
 
-    def disclosures(self, config: RunConfig, nets: str, *, rotates: bool) -> Iterator[str]:
+    def disclosures(self, config: RunConfig, nets: str) -> Iterator[str]:
         yield "noisy statistics of the images, once"

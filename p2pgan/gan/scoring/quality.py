@@ -27,8 +27,7 @@ from p2pgan.gan.scoring.scores import Reference, activations, scores_of
 # Detection of copied training images.
 #
 # Held-out images come more or less near to a training image. A generated image that comes nearer
-# than nearly all of them counts as a copy. Nearness is the ratio of `_search.py`. Only the logs of
-# runs before revision 9 take the plain distance in pixels.
+# than nearly all of them counts as a copy. Nearness is the ratio of `_search.py`.
 #
 # Shape letters: K generated images, M test images.
 
@@ -302,8 +301,7 @@ class Quality:
     copies_limit: float = math.nan
     """The share of copies above which a generator counts as copying; see `Copies.are_many`."""
     margin: float = math.nan
-    """Half the width of the FID's 95 % interval; NaN with too few test images, or before revision
-    8."""
+    """Half the width of the FID's 95 % interval; NaN with too few test images."""
     histogram: tuple[float, ...]
     """Share of the images in each class, by the scorer."""
 
@@ -341,8 +339,6 @@ class Yardstick:
     """The labels and patients of the test images, without which an FID gets no margin."""
     _patients_M: Tensor | None = None
     """The patient of each training image, if they are known."""
-    _aligns: bool = True
-    """Whether copies are found by the search that aligns them, and not by plain distances."""
 
     def quality(
         self, images_KCHW: Tensor, *, probes_KCHW: Tensor | None = None, _classes: int = 0
@@ -364,7 +360,7 @@ class Yardstick:
         precision, recall = precision_recall(self._manifold(compared), features_KF[:compared])
         histogram_C = self._histogram(probabilities_KC)
         nearest_K = nearest_distances(probes_KCHW, self.training(), self.scorer.device)
-        copies = self._copies(probes_KCHW, nearest_K)
+        copies = self._copies(probes_KCHW)
         margin = self._origins and joined(*margins(self._reference, [features_KF], _classes))
         return Quality(
             samples=len(images_KCHW),
@@ -402,9 +398,7 @@ class Yardstick:
             return Reference.of(self._features_MF)
         return KnownReference.with_origins(self._features_MF, self._origins)
 
-    def _copies(self, images_KCHW: Tensor, nearest_K: Tensor) -> Copies:
-        if not self._aligns:
-            return Copies.of(nearest_K, self._nearest_M, training=0)
+    def _copies(self, images_KCHW: Tensor) -> Copies:
         return Copies._by_ratios(self._search.matches([images_KCHW]).ratios_K, self._ratios_M, 0)
 
     @cached_property
@@ -414,11 +408,6 @@ class Yardstick:
     @cached_property
     def _ratios_M(self) -> Tensor:
         return self._search.matches([self.test_MCHW[:NEAREST_MAX]]).ratios_K
-
-    @cached_property
-    def _nearest_M(self) -> Tensor:
-        """The distances of test images to the nearest training image."""
-        return nearest_distances(self.test_MCHW[:NEAREST_MAX], self.training(), self.scorer.device)
 
     @property
     def _compared(self) -> int:

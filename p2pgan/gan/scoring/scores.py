@@ -135,7 +135,7 @@ class Scores:
     metrics: dict[str, float] | None = None
     """The metrics returned by the `evaluate` of a user's task."""
     uncertainty: Uncertainty | None = None
-    """How far chance may have moved the FID; `None` before revision 8, and for a loss."""
+    """How far chance may have moved the FID; `None` for a loss."""
     initial_fid: float | None = None
     """The FID of the generator that the run began with, in the scores that a run logs."""
 

@@ -20,17 +20,14 @@ from torch import Tensor, nn
 from p2pgan.config._model_kind import ModelKind
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.cohort import Cohort
-from p2pgan.gan.models import Model
+from p2pgan.gan.models import NO_DISCRIMINATOR, Model
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._shared.clusters import Clustering
 from p2pgan.gan.sites._shared.merging import Merger
-from p2pgan.gan.sites.groups import Groups, SizeTable
+from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.tasks import Task
-from p2pgan.seeds import stream
-from p2pgan.types import Net
 
 
 class SiteImages(NamedTuple):
@@ -52,14 +49,10 @@ class Setup(NamedTuple):
     data: SiteImages
     table: SizeTable
     device: torch.device
-    sent: Collection[Net]
-    """The networks that the nodes exchange."""
-    given: tuple[Tensor, tuple[int, ...]] | None
-    """The generator of the checkpoint that the run starts from, and the shape of its table."""
+    given: Tensor | None
+    """The generator of the checkpoint that the run starts from."""
     is_secret: bool
     """Whether privacy noise must not follow from the run's seed."""
-    least: int = 1
-    """The fewest patients that a group of images may have."""
 
 
 class Finding(NamedTuple):
@@ -97,17 +90,6 @@ class Family:
         """Returns a view `(K, S, J)` of the table at the end of a generator's flat weights."""
         return generator_V[-math.prod(self.model.sites) :].view(self.model.sites)
 
-    def groups(
-        self, setup: Setup, clustering: Callable[[Tensor, int], list[Tensor]] | None = None
-    ) -> Iterator[Groups]:
-        """Yields each node's groups of similar images, as many as the table has room for."""
-        data, (classes, _, clusters) = setup.data, self.model.sites
-        labels, shape = data.labels * bool(self.model.classes), (classes, clusters)
-        way = Clustering(data.patients, setup.least, clustering)
-        for node, shard in data.shards.items():
-            rng = stream(setup.config.seed, node, "clusters")
-            yield Groups.of(data.images, labels, shard, shape, rng, _clustering=way)
-
     def images(self, generator_V: Tensor, latents: Tensor, at_once: int) -> Iterator[Tensor]:
         """Yields the images of some latents, so many at a time."""
         views = self.model.generator.views(generator_V[None])
@@ -122,6 +104,8 @@ class Family:
 
     def task(self, setup: Setup) -> Task | None:
         """Returns the task that trains the nodes of `setup`; `None` for the standard GAN step."""
+        self.model.kind.check_trainable()
+        return None
 
     def skip_warm_up(self, cohort: Cohort) -> None:
         """Marks the warm-up of a new cohort as done, for trials that measure the step after it."""
@@ -130,16 +114,12 @@ class Family:
         """Makes the next iterations of a new cohort take as long as later ones, to time them."""
         self.skip_warm_up(cohort)
 
-    def cheap_iterations(self, config: RunConfig, shards: Collection[np.ndarray]) -> float:
-        """Returns for how long the step of a new run stays as cheap as after its warm-up."""
-        return math.inf
-
     def probe(self, generator_V: Tensor) -> Tensor:
         """Returns values on the CPU that a few steps change alike on every device."""
         return generator_V[: self.model.generator.parameters].cpu().clone()
 
-    def notes(self, config: RunConfig, *, swaps: bool) -> Iterable[str]:
-        """Returns what to tell the user before a run, which perhaps `swaps` discriminators."""
+    def notes(self, config: RunConfig) -> Iterable[str]:
+        """Returns what to tell the user before a run."""
         return ()
 
     # Starting from a checkpoint
@@ -155,24 +135,7 @@ class Family:
         self.sizes(generator_V).zero_()
         return generator_V
 
-    def start_from(
-        self, given: Mapping[Net, Tensor], new: Mapping[Net, Tensor]
-    ) -> dict[Net, Tensor]:
-        """Returns all nodes' first networks, from those of a checkpoint and `new` random ones."""
-        return {**new, **given}
-
-    def tune(self, cohort: Cohort, iterations: int) -> None:
-        """Trains the only node of a cohort that starts from a checkpoint, without any exchange."""
-        cohort.train(iterations)
-
     # Merging
-
-    def versions(self, generator_V: Tensor) -> Sequence[list[int]]:
-        """Returns by slot how new the parts are, and then the groups, if the newest copy wins."""
-        return ()
-
-    def take_newer(self, own_V: Tensor, other_V: Tensor) -> None:
-        """Copies into one generator the pieces of another that have later `versions`."""
 
     def keeping_rows(
         self, generators: Sequence[Tensor], others: Iterable[Tensor], merger: Merger
@@ -217,18 +180,11 @@ class Family:
         """Returns the sites that `odd_sites` would name, from their images and without training."""
         return []
 
-    def has_other_images(self, setup: Setup, generator_V: Tensor) -> bool:
-        """Returns whether the slot of the only node in `setup` is known to hold other images."""
-        return False
-
     # Erasing, exporting and disclosing
 
     def erase_site(self, generator_V: Tensor, slot: int) -> None:
         """Makes a generator stop sampling a site, and zeroes all that is only that site's."""
         self.sizes(generator_V)[:, slot] = 0
-
-    def erase_copies(self, judge_D: Tensor) -> None:
-        """Zeroes whatever a discriminator carries of the generator."""
 
     def erasure(self, *, has_rotated: bool) -> tuple[str, str]:
         """Words what `erase_site` erases, and what stays in the weights; empty if nothing does."""
@@ -240,8 +196,8 @@ class Family:
     def anonymize(self, generator_V: Tensor, digest: Callable[[Tensor], str]) -> None:
         """Removes the sites' order and training times from a generator for an export, in place."""
 
-    def disclosures(self, config: RunConfig, nets: str, *, rotates: bool) -> Iterator[str]:
-        """Yields in words what leaves a site of a study, which shares the networks `nets`."""
+    def disclosures(self, config: RunConfig, nets: str) -> Iterator[str]:
+        """Yields in words what leaves a site that shares the networks `nets`."""
         yield f"changes to the {nets}"
 
 
@@ -258,7 +214,7 @@ def model_from(
     kind: ModelKind,
     classes: int,
     generator: Callable[..., nn.Module],
-    discriminator: Callable[[], nn.Module],
+    discriminator: Callable[[], nn.Module] | None,
     **fields: Any,
 ) -> Model:
     """Returns the model of two modules, with further `fields`.
@@ -269,13 +225,13 @@ def model_from(
     slots = [kind.slots] if kind.slots else []
     network = _network(partial(generator, kind.channels, kind.side, classes, *slots), kind.name)
     # The pretrained weights' hash goes into the digest, which sites compare in the handshake.
-    frozen = [resnet.WEIGHTS.sha256 if kind.is_pretrained else ""] if kind.is_site_model else []
+    identity = [kind.name, resnet.WEIGHTS.sha256] if kind.is_pretrained else [kind.name]
     return Model(
         name=kind.name,
         image_shape=(kind.channels, kind.side, kind.side),
         classes=classes,
         generator=network,
-        discriminator=_network(discriminator, kind.name, *frozen),
+        discriminator=_network(discriminator, *identity) if discriminator else NO_DISCRIMINATOR,
         sites=network.slots[-1].shape,
         **fields,
     )
@@ -287,4 +243,4 @@ def _network(build: Callable[[], nn.Module], *identity: str) -> ModuleNetwork:
             return build()
 
     layer = ModuleLayer(made(0), "--model", ModuleTraits(is_random=False, couples_samples=False))
-    return ModuleNetwork((layer,), (*identity, *map(repr, layer.slots())), made)
+    return ModuleNetwork((layer,), (*identity, *(slot.signature for slot in layer.slots())), made)

@@ -21,11 +21,6 @@ from p2pgan.run.results._mask_check import unlike_masks
 from p2pgan.run.results._nearing import examined, inherited_nearing, may_near, nearing
 from p2pgan.run.results.collapse import failure
 
-_OTHER_IMAGES = (
-    "the slot of `{}` in the generator holds other images than its own, from an earlier start or "
-    "from a node that lists the overlay in another order"
-)
-
 _CUT = (
     "the nodes hold different generators, because `virtual.duration_s` has cut off the last step",
     "raise that duration, or use `--final none`",
@@ -53,9 +48,9 @@ def conclude(
         vector_P = load(directory.checkpoint(node), plan.model).generator
         facts.fingerprints[node] = fingerprint_of(vector_P)
         facts.problems += unusable(plan, vector_P, node, iterations)
-        if isinstance(plan, Experiment) and not facts.is_study and vector_P.isfinite().all():
+        if isinstance(plan, Experiment) and vector_P.isfinite().all():
             is_result = node in ended or node not in facts.nodes
-            facts.problems += _gaps(plan, vector_P, node, facts.is_daemon) if is_result else ()
+            facts.problems += _gaps(plan, vector_P, node) if is_result else ()
     if isinstance(plan, Experiment) and not facts.is_interrupted and may_near(plan, iterations):
         results = [node for node in saved if node in ended or node not in facts.nodes]
         if some := examined(plan, {node: facts.fingerprints[node] for node in results}):
@@ -92,7 +87,7 @@ def unusable(plan: RunPlan, vector_P: Tensor, node: str, iterations: int) -> lis
     return [Problem(code=code, nodes=[node], remedy=remedy)] if code else []
 
 
-def _gaps(plan: Experiment, vector_P: Tensor, node: str, is_daemon: bool) -> Iterator[Problem]:
+def _gaps(plan: Experiment, vector_P: Tensor, node: str) -> Iterator[Problem]:
     """Yields what a shared generator has not learned, if it tells sites apart."""
     table, is_shared = plan.size_table, "G" in plan.algorithm.mixed or plan.algorithm.is_split
     if table is None:
@@ -101,6 +96,3 @@ def _gaps(plan: Experiment, vector_P: Tensor, node: str, is_daemon: bool) -> Ite
     classes = plan.class_names if plan.config.train.conditional and is_shared else ()
     yield from gaps_of(plan.config, plan.model, vector_P, slots, classes)
     yield from unlike_masks(plan, vector_P, table, [node] if node in plan.shards else plan.honest)
-    may_have_changed = is_daemon and is_shared and node in plan.shards
-    if may_have_changed and plan.model.family.has_other_images(plan.setup([node]), vector_P):
-        yield Problem(code="outdated_site", nodes=[node], text=_OTHER_IMAGES.format(node))

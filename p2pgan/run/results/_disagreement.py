@@ -42,7 +42,7 @@ def learned_disagreements(
 
 def sites_compared(plan: RunPlan, generator_V: Tensor, iterations: int) -> SitesCompared | None:
     """Returns the record that goes with a generator's scores, if its sites can be compared."""
-    if not plan.config._has.site_comparison or (table := plan.size_table) is None:
+    if (table := plan.size_table) is None:
         return None
     slots = {node: table.slot(node) for node in plan.nodes}
     found = learned_disagreements(plan.model, generator_V, slots, plan.class_names)

@@ -86,8 +86,6 @@ class Erasure:
         erased = replace(checkpoint, vectors=vectors, ema=ema, withdrawn_slots=slots)
         if not self.keeps_state:
             erased = replace(erased, kept={}, state=b"")
-            if "D" in vectors:
-                self.model.family.erase_copies(vectors["D"])
         if "G" not in vectors:
             return erased
         for slot in self.slots:

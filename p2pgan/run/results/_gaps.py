@@ -49,8 +49,7 @@ def gaps_of(
         problems.append(Problem(code="disagrees", nodes=[found.site], text=text))
     if classes and (unknown := unknown_classes(model, vector_V)):
         elsewhere = ", unless it is one that is missing" if missing else ""
-        late = ", or had them when its part began" if model.kind.traits.starts_by_site else ""
-        text = lacks_text(classes, unknown).removeprefix("warning: ") + late + elsewhere
+        text = lacks_text(classes, unknown).removeprefix("warning: ") + elsewhere
         problems.append(Problem(code="unknown_classes", text=text))
     return problems
 

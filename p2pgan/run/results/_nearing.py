@@ -39,7 +39,7 @@ def independent_tests(data: Dataset, rng: np.random.Generator) -> np.ndarray:
 def may_near(plan: Experiment, iterations: int) -> bool:
     """Whether a run can have learned images by heart, so that a search is worth its time."""
     config = plan.config
-    if not config._has.aligned_copies or plan.model.objective or config.privacy.is_on:
+    if plan.model.objective or config.privacy.is_on:
         return False
     sizes = [len(shard) for shard in plan.shards.values() if len(shard)]
     if not sizes:

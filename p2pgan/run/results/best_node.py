@@ -87,7 +87,7 @@ def taken(run: Run, node: str | None) -> ChosenNode:
             message = "cannot choose a best node, since each was fine-tuned on different data"
             raise ConfigError(message=message, at="--node", hint=hint)
         return ChosenNode(saved[0], 1, None, None, 0, run.config.scorer)
-    if len(saved) > 1 and has_secrets(run.config) and run.config._has.strict_privacy:
+    if len(saved) > 1 and has_secrets(run.config):
         saved = [max(saved, key=lambda each: run.checkpoint(each).iterations)]
     best_at = {each: run.checkpoint(each).iterations for each in saved if run.kept == "best"}
     history = RunHistory.of(run.directory) if run.directory.event_files() else RunHistory()

@@ -28,7 +28,7 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
     near as their third-nearest test image (Naeem et al. 2020). `real_coverage` is the same with
     training images in place of generated ones. `share` is the fraction of generated images whose
     nearest test image is from this site, and `due` is the site's fraction of all training images.
-    From revision 8, `tests` is the number of test images behind a row.
+    `tests` is the number of test images behind a row.
     """
     scoring, count = plan.scoring, plan.config.score.samples
 
@@ -36,9 +36,9 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
         return activations(scoring.scorer, images)[1]
 
     step = -(-len(plan.dataset.test_images) // _TESTS_MAX)
-    is_counted = plan.config._has.even_scores
-    least = TESTS_MIN if is_counted else 2
-    chosen = {node: own[:: min(step, len(own) // least) or 1] for node, own in plan.tests.items()}
+    chosen = {
+        node: own[:: min(step, len(own) // TESTS_MIN) or 1] for node, own in plan.tests.items()
+    }
     tests = {
         node: Manifold.of(features(torch.from_numpy(to_float(plan.dataset.test_images[places]))))
         for node, places in chosen.items()
@@ -56,7 +56,7 @@ def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]
             "share": float(share),
             "coverage": _covered(own, generated_KF),
             "real_coverage": _covered(own, real_KF),
-            **({"tests": len(own.centers_MF)} if is_counted else {}),
+            "tests": len(own.centers_MF),
         }
         for (node, own), share in zip(tests.items(), shares, strict=True)
     ]

@@ -44,6 +44,7 @@ def personalise(
     """
     check(type(iterations) is int and iterations > 0, "iterations", "1 or more", iterations)
     check(run.kept != "personal", "--checkpoint", "`last` or `best`", run.kept)
+    run.model.kind.check_trainable()
     nodes = _nodes(run, data)
     train = msgspec.structs.replace(run.config.train, tracking=False, proximal=0.0)
     if rate is not None:
@@ -61,7 +62,7 @@ def personalise(
         )
         tuning = replace(whole, config=config, local_states={})
         cohort = tuning.cohort([node])
-        run.model.family.tune(cohort, iterations)
+        cohort.train(iterations)
         for rows_1P in (cohort.vectors["G"], cohort.scored):
             rows_1P[0] = whole.for_site(rows_1P[0], node)
         personal[node] = Checkpoint(

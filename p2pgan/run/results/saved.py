@@ -3,7 +3,6 @@
 Only the directory is read, so runs of simulators and of daemons are treated alike.
 """
 
-import warnings
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -49,7 +48,6 @@ from p2pgan.run.prepare import prepare
 from p2pgan.run.results.summary import quality_summary
 from p2pgan.run.scoring import sample_noise, spread_out
 from p2pgan.run.systems import system_of
-from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -282,24 +280,6 @@ class Run:
             raise _not_kept(self.kept, path.parent)
         return load(path, self.model)
 
-    def _for_samples(self, node: str) -> Checkpoint:
-        saved = self.checkpoint(node)
-        # A checked task is refused if its samples would lack local state.
-        if not self.config._has.checked_tasks:
-            self._warn_if_shared_only(saved)
-        return saved
-
-    def _warn_if_shared_only(self, saved: Checkpoint) -> None:
-        """Warns if a task has `local` attributes, and the checkpoint lacks their state."""
-        if self.model.step != "own" or saved.local:
-            return
-        if names := optional.local_state.layer_of(self.model).task.local:
-            warnings.warn(
-                f"the checkpoint of `{saved.node}` holds only the shared tensors, so the task's "
-                f"{names_text(names)} is untrained",
-                stacklevel=1,
-            )
-
     @property
     def class_names(self) -> tuple[str, ...]:
         """The classes that generators can be asked for, by label; empty if unconditional."""
@@ -360,8 +340,8 @@ class Run:
         if units := units_of(self.config.site.units):
             return units
         why = "some or all have 8 bits, or they were not all read through one window"
-        if not self.config._has.kept_form or self.config.defaults == "plain":
-            why = "only runs with the tuned defaults of revision 7 record them"
+        if self.config.defaults == "plain":
+            why = "only runs with the tuned defaults record them"
         raise ConfigError(
             message=f"the units of the real images are not known: {why}",
             at=at,
@@ -388,7 +368,7 @@ class Run:
         check(has_latents or truncation == 1, "--truncation", expected, truncation)
         generators, local_states = {}, {}
         for node in nodes:
-            saved = self._for_samples(node)
+            saved = self.checkpoint(node)
             generators[node], local_states[node] = saved.generator, saved.local
         return Sampler(
             self.model,

@@ -19,7 +19,7 @@ from p2pgan.mixing.averaging import consensus_of
 from p2pgan.record import schema
 from p2pgan.record._comparable import mean_uncertainty, with_standing
 from p2pgan.record._outcome import Facts
-from p2pgan.record._problems import warnings_of, worded
+from p2pgan.record._problems import warnings_of
 from p2pgan.record.history import RunHistory
 from p2pgan.record.recognition import recognition_statistics
 from p2pgan.record.rundir import RunDirectory, skimmed
@@ -28,7 +28,7 @@ from p2pgan.record.traffic import traffic
 from p2pgan.run._guarantee import in_directory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.results._conclusion import conclude, holders, unusable
+from p2pgan.run.results._conclusion import conclude
 from p2pgan.run.results.best_checkpoint import best_summary
 from p2pgan.run.results.collapse import COLLAPSED as COLLAPSED
 from p2pgan.run.results.collapse import SHORT_ITERATIONS as SHORT_ITERATIONS
@@ -38,16 +38,6 @@ from p2pgan.run.results.coverage import site_coverage
 from p2pgan.types import COORDINATOR, Net
 
 _VERDICT = ("standing", "trend", "title", "tone", "detail", "remedy")
-
-
-def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -> list[str]:
-    """Returns warnings about the saved generators that have diverged or collapsed."""
-    saved = (
-        (load(directory.checkpoint(node), plan.model).generator, node)
-        for node in holders(plan, directory, None)
-    )
-    problems = worded(problem for one in saved for problem in unusable(plan, *one, iterations))
-    return [*(one.text for one in problems), *{one.remedy for one in problems}]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -157,7 +147,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     on, and `unheld_names` their names. `unusable` names the nodes whose generators collapsed or
     diverged. `sites` says how well each site's images are covered. `speed` splits the time by
     activity only in lockstep simulations. Only a user's task has `metrics`, which holds its own by
-    name. `uncertainty` is that of the mean FID, from revision 8.
+    name. `uncertainty` is that of the mean FID.
     """
     config = design.config
     real, everybody = design.score_real(), Ensemble.of(design, directory)

@@ -31,7 +31,7 @@ from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.layouts import Kind, described
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._shared.backgrounds import background_of
-from p2pgan.gan.sites.networks import VIEW
+from p2pgan.gan.sites._shared.features import VIEW
 from p2pgan.pixels import to_float
 
 Stages = Callable[[Sequence[Tensor]], list[Tensor]]

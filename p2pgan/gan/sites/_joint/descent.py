@@ -34,8 +34,8 @@ class Decay(NamedTuple):
     The biases of places paint the same details into every image, which suits only rigid shapes.
 
     The weights from the noise to the style would wander and drown the description, so they are not
-    trained. They fade only in the warm-up. A generator of an earlier revision relies on them, and
-    keeps them because it is past its warm-up. Noise still reaches each stage as its grain.
+    trained. They fade only in the warm-up, so a generator that has learned to use them keeps them.
+    Noise still reaches each stage as its grain.
 
     Tensors are given as they are stored, with a row for each input.
     """

@@ -23,9 +23,8 @@ from p2pgan.gan.sites._joint.prior import Clusters
 from p2pgan.gan.sites._joint.rates import looseness_of, softness_of
 from p2pgan.gan.sites._joint.recipe import BASIC, Recipe
 from p2pgan.gan.sites._joint.site_table import ClassMeans, class_means_of
-from p2pgan.gan.sites._shared.features import augmented, fitted_whitening
+from p2pgan.gan.sites._shared.features import augmented, fitted_whitening, views_of
 from p2pgan.gan.sites._shared.layers import pointwise
-from p2pgan.gan.sites.networks import views_of
 from p2pgan.pixels import to_float
 
 _CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64
@@ -99,8 +98,6 @@ class Examples:
     """Whether the classes with fewer than `least` patients are pooled with other sites'."""
     masks: np.ndarray | None = None
     """The label number of each pixel of the `images`, for a model with masks."""
-    heeds_edges: bool = False
-    """Whether `softness` also depends on the images' edges, as it does from revision 8."""
     mask_shapes: str = "auto"
     """Which mask labels get a layout, in the words of that setting."""
     recipe: Recipe = BASIC
@@ -225,7 +222,7 @@ class Examples:
         variances_GD = (clusters.axes_GDD.square() @ clusters.variances_GD[..., None])[..., 0]
         chances_G = variances_GD.new_tensor(clusters.chances_G)
         softness = softness_of(self.generator, chances_G @ variances_GD)
-        if not (softness and self.heeds_edges):
+        if not softness:
             return softness
         count = min(_COMPARED_MAX, len(np.unique(self.patients)))
         images = torch.from_numpy(to_float(self.images[self._compared(count)]))

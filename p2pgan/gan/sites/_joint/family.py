@@ -32,10 +32,9 @@ from p2pgan.gan.sites._joint.small_groups import merge_shares
 from p2pgan.gan.sites._joint.step import JointTask
 from p2pgan.gan.sites._joint.tuned import TunedGenerator
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
-from p2pgan.gan.sites._shared.features import Features, frozen_network
+from p2pgan.gan.sites._shared.features import Features, frozen_network, views_of
 from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.gan.sites.groups import SIZE_UNIT, SizeTable
-from p2pgan.gan.sites.networks import views_of
 from p2pgan.text.wording import count_text, names_text
 
 _PROBED: Final = 16
@@ -81,7 +80,6 @@ class JointFamily(NamedFamily):
         config = setup.config
         assert config.batch_size is not None
         assert config.exchange_every is not None
-        given = setup.given if config._has.inherited_settings else None
         return JointTask(
             nodes=[*setup.data.shards],
             examples=self.examples(config, setup.data, setup.device),
@@ -93,10 +91,8 @@ class JointFamily(NamedFamily):
             batch=config.batch_size,
             period=config.exchange_every,
             precision=config.train.precision,
-            adapts=config._has.fitted_step,
-            avoids_mirroring=config._has.careful_warp,
             has_pairs=config.exchange.draw == "pairs",
-            inherited=given and self.site_table(given[0]),
+            inherited=None if setup.given is None else self.site_table(setup.given),
         )
 
     def describer(self, config: RunConfig, device: torch.device) -> tuple[Describer, Stages]:
@@ -126,7 +122,6 @@ class JointFamily(NamedFamily):
                 stages=stages,
                 device=device,
                 masks=data.masks,
-                heeds_edges=config._has.careful_warp,
                 mask_shapes=_mask_shapes(config),
                 recipe=recipe_of(config),
             )
@@ -150,7 +145,7 @@ class JointFamily(NamedFamily):
         labels = torch.zeros(_PROBED, dtype=torch.long)
         return generator.decode(dict(generator.weights), noise, asked, labels).flatten()
 
-    def notes(self, config: RunConfig, *, swaps: bool) -> Iterator[str]:
+    def notes(self, config: RunConfig) -> Iterator[str]:
         if config.start_from and edition_number(config.edition) < 2:
             yield (
                 "start: the generator goes on without a new warm-up, and learns to make only the "
@@ -230,7 +225,7 @@ class JointFamily(NamedFamily):
         self.site_table(generator_V).label_shares_SL.zero_()
         merge_shares(self.sizes(generator_V)[..., 0])
 
-    def disclosures(self, config: RunConfig, nets: str, *, rotates: bool) -> Iterator[str]:
+    def disclosures(self, config: RunConfig, nets: str) -> Iterator[str]:
         yield f"changes to the weights of the {nets}, from training on this site's images"
         yield (
             "within the generator, a prior that tells this site's images from the others', trained "
@@ -252,8 +247,7 @@ class JointFamily(NamedFamily):
 def _mask_shapes(config: RunConfig) -> str:
     if config.algorithm == "md-gan":  # only a decoder that trains at the site can follow a layout
         return "learned"
-    is_unmatched = config.mask_shapes == "auto" and not config._has.matched_layouts
-    return "drawn" if is_unmatched else config.mask_shapes
+    return config.mask_shapes
 
 
 def _behind_text(

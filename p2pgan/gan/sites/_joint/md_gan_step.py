@@ -166,10 +166,6 @@ class JointSource:
     steps_per_iteration: int
     slows_stale: bool
     """Whether a step is divided by the number of steps since its batch was made."""
-    adapts: bool = False
-    """Whether the step is fitted to the workers' images (`rates.py`)."""
-    avoids_mirroring: bool = False
-    """Whether the loss `mirroring` applies, as it does from revision 8."""
 
     def __post_init__(self) -> None:
         layer = cast(ModuleLayer, self.player.network.layers[0])
@@ -215,7 +211,7 @@ class JointSource:
             gradient_P = gradient_P + self._replayed()
         delay = max(1, descent.steps - min(self._sent_at.get(one, 0) for one in answers))
         rate = self.rate / delay if self.slows_stale else self.rate
-        factor = partial(rates.factor, softness=self._softness(answers)) if self.adapts else None
+        factor = partial(rates.factor, softness=self._softness(answers))
         descent.step(self._tensors, descent.views(gradient_P), rate, Lanes(1, None), factor)
         self._recorded.clear()
         for worker, answer in answers.items():
@@ -264,8 +260,7 @@ class JointSource:
             # A late answer is backpropagated through the current weights.
             recorded = self._recorded.pop(worker, None)
             painted, mirrored_B = recorded or self._decoded(*self._sent[worker])
-            if self.avoids_mirroring:
-                loss = loss + WEIGHTS["mirroring"] * mirrored_B.mean()
+            loss = loss + WEIGHTS["mirroring"] * mirrored_B.mean()
             images, logits = painted.tensor_split([self._generator.channels], 1)
             loss = loss + (images * answer.gradient).sum()
             if answer.masks_BHW is not None:

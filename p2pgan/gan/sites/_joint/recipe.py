@@ -32,7 +32,7 @@ class Recipe:
 
 
 BASIC: Final = Recipe(weights=WEIGHTS, orientations=(0, 0, *range(8)), unpaired_max=2 / 3)
-"""The recipe without masks, of MD-GAN, and of all runs up to revision 8."""
+"""The recipe without masks, and of MD-GAN."""
 
 MASKED: Final = Recipe(
     weights={
@@ -53,5 +53,5 @@ MASKED: Final = Recipe(
 
 
 def recipe_of(config: RunConfig) -> Recipe:
-    has_masks = config._has.judged_masks and model_kind(config.model).mask_labels
+    has_masks = model_kind(config.model).mask_labels
     return MASKED if has_masks and config.algorithm != "md-gan" else BASIC

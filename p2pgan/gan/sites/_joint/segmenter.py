@@ -13,7 +13,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.gan.sites.networks import VIEW
+from p2pgan.gan.sites._shared.features import VIEW
 
 _WIDTH, _GROUPS = 24, 4
 

@@ -130,12 +130,8 @@ class JointTask:
     period: int
     """The iterations between two exchanges of the generator."""
     precision: str
-    adapts: bool = False
-    """Whether the step is fitted to each site (`rates.py`), as it is from revision 7."""
     has_pairs: bool = False
     """Whether the sites merge fresh networks in pairs."""
-    avoids_mirroring: bool = False
-    """Whether the loss `mirroring` applies, as it does from revision 8."""
     inherited: SiteTable | None = None
     """The site table that the run has begun with, if it continues an earlier generator."""
 
@@ -281,7 +277,7 @@ class JointTask:
         for gradients in found:
             if gradients.of_judge:
                 judge._step(gradients.of_judge)
-            factor = self._factor(learner) if self.adapts else None
+            factor = self._factor(learner)
             descent.step(tensors, gradients.of_generator, self.rate, lanes, factor, decay)
             learner.drift_P += descent.change_P
             with torch.inference_mode():
@@ -333,7 +329,7 @@ class JointTask:
         sizes_KS, replays = recordable(table.sizes_KS1)[..., 0], []
         if of_silent:
             # A site that fell silent in its warm-up has taught blurs, which must not last.
-            are_blurs = self.adapts and all(table.clocks()[slot] < WARM_UP for slot in silent)
+            are_blurs = all(table.clocks()[slot] < WARM_UP for slot in silent)
             known = learner.examples.clusters if are_blurs else None
             teacher = Teacher(descent.named(learner.kept), silent, known)
             replays += replay.batches(self.generator, teacher, sizes_KS, of_silent, rng)
@@ -422,7 +418,7 @@ class JointTask:
             images, mirrored_B, stages = self.generator.painted(
                 weights, noise, asked, labels, known
             )
-        losses = {"mirroring": mirrored_B[: self.batch].mean()} if self.avoids_mirroring else {}
+        losses = {"mirroring": mirrored_B[: self.batch].mean()}
         if "template" in examples.recipe.weights and not drawn.is_warming_up:
             # Rigid shapes do share a template.
             own = [maps[: self.batch] for maps in stages]

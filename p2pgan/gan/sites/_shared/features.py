@@ -17,7 +17,6 @@ from p2pgan._devices import resized
 from p2pgan.gan.hardware import has_bfloat16
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._shared.small_maps import SIDE_MAX, SmallConvolution
-from p2pgan.gan.sites.networks import VIEW, views_of
 from p2pgan.pixels import to_float
 from p2pgan.seeds import EVERYONE, stream
 
@@ -29,6 +28,17 @@ _SHRINKAGE: Final = 0.05
 
 _WHITENING_BATCHES, _WHITENING_BATCH = 12, 8
 _ZOOM, _SHIFT = 0.4, 6
+
+VIEW: Final = 64
+"""The side in pixels of the discriminator's input, whatever the size of the images."""
+
+
+def views_of(side: int) -> int:
+    """Returns how many versions of an image with `side` pixels per side the discriminator sees.
+
+    It always sees the whole image resized, and for a large image also a full-resolution crop.
+    """
+    return 1 if side <= 1.5 * VIEW else 2
 
 
 def frozen_network(model: str, device: torch.device, precision: str = "") -> resnet.ResNetFeatures:

@@ -3,16 +3,10 @@
 import itertools
 import math
 from collections.abc import Mapping, Sequence
-from typing import Final
 
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
-
-_WIDTH: Final = 48
-
-STAGE_HEADS: Final = ((64, _WIDTH, _WIDTH), (128, _WIDTH), (256, _WIDTH))
-"""The widths of the head on each stage of the frozen network."""
 
 
 def pointwise(maps: Tensor, weight: Tensor, bias: Tensor) -> Tensor:

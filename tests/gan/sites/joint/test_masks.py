@@ -15,7 +15,7 @@ from p2pgan.gan.sites._joint import masks
 from p2pgan.gan.sites._joint.examples import Described
 from p2pgan.gan.sites._joint.networks import JointGenerator, new_joint
 from p2pgan.gan.sites._joint.small_groups import SmallGroups
-from p2pgan.gan.sites.networks import views_of
+from p2pgan.gan.sites._shared.features import views_of
 from tests.gan.sites.stand_ins import examples_of
 
 

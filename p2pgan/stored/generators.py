@@ -1,17 +1,99 @@
-"""The networks of the `parts-` models, whose generator has a small network for each site.
+"""The `projected-`, `pixel-` and `parts-` generators, which releases up to 0.7.0 trained.
 
-Shape letters: B batch, Z latent, C H W image, K classes, S slots, J clusters, P values of a part.
+They are read only: they sample, and can be scored, audited, exported and withdrawn from. Their
+discriminators are not loaded.
+
+Shape letters: B batch, Z latent, C H W image, K classes, S slots, J clusters, V values of the
+generator, P values of a part.
 """
 
 import math
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Callable
+from typing import NamedTuple
 
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.gan.sites._shared.layers import STAGE_HEADS, Head, start_smoothly
+from p2pgan.config._model_kind import ModelKind
+from p2pgan.gan.models import Model
+from p2pgan.gan.sites._family import NamedFamily, model_from
+from p2pgan.gan.sites._shared.ages import iterations_of
+
+
+class SiteGenerator(nn.Module):
+    """A generator conditioned on a group: a cluster of similar images at one data owner (site).
+
+    It picks each group in proportion to its number of training images.
+    """
+
+    # An export holds the source of this class, so it may use nothing but `math` and PyTorch.
+    CHOOSERS, NOISE, CODE, SLOTS = 4, 64, 64, 256
+    """The latent values that choose the group, those that vary the image, the size of a group's
+    code, and the number of slots for sites."""
+
+    def __init__(self, channels: int, side: int, classes: int) -> None:
+        super().__init__()
+        self.side, self.classes = side, classes
+        doublings = max(2, round(math.log2(side / 4)))
+        self.start = math.ceil(side / 2**doublings)
+        self.widths = [128, 96, 48, 24, 16, 8][:doublings]
+        self.style = nn.Linear(self.NOISE + self.CODE, 128)
+        self.first = nn.Linear(128, self.widths[0] * self.start**2)
+        self.film = nn.Linear(128, 2 * sum(self.widths))
+        pairs = zip(self.widths, self.widths[1:], strict=False)
+        self.up = nn.ModuleList([nn.ConvTranspose2d(a, b, 4, 2, 1) for a, b in pairs])
+        self.up.append(nn.Conv2d(self.widths[-1], 4 * channels, 3, 1, 1))
+        rows = max(1, classes)
+        self.sizes = nn.Buffer(torch.zeros(rows, self.SLOTS, max(1, min(16, 64 // rows))))
+        """How many images each group has, `(K, S, J)`."""
+
+    def forward(self, latents: Tensor) -> Tensor:
+        """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
+        latent are a one-hot class, or zeros for any class."""
+        noise = latents[:, self.CHOOSERS : self.CHOOSERS + self.NOISE]
+        return self.decode(noise, self.code(self.groups(latents)))
+
+    def groups(self, latents: Tensor) -> Tensor:
+        """Picks an image cluster for each latent, in proportion to the clusters' sizes.
+
+        The latent's first values serve as the random numbers. Returns flat indices into `sizes`.
+        """
+        # An angle is uniform, and stays the same when latents are scaled.
+        turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
+        sizes = self.sizes.flatten(1).clamp(min=0)
+        labels = self.pick(sizes.sum(1)[None], turns[:, 0])
+        if self.classes:
+            asked = latents[:, -self.classes :]
+            labels = torch.where(asked.sum(1) > 0, asked.argmax(1), labels)
+        return labels * sizes.shape[1] + self.pick(sizes[labels], turns[:, 1])
+
+    def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
+        """Samples an index in proportion to `weights` for each uniform number in `turns`."""
+        sums = weights.cumsum(1)
+        return (sums < turns.clamp(1e-6, 1 - 1e-6)[:, None] * sums[:, -1:]).sum(1)
+
+    def code(self, groups: Tensor) -> Tensor:
+        """Returns a fixed embedding for each image cluster, given its flat index into `sizes`.
+
+        Embeddings are nearly orthogonal, except that those of one class share a common component.
+        """
+        rates = torch.arange(1, self.CODE + 1, device=groups.device) ** 3 * 7919 % 65521
+        keys = torch.stack([groups, 65000 - groups // self.sizes[0].numel()]) + 1
+        codes = torch.sin((keys[..., None] * rates % 65521) * (2 * math.pi / 65521))
+        return codes.sum(0) if self.classes else codes[0] * math.sqrt(2)
+
+    def decode(self, noise: Tensor, code: Tensor) -> Tensor:
+        """Generates images `(B, C, H, W)` in [-1, 1] from noise and the clusters' embeddings."""
+        style = functional.leaky_relu(self.style(torch.cat([noise, code], 1)), 0.2)
+        maps = self.first(style).unflatten(1, (self.start, self.start, -1)).permute(0, 3, 1, 2)
+        films = self.film(style)[..., None, None].split([2 * width for width in self.widths], 1)
+        for up, film in zip(self.up, films, strict=True):
+            scale, shift = film.chunk(2, 1)
+            maps = torch.addcmul(shift, functional.group_norm(maps, 8), 1 + scale)
+            maps = up(functional.leaky_relu(maps, 0.2))
+        images: Tensor = functional.pixel_shuffle(maps, 2)[..., : self.side, : self.side]
+        return images.float().tanh()
 
 
 class PartsGenerator(nn.Module):
@@ -158,47 +240,80 @@ class PartsGenerator(nn.Module):
         return images[..., : self.side, : self.side].float().tanh()
 
 
-@torch.no_grad()
-def new_parts(channels: int, side: int, classes: int, slots: int) -> PartsGenerator:
-    """Builds a generator whose parts all start from the same random weights."""
-    generator = PartsGenerator(channels, side, classes, slots)
-    parts_SP = generator.weights.view(slots, -1)
-    part = generator.tensors(parts_SP[0])
-    for name in ("style", "style.bias", "first", "first.bias"):
-        part[name].uniform_(-(generator.STYLE**-0.5), generator.STYLE**-0.5)
-    start_smoothly(part, len(generator.widths), channels)
-    parts_SP[1:] = parts_SP[0]
-    return generator
+class AveragedFamily(NamedFamily):
+    """One generator for all sites, which is conditioned on their groups of similar images."""
+
+    @staticmethod
+    def build(kind: ModelKind, classes: int) -> Model:
+        latent = SiteGenerator.CHOOSERS + SiteGenerator.NOISE + classes
+        return model_from(
+            kind, classes, SiteGenerator, None, latent=latent, batch_size=12, learning_rate=1e-3
+        )
 
 
-SKETCH: Final = PartsGenerator.CODE // 2
-"""The number of values in a sketch (`sketches.py`)."""
+class _Parts(NamedTuple):
+    """Views of the flat weights of a `PartsGenerator`, each with the slot as first dimension."""
+
+    weights_SP: Tensor
+    ages_S: Tensor
+    editions_S: Tensor
+    routes_SKJ: Tensor
+    codes: Tensor
+    sizes_SKJ: Tensor
+
+    def makers(self) -> Tensor:
+        """Returns the slot `(S, K, J)` of the part that makes each group."""
+        slots = len(self.ages_S)
+        return (torch.arange(slots)[:, None, None] + self.routes_SKJ.long()) % slots
+
+    def used(self) -> Tensor:
+        """Returns the slots of the parts that make any images, with repetitions."""
+        return self.makers()[self.sizes_SKJ > 0]
 
 
-class Parcel(nn.Module):
-    """The tensors that travel with a discriminator's heads. No gradient reaches them."""
+class PartsFamily(NamedFamily):
+    """A generator with a part for each site. After a rotation, a part makes others' images too."""
 
-    def __init__(self, generator: PartsGenerator) -> None:
-        super().__init__()
-        classes, slots, clusters = generator.sizes.shape
-        self.weights = nn.Parameter(torch.zeros(2 * len(generator.weights) // slots))
-        """The part's weights and their moving average. As a parameter, they are compressed."""
-        self.age = nn.Buffer(torch.zeros(1))
-        self.marks = nn.Buffer(torch.zeros(3 * slots))
-        """Three masks of slots: the sender's, the part's, and those of the sender's pool."""
-        self.sketches = nn.Buffer(torch.zeros(slots * classes * clusters * SKETCH))
+    @staticmethod
+    def build(kind: ModelKind, classes: int) -> Model:
+        latent = PartsGenerator.CHOOSERS + PartsGenerator.NOISE + classes
+        return model_from(
+            kind, classes, PartsGenerator, None, latent=latent, batch_size=6, learning_rate=2e-3
+        )
 
+    def parts(self, generator_V: Tensor) -> _Parts:
+        views = (view[0] for view in self.model.generator.views(generator_V[None]))
+        weights, ages_S, editions_S, *tables = views
+        by_slot = (table.transpose(0, 1) for table in tables)
+        return _Parts(weights.view(len(ages_S), -1), ages_S, editions_S, *by_slot)
 
-class PartsDiscriminator(nn.Module):
-    """The discriminator of the `parts-` models: heads on two stages, or on three if `is_deep`."""
+    def youngest(self, generator_V: Tensor) -> tuple[str, float]:
+        parts = self.parts(generator_V)
+        return "a part", min(iterations_of(parts.ages_S[parts.used()]), default=0)
 
-    def __init__(self, views: int, parcel: Parcel, *, is_deep: bool) -> None:
-        super().__init__()
-        of_view = STAGE_HEADS if is_deep else STAGE_HEADS[:2]
-        self.heads = nn.ModuleList(Head(widths, PartsGenerator.CODE) for widths in of_view * views)
-        self.parcel = parcel
-        """What travels with the heads when neighbors swap them."""
+    def erase_site(self, generator_V: Tensor, slot: int) -> None:
+        """A part stays if it makes the images of other sites."""
+        parts = self.parts(generator_V)
+        for rows in (parts.editions_S, parts.routes_SKJ, parts.codes, parts.sizes_SKJ):
+            rows[slot] = 0
+        if slot not in parts.used():
+            parts.weights_SP[slot] = parts.ages_S[slot] = 0
 
-    def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
-        """Returns the logits `(B, patches)` of each head."""
-        return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]
+    def erasure(self, *, has_rotated: bool) -> tuple[str, str]:
+        if not has_rotated:
+            return "the site's groups and its part", ""
+        return (
+            "the site's groups and its part, unless that part makes other sites' images",
+            "what other parts have learned from its images, in a rotation or an earlier run",
+        )
+
+    def anonymize(self, generator_V: Tensor, digest: Callable[[Tensor], str]) -> None:
+        """Sorts the slots. A group keeps its images and its share, but other latents pick it."""
+        parts, slots = self.parts(generator_V), self.model.sites[1]
+        order = sorted(range(slots), key=lambda slot: digest(parts.weights_SP[slot]))
+        places_S = torch.tensor(order).argsort()
+        parts.routes_SKJ.copy_((places_S[parts.makers()] - places_S[:, None, None]) % slots)
+        for rows in parts:
+            rows.copy_(rows[order])
+        parts.ages_S.zero_()
+        parts.editions_S.zero_()

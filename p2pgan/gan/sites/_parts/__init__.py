@@ -1,1 +1,0 @@
-"""The `parts-` models, whose generator has a part for each site, and is never averaged."""

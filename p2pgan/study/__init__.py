@@ -1,1 +1,0 @@
-"""The name under which `audit` and `withdraw` read a stored study."""
