@@ -182,10 +182,6 @@ def admitted(guards: Iterable[Guard], peer: str, theirs: Networks, apart: float)
     return min(guard.admit(peer, theirs, apart) for guard in guards)
 
 
-def step_between(before_P: Tensor, after_P: Tensor) -> float:
-    return float(_norm(after_P - before_P))
-
-
 def step_of(update: Networks, model: Networks) -> float:
     """Returns how far a worker has moved a coordinator's model; infinite if it is another one."""
     gap = gap_between(update, model)

@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, Literal, NamedTuple
 
-from p2pgan.config._model_kind import model_kind
 from p2pgan.config.exchange import ExchangeConfig, sparse_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
@@ -305,7 +304,7 @@ class Algorithm:
 
     def sends_apart(self, config: RunConfig) -> bool:
         """Returns whether a node sends generator and discriminator to different neighbors."""
-        return len(self.groups) > 1 and config._has.separate_partners
+        return len(self.groups) > 1
 
     def swaps_due(self, round_: int, config: RunConfig) -> tuple[Net, ...]:
         """Returns the networks that neighbors swap with each other after round `round_`."""
@@ -351,11 +350,8 @@ class Algorithm:
     def mixes_linearly(self, config: RunConfig) -> bool:
         """Returns whether an exchange is a plain weighted average of the nodes' networks.
 
-        It is not with robust aggregation, a custom merge function or sparse compression, nor for a
-        generator with a part for each site.
+        It is not with robust aggregation, a custom merge function or sparse compression.
         """
-        if model_kind(config.model).merging != "average":
-            return False
         return config.robust.is_trusting and not self.has_own_mixer and not self.sparse(config)
 
     @property

@@ -13,7 +13,6 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.config.robust import AIMED as AIMED
 from p2pgan.config.robust import USUAL_STRENGTH, AttackConfig
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import Net

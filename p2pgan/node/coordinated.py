@@ -136,7 +136,6 @@ class _MdGan:
             move_bytes=tuple(discriminator_bytes(parties, kind) for kind in kinds),
             discriminators=parties.discriminators,
             grows=config.md.discriminators is None,
-            replaces_refused=config._has.replaced_refusals,
             is_asynchronous=config.md.asynchronous,
         )
 
@@ -277,7 +276,7 @@ def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
         exchange_every=experiment.exchange_every,
         limit_s=experiment.limit_s,
         timed_scores=experiment.timed_scores,
-        pacing=_pacing(experiment) if config._has.pacing else None,
+        pacing=_pacing(experiment),
         is_watchful=experiment.is_watchful,
         is_defended=experiment.is_defended,
         is_scored=experiment.is_scored,

@@ -182,7 +182,6 @@ class Host:
         """Records to log after the next scores."""
         self._is_single = False
         self._metrics: dict[str, float | None] | None = None
-        self._parts: dict[str, int] | None = None
         self._details: dict[str, Mapping[str, Any]] = {}
         """Further fields for the records of merged vectors, by exchange id."""
         self._clock = 0
@@ -250,7 +249,6 @@ class Host:
         self._beside = done.beside or self._beside
         self._is_single |= done.is_single
         self._metrics = done.metrics or self._metrics
-        self._parts = done.parts or self._parts
         self._details = dict(done.details) or self._details
         self._events.append(done.event)
 
@@ -381,8 +379,8 @@ class Host:
 
     def _known_to_the_work(self, record: do.Record) -> Mapping[str, Any]:
         """Returns the fields of a record that the state machine cannot know."""
-        if record.kind == "round_finished" and (self._metrics or self._parts):
-            return {"metrics": self._metrics, "parts": self._parts}
+        if record.kind == "round_finished" and self._metrics:
+            return {"metrics": self._metrics}
         if record.kind == "node_stopped":
             return {"warnings": warnings_of(record.fields.get("problems", ())) or None}
         if record.kind == "vector_mixed":

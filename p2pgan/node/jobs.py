@@ -91,16 +91,12 @@ class NodeWork:
         """Returns what the `step` of a user's `Task` has reported in this round, by name."""
         return None
 
-    def trained_parts(self) -> dict[str, int] | None:
-        """Returns the part of the generator that this round has trained, with its iterations."""
-        return None
-
     def fingerprint(self) -> str:
         """Returns the fingerprint of a peer's generator in its last step, and else nothing."""
         return ""
 
     def merge_details(self) -> Mapping[str, Mapping[str, Any]]:
-        """Returns further log fields for the messages of the last `mix` or `adopt`, by their id."""
+        """Returns further log fields for the messages of the last `mix`, by their id."""
         return {}
 
     def out_of_line(self) -> tuple[str, ...]:
@@ -267,8 +263,6 @@ class JobDone:
     """Whether the scores are those of a single network; see `NodeScores.is_single`."""
     metrics: dict[str, float | None] | None = None
     """What a task's `step` has reported, to log with the round."""
-    parts: dict[str, int] | None = None
-    """The part of the generator that was trained, to log with the round."""
     details: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     """Further log fields for each message that was merged, by its id."""
 
@@ -280,7 +274,6 @@ def trained(work: NodeWork, event: ev.TrainingDone) -> JobDone:
         snapshot=work.snapshot(),
         images=work.images(),
         metrics=work.step_metrics(),
-        parts=work.trained_parts(),
     )
 
 
@@ -371,7 +364,7 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
             return JobDone(event=ev.JudgingDone(score=work.judge(job.arrival)))
         case do.Adopt():
             work.adopt(job.arrival)
-            return JobDone(event=ev.AdoptingDone(), details=work.merge_details())
+            return JobDone(event=ev.AdoptingDone())
         case do.Describe():
             return JobDone(event=ev.Described(sums=work.describe()))
         case do.Score():

@@ -128,9 +128,7 @@ def around_of(
         timing: the failure detector's intervals and timeouts.
         views: computes the current overlay; it must start from the overlay `company.base`.
     """
-    # A vote needs a fixed list of voters, and earlier releases need one for an average too.
-    closing = ("agree",) if design.config._has.open_average else ("agree", "average")
-    is_closed = design.config.final in closing
+    is_closed = design.config.final == "agree"  # an election needs a fixed list of voters
     settings = MembershipSettings(
         members=_rows(seat, company),
         timing=timing,

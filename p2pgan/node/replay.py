@@ -5,7 +5,6 @@ The daemon's own code builds the state machine. Only its callbacks' results come
 
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path
@@ -14,9 +13,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from p2pgan.config._behaviors import Behaviors
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import as_replayed
 from p2pgan.errors import CheckFailed, P2PGanError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.sums import images_min
@@ -26,7 +23,6 @@ from p2pgan.node.roles import machine_inputs
 from p2pgan.node.saving import NodePlace, Resumption, SealedState, WorkState
 from p2pgan.node.tape import (
     LENGTH_BYTES,
-    VERSION,
     Ask,
     End,
     Plain,
@@ -52,6 +48,7 @@ from p2pgan.run.plan import model_of
 from p2pgan.run.scheduled import with_schedule
 from p2pgan.run.start import versions
 from p2pgan.run.systems import system_of
+from p2pgan.stored.recordings import check_tape
 from p2pgan.text.wording import natural
 
 STORY_EVENTS: Final = 12
@@ -148,7 +145,7 @@ def read(path: Path) -> Iterator[TapePart]:
         ) from None
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise RecordError(
-            message=f"the recording is damaged or from another version of p2pgan: {error}",
+            message=f"the recording is damaged: {error}",
             at=f"{path}: part {number}",
         ) from None
 
@@ -161,15 +158,8 @@ class _Player:
     """Replays a recording step by step on a rebuilt state machine, and compares the outputs."""
 
     def __init__(self, path: Path, birth: TapeHeader) -> None:
-        if birth.version != VERSION:
-            raise RecordError(
-                message=f"the recording has format version {birth.version}, but this version of "
-                f"p2pgan reads only format version {VERSION}",
-                at=str(path),
-                hint=f"replay it with p2pgan {birth.made_by.get('p2pgan', '')}, which wrote it",
-            )
+        check_tape(birth.version, birth.made_by, str(path))
         self._path, self._birth = path, birth
-        self._is_older = not Behaviors(birth.config.get("revision", 1)).exact_replay
         self._asked: deque[tuple[str, Any]] = deque()
         self._machine = machine(birth, self._answer)
         self._story: deque[TapeStep] = deque(maxlen=STORY_EVENTS)
@@ -191,8 +181,8 @@ class _Player:
         given, error = self._given(step)
         if error != step.error:
             raise self._failed(step, step.error or "no error", error or "no error")
-        for expected, got in zip_longest(map(_as_logged, step.answers), map(_as_logged, given)):
-            if not is_same(expected, got) and not (self._is_older and _extends(got, expected)):
+        for expected, got in zip_longest(step.answers, given):
+            if not is_same(expected, got):
                 raise self._failed(step, in_short(expected), in_short(got))
         if self._asked:
             raise self._failed(step, f"a call of the callback `{self._asked[0][0]}`", "none")
@@ -208,7 +198,7 @@ class _Player:
             event = event_of(step.event)
         except (ValueError, TypeError) as error:
             at = f"{self._path}: event {self._events}"
-            message = f"the recording is damaged or from another version of p2pgan: {error}"
+            message = f"the recording is damaged: {error}"
             raise RecordError(message=message, at=at) from None
         try:
             answers = self._machine.handle(event, step.now)
@@ -239,45 +229,6 @@ class _Player:
         lines += [line_of(earlier) for earlier in self._story]
         failed.story = "\n".join([*lines, "and the one that differs:", line_of(step)])
         return failed
-
-
-def _as_logged(instruction: Plain) -> Plain:
-    """Returns an instruction ready for comparison: a log record loses its unlogged fields.
-
-    Those fields vary between versions of p2pgan. `Generate` loses its workers and `Score` its
-    `is_result`, which recordings of earlier versions lack. Other instructions stay as they are.
-    """
-    match instruction:
-        case ["Generate", iteration, slots, _]:
-            return ["Generate", iteration, slots]
-        case [("Score" | "FinalScore") as name, totals, _]:
-            return [name, totals]
-        case ["Record", kind, dict(fields), clock]:
-            logged = {name: value for name, value in fields.items() if value is not None}
-            if kind == "vector_returned":
-                logged.pop("bytes", None)
-            if kind == "node_stopped":  # versions report the same end in different words
-                logged = {name: logged[name] for name in logged.keys() - {"warnings", "problems"}}
-            return ["Record", kind, logged, clock]
-    return instruction
-
-
-def _extends(new: Any, old: Any) -> bool:
-    """Returns whether `new` equals `old`, ignoring empty fields that only `new` has.
-
-    This lets recordings made by older versions of p2pgan match.
-    """
-    if isinstance(new, bytes) and isinstance(old, bytes) and new != old:
-        # The bytes may not be a saved state.
-        with suppress(msgspec.DecodeError, UnicodeDecodeError):
-            new, old = msgspec.msgpack.decode(new), msgspec.msgpack.decode(old)
-    if isinstance(new, list) and isinstance(old, list):
-        new, old = dict(enumerate(new)), dict(enumerate(old))
-    if not (isinstance(new, dict) and isinstance(old, dict)):
-        return is_same(new, old)
-    return old.keys() <= new.keys() and all(
-        _extends(value, old[key]) if key in old else not value for key, value in new.items()
-    )
 
 
 def _hint(made_by: Mapping[str, str]) -> str:
@@ -312,7 +263,7 @@ def machine(birth: TapeHeader, ask: Ask) -> Machine:
 
 def _experiment(birth: TapeHeader, overlay: Overlay) -> Experiment:
     """Rebuilds the experiment from a recording's header, without loading any images."""
-    config = msgspec.convert(as_replayed(birth.config), RunConfig)
+    config = msgspec.convert(birth.config, RunConfig)
     pair, chosen = model_of(config), algorithm(config.algorithm)
     data = without_images(birth.data, pair.image_shape).dataset
     workers = system_of(config, chosen).without_hubs(overlay)

@@ -13,11 +13,12 @@ from p2pgan.inspect.summary import gate_warnings, read_summary
 from p2pgan.mixing.averaging import consensus_distance
 from p2pgan.node._facts import new_facts
 from p2pgan.node.roles import neighbors_of, whole_overlay
-from p2pgan.node.saving import ledger_beside, read_ledger
+from p2pgan.node.saving import ledger_beside
 from p2pgan.record._outcome import Facts
 from p2pgan.record.rundir import RunDirectory, records_of, skimmed
 from p2pgan.record.schema import Agreed, Problem, Scores, VectorSent
 from p2pgan.record.traffic import measure
+from p2pgan.run._guarantee import read_ledger
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.plan import RunPlan

@@ -13,7 +13,6 @@ from typing import Final, Literal, NamedTuple
 import numpy as np
 
 from p2pgan import optional
-from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.mixing.peer_selection import push_targets, stops
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.members import (
@@ -186,10 +185,6 @@ _OF_A_SITE: Final = ("batch_size", "attack", "allow_disconnected")
 
 def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
     """Returns the identity that a node presents in a handshake."""
-    # Earlier revisions leave out the fallback and the settings, so that their recordings replay.
-    is_fallback = plan.model.kind.traits.is_fallback and plan.config._has.joint_by_default
-    # A coordinator has a digest.
-    is_compared = plan.config._has.run_identity and not plan.system.hubs
     # With partial views, the overlay is only a start, and each newcomer has one of its own.
     of_views = ("overlay", "nodes") if plan.config.membership.views == "partial" else ()
     may_differ = (*_OF_A_SITE, *of_views, *plan.config.daemon.may_differ)
@@ -201,11 +196,9 @@ def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
         images=plan.images_told,
         classes=plan.classes_told,
         outline=plan.model.outline,
-        fallback=plan.model.name if is_fallback else "",
-        settings=plan.listed_settings,
-        lists_settings=plan.config._has.listed_settings and isinstance(plan, Experiment),
+        settings=plan.listed_settings if isinstance(plan, Experiment) else (),
         scorer=plan.scorer_name if plan.sums_bytes else "",
-        may_differ=may_differ if is_compared else None,
+        may_differ=None if plan.system.hubs else may_differ,  # a coordinator has a digest
     )
 
 
@@ -233,10 +226,6 @@ def _peer(
         neighbors = tuple(node for node in overlay.nodes if node in now)
         settings = replace(settings, around=around, neighbors=neighbors)
     return MachineInputs(settings, draws.seal)
-
-
-EXCHANGES: Final = {one.merging: one.traits.trade for one in ALGORITHMS.values() if not one.swapped}
-"""Maps each way of merging networks to the kind of exchange that it needs."""
 
 
 class PeerDraws(NamedTuple):
@@ -299,13 +288,11 @@ def peer_settings(
         checkpoint_s=config.daemon.checkpoint_s,
         state=resumption.sealed.machine if resumption is not None else b"",
         is_again=resumption is not None,
-        is_site=bool(design.images_told and design.algorithm.groups) and config._has.site_peers,
+        is_site=bool(design.images_told and design.algorithm.groups),
         is_paced=design.model.kind.traits.is_paced,
-        stops_clock=config._has.stopped_clock,
         inherits=config.daemon.inherit,
-        is_fresh=seat.is_fresh if config._has.run_identity else None,
+        is_fresh=seat.is_fresh,
         trusts_time=config.robust.is_trusting,
-        paces_links=design.model.kind.traits.is_paced and config._has.pacing,
         last_step=_last_step(design, overlay, seat.node, draws.judges),
         common=sum_settings(design, seat, ways=2),
         wait_s=config.daemon.wait_s,
@@ -314,10 +301,8 @@ def peer_settings(
         inspect=of_networks(design, seat),
         encoded_max=design.copies(design.algorithm.mixed).most_bytes if design.change_codecs else 0,
         slow_transfer_s=None if design.sparse else _slow_transfer_s(design),
-        counts_shared_work=design.is_paired and config._has.shared_work,
         is_couple=len(overlay.nodes) == 2,
         is_guarded=design.is_guarded,
-        lengthens_rounds=design.model.kind.traits.is_paced and config._has.mature_rounds,
         earlier_iterations=design.earlier_iterations,
     )
 
@@ -356,7 +341,7 @@ def sum_settings(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings |
             place.node,
             place.boot,
             place.keys.secret if place.keys else place.random(32),
-            place.keys.public_of if place.keys and plan.config._has.keyed_sums else None,
+            place.keys.public_of if place.keys else None,
         ),
         bytes=plan.sums_bytes,
         most=optional.sums.most_nodes(plan.sums_bytes),
@@ -390,7 +375,7 @@ def _last_step(
         return None
     around = overlay.adjacency
     daemon = config.daemon
-    result_bytes = 4 * plan.codecs["G"].values if config._has.confirmation else 0
+    result_bytes = 4 * plan.codecs["G"].values
     components = overlay.components() if config.allow_disconnected else []
     voters = next((one for one in components if node in one), ())
     # Under a robust rule, no single node may decide the result.
@@ -405,7 +390,6 @@ def _last_step(
             is_exact=is_exact,
             wait_s=daemon.final_wait_s,
             round_s=daemon.final_round_s,
-            is_paced=config._has.pacing,
             result_bytes=result_bytes,
             voters=voters,
             result="same" if is_exact else "near" if config.defaults == "plain" else result,
@@ -422,7 +406,6 @@ def _last_step(
         judges=lambda ready: optional.last_step.judges_of(ready, rng),
         wait_s=daemon.final_wait_s,
         round_s=daemon.final_round_s,
-        is_paced=config._has.pacing,
         result_bytes=result_bytes,
         voters=voters,
         result="same" if result == "near" and are_copies else result,

@@ -36,6 +36,7 @@ from p2pgan.protocol.settings import Masks, NodeSettings, PeerSettings
 from p2pgan.protocol.structs import Value
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.start import versions
+from p2pgan.stored.recordings import TAPE_FORMAT
 
 Plain = Sequence[Any]
 """An event or instruction as a list: its class name, then its fields in order."""
@@ -75,8 +76,7 @@ def plain(value: Any) -> Any:
 def event_of(told: Plain) -> ev.Event:
     """Rebuilds an event from the list that `plain` made of it.
 
-    Payloads, of which only the sizes were stored, become zero bytes. Fields that the list lacks get
-    their defaults.
+    Payloads, of which only the sizes were stored, become zero bytes.
 
     Raises:
         ValueError: if this version of p2pgan has no such event.
@@ -84,12 +84,12 @@ def event_of(told: Plain) -> ev.Event:
     name, *values = told
     kind = EVENTS.get(name)
     known = () if kind is None else _fields_of(name)
-    if kind is None or len(values) > len(known) or any(f.required for f in known[len(values) :]):
+    if kind is None or len(values) != len(known):
         raise ValueError(f"unknown event or fields: `{name}`")
     return kind(
         **{
             f.name: _zeros(value) if f.name == kind.PAYLOAD else msgspec.convert(value, f.type)
-            for f, value in zip(known, values, strict=False)
+            for f, value in zip(known, values, strict=True)
         }
     )
 
@@ -138,9 +138,6 @@ def _zeros(value: Any) -> Any:
     return tuple(map(_zeros, value)) if isinstance(value, list) else value
 
 
-VERSION: Final = 1
-"""The version of the file format; a reader refuses any other."""
-
 LENGTH_BYTES: Final = 4
 """The big-endian length prefix of each part."""
 
@@ -174,7 +171,7 @@ class TapedMembers(msgspec.Struct, frozen=True, kw_only=True):
 class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="birth"):
     """The first entry of a state machine's recording, with all that is needed to rebuild it."""
 
-    version: int = VERSION
+    version: int = TAPE_FORMAT
     made_by: dict[str, str]
     """Versions of p2pgan and of the libraries that affect its results."""
     node: str

@@ -11,6 +11,7 @@ from torch import Tensor
 
 from p2pgan import optional
 from p2pgan.compression.codec import Codec
+from p2pgan.config.robust import AIMED
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
 from p2pgan.mixing.norms import Segment, UsualNorms
@@ -141,17 +142,9 @@ def _gate(
 ) -> Inspection:
     """Builds the check that refuses received values with too large a norm, using `gate.norm`.
 
-    `pieces_of` and `read` are passed to `inspection`. Old runs (`revision` 1) use the same factor
-    for weights and for Adam's moments, and do not relax it as the rounds go on.
+    `pieces_of` and `read` are passed to `inspection`.
     """
-    if plan.config._has.growing_norms:
-        return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds_max)
-
-    def alike(arrival: Arrival) -> Sequence[Piece]:
-        pieces = pieces_of(arrival)
-        return [(name, [part._replace(varies=False) for part in parts]) for name, parts in pieces]
-
-    return inspection(plan.config.gate.norm, alike, read)
+    return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds_max)
 
 
 def _stride(plan: RunPlan, net: Net) -> float:
@@ -232,8 +225,6 @@ def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
     These are the weight changes and, if they are sent, the changes of Adam's moments.
     """
     size, values = plan.model.networks[net].size, plan.exchanged_size(net)
-    if not plan.config._has.growing_norms:
-        return [Segment(values)]
     behind = [Segment(values - size, varies=True, trained=MOMENTS_NORM)] if values > size else []
     return [Segment(size, trained=_stride(plan, net) * math.sqrt(size)), *behind]
 
@@ -264,7 +255,7 @@ def of_feedback(parties: "optional.md_parties.Parties") -> Inspection:
     if logits:
         parts.insert(0, Segment(logits, varies=True, trained=math.sqrt(logits)))
     config = parties.config
-    age_max = config.iterations if config._has.growing_norms else 0
+    age_max = config.iterations
     inspect = inspection(config.gate.norm, lambda arrival: [("feedback", parts)], age_max=age_max)
     return lambda arrival, round: inspect(arrival, arrival.round)
 
@@ -363,7 +354,7 @@ class Attacker:
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
         """Stores each peer's latest weights, if this node simulates an attack that needs them."""
-        if self._attack.kind in optional.attacks.AIMED:
+        if self._attack.kind in AIMED:
             for arrival in arrivals:
                 for net in self._known.keys() & set(arrival.nets):
                     self._known[net][arrival.peer] = part(self._plan, arrival, net)

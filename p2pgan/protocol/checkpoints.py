@@ -93,9 +93,9 @@ class CheckpointSchedule:
 
     __slots__ = ("_by_time", "_every", "_every_s", "_failed", "fingerprint", "is_wanted", "problem")
 
-    def __init__(self, every: int, every_s: float, *, _is_timed: bool = False) -> None:
+    def __init__(self, every: int, every_s: float, *, is_timed: bool) -> None:
         self._every, self._every_s = every, every_s
-        self._by_time = Chore(every_s, SAVING_SHARE if _is_timed else 1.0, since_s=0.0)
+        self._by_time = Chore(every_s, SAVING_SHARE if is_timed else 1.0, since_s=0.0)
         self._failed = 0
         """Failures in a row."""
         self.is_wanted = False
@@ -113,7 +113,7 @@ class CheckpointSchedule:
         by_round = self._every > 0 and round % self._every == 0
         return self.is_wanted or by_round or self._by_time.is_due(now)
 
-    def _begin(self, now: float) -> None:
+    def begin(self, now: float) -> None:
         """Notes that a checkpoint is being written."""
         self._by_time.since_s, self.is_wanted = now, False
 

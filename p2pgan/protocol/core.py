@@ -1,7 +1,6 @@
 """The state that all parts of a machine share."""
 
 from collections.abc import Callable
-from typing import Any
 
 from p2pgan.protocol.instructions import Instruction, Record
 from p2pgan.protocol.links.handshake import Identity
@@ -53,11 +52,6 @@ class Core:
         self._instructions.append(Record.of(body, self.tick()))
         if self.on_record is not None:
             self.on_record(body)
-
-    def record(self, kind: str, **fields: Any) -> None:
-        """Queues a log record given as a kind and keyword fields. Kept for code
-        written for 0.1.0."""
-        self.emit(Record(kind=kind, fields=fields, clock=self.tick()))
 
     def take(self) -> list[Instruction]:
         """Returns the instructions queued while handling the current event, and

@@ -18,7 +18,6 @@ from p2pgan.protocol.messages import (
     MAX_CHUNK_BYTES,
     NET_WORD_BYTES,
     Chunk,
-    Hello,
     Message,
     Nets,
     Purpose,
@@ -44,16 +43,6 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
-def _shortest(packed: bytes) -> bytes:
-    """Returns a MessagePack map with its number of entries in one byte, if that has room for it.
-
-    msgspec takes three bytes once a struct has more than 15 fields, even if most are unset. A new
-    optional field would thus change the size of every `Hello`, and stored runs would not replay.
-    """
-    is_wide = packed.startswith(b"\xde\x00") and packed[2] < 16
-    return bytes([0x80 | packed[2]]) + packed[3:] if is_wide else packed
-
-
 def encode(message: Message, payload: bytes | memoryview = b"") -> list[bytes | memoryview]:
     """Encodes a message as ZeroMQ frames: a header and, for a `Chunk`, its payload.
 
@@ -63,8 +52,7 @@ def encode(message: Message, payload: bytes | memoryview = b"") -> list[bytes | 
     Raises:
         LocalProtocolError: if payload and message do not belong together, or are too large.
     """
-    packed = _encoder.encode(message)
-    header = sealed(_shortest(packed) if type(message) is Hello else packed)
+    header = sealed(_encoder.encode(message))
     size = len(payload)
     if (type(message) is Chunk) != (size > 0):
         raise _local("a payload with `Chunk` messages and with no others", f"{size} bytes")

@@ -5,7 +5,7 @@ Tapes store an instruction by its class name and the order of its fields.
 
 from collections.abc import Mapping
 from functools import cached_property
-from typing import Any, Final, Self
+from typing import Any, Self
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -338,10 +338,6 @@ class HangUp(Instruction, frozen=True, kw_only=True):
     peer: str
 
 
-_WITH_ALL_FIELDS: Final = frozenset({"node_started", "overlay_changed", "round_finished", "scores"})
-"""Kinds whose `fields` include those that are `None`: programs written for 0.1.0 index them."""
-
-
 class Record(Instruction, frozen=True, kw_only=True, dict=True):
     """Write a line to the node's log, before any later instruction takes effect.
 
@@ -357,12 +353,8 @@ class Record(Instruction, frozen=True, kw_only=True, dict=True):
     def of(cls, body: Body, clock: int) -> Self:
         """Returns the instruction to log `body`, a struct of `record.schema`, at Lamport time
         `clock`."""
-        kind, fields = kind_of(type(body)), asdict(body)
-        if kind not in _WITH_ALL_FIELDS:
-            fields = {name: value for name, value in fields.items() if value is not None}
-        elif kind == "round_finished" and fields["metrics"] is None:  # recordings do not have it
-            del fields["metrics"]
-        record = cls(kind=kind, fields=fields, clock=clock)
+        fields = {name: value for name, value in asdict(body).items() if value is not None}
+        record = cls(kind=kind_of(type(body)), fields=fields, clock=clock)
         vars(record)["body"] = body  # fills the cache
         return record
 

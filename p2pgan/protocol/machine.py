@@ -96,7 +96,7 @@ class Machine(Hooks, ABC):
                 self._core, settings.around, *parts
             )
         self._saves = CheckpointSchedule(
-            settings.checkpoint_every, settings.checkpoint_s, _is_timed=settings.limit_s < math.inf
+            settings.checkpoint_every, settings.checkpoint_s, is_timed=settings.limit_s < math.inf
         )
         self.phase = Phase.IDLE
         self._iterations = 0
@@ -273,7 +273,7 @@ class Machine(Hooks, ABC):
     def _keep(self) -> None:
         """Writes a checkpoint during the run."""
         self._enter(Cause.KEEP_DUE)
-        self._saves._begin(self._core.now)
+        self._saves.begin(self._core.now)
         self._core.emit(do.Save(state=self._state()))
 
     def _keeping_done(self, event: ev.SavingDone | ev.SavingFailed) -> None:

@@ -1,8 +1,8 @@
 """The messages that peers exchange: a closed union of small typed structs.
 
 A message is only ever decoded into this union, so that no type name on the wire picks a class, and
-nested garbage costs nothing. Unknown fields are ignored (a newer peer may send more); every text
-and number has a bound, each bound a name and a reason.
+nested garbage costs nothing. Unknown fields are ignored, so that the `Hello` of another protocol
+can be read and refused. Every text and number has a bound, each bound a name and a reason.
 
     dealer (we called them)                     router (they called us)
     Hello, Chunk, Trained, Waits,
@@ -28,8 +28,8 @@ from msgspec import UNSET, UnsetType
 from p2pgan.record.schema import MissingReason
 from p2pgan.types import MOST_WEIGHT, Net
 
-PROTOCOL_VERSION: Final = 6
-"""Increase this with every change that an older peer would misread."""
+PROTOCOL_VERSION: Final = 7
+"""Increase this with every change of a message or of its meaning. Nodes must agree on it."""
 
 MAX_NAME_CHARS: Final = 128
 """The longest id of a node, run or boot. A host name with a port fits."""
@@ -196,7 +196,7 @@ RefusalCode = Literal[
     "faults",
     "flood",
 ]
-"""Why a handshake fails. On the wire it is free text, since a newer peer may have more codes.
+"""Why a handshake fails. On the wire it is free text, since another protocol may have more codes.
 
 - `protocol`, `run`, `images`, `classes`, `architecture`, `scorer`: the nodes differ in it.
 - `identity_taken`: another process has the caller's id.
@@ -257,27 +257,21 @@ class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
     """Digest of everything that must be equal for vectors to be mixed."""
     boot: Name
     """A random id for each process start, which distinguishes a restart from a duplicate node."""
-    images: Text | UnsetType = UNSET
+    images: Text = ""
     """The channels, height and width of the node's images; set if it has its own data."""
-    classes: Text | UnsetType = UNSET
+    classes: Text = ""
     """A digest of the node's class names; set if it distinguishes classes."""
     address: Address = ""
     incarnation: Count = 0
     since: Count = 0
     """The caller's `Member.since`. With `address` and `incarnation` it forms the caller's row."""
-    scorer: Name | UnsetType = UNSET
-    """The scorer of its shared statistics; unset if it shares none."""
-    outline: Annotated[bytes, msgspec.Meta(max_length=MAX_OUTLINE_BYTES)] | UnsetType = UNSET
+    scorer: Text = ""
+    """The scorer of its shared statistics; empty if it shares none."""
+    outline: Annotated[bytes, msgspec.Meta(max_length=MAX_OUTLINE_BYTES)] = b""
     """A short hash of each line that describes the user's code, to locate where nodes differ."""
-    circuits: bool | UnsetType = UNSET
-    """Whether the transport supports `daemon.network.circuits`. Machines leave this unset."""
-    fallback: Name | UnsetType = UNSET
-    """The node's model, if it is the one that a site without the pretrained weights trains."""
-    settings: (
-        Annotated[tuple[tuple[Name, Name], ...], msgspec.Meta(max_length=MAX_LISTED)] | UnsetType
-    ) = UNSET
-    """The keys and values of the shared settings that are not plain, to explain a refusal."""
-    stage: Stage | UnsetType = UNSET
+    settings: Annotated[tuple[tuple[Name, Name], ...], msgspec.Meta(max_length=MAX_LISTED)] = ()
+    """The keys and values of the shared settings that differ from the plain defaults."""
+    stage: Stage | None = None
 
 
 class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):
@@ -288,8 +282,6 @@ class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):
     round: Count
     incarnation: Count = 0
     """The sender's incarnation number; see `Member`."""
-    circuits: bool | UnsetType = UNSET
-    """Whether the sender's transport supports circuits; see `Hello`."""
 
 
 class Refuse(_Message, frozen=True, kw_only=True, tag="refuse"):
@@ -421,7 +413,7 @@ class Offer(_Message, frozen=True, kw_only=True, tag="offer"):
 
 
 class Standing(_Message, frozen=True, kw_only=True, tag="standing"):
-    """How far a paired node is, for a neighbor that doubts another's claim. From revision 8 on."""
+    """How far a paired node is, for a neighbor that doubts another's claim."""
 
     progress: Annotated[tuple[Count, ...], msgspec.Meta(max_length=MAX_NETS)]
     """The progress of each group of networks."""
@@ -446,7 +438,7 @@ class Branch(_Message, frozen=True, kw_only=True, tag="branch"):
     asks: bool = False
     """Whether the sender wants the receiver's `Branch`."""
     own_progress: Count | UnsetType = UNSET
-    """The progress with which the sender has ended its training. From revision 8 on."""
+    """The progress with which the sender has ended its training; unset while it trains."""
 
 
 class Confirm(_Message, frozen=True, kw_only=True, tag="confirm"):

@@ -293,6 +293,8 @@ class LastStepSettings:
     around: Mapping[str, frozenset[str]]
     """The overlay: the neighbors of every node of the run, this one included."""
     rounds: int
+    result_bytes: int
+    """The size of the generator as float32."""
     voter: Voter | None = None
     """The voting rule that selects one model; `None` if the nodes average their models."""
     stage: Callable[[int], str] = lambda round_: "spreading"
@@ -303,12 +305,8 @@ class LastStepSettings:
     """The longest wait for the other nodes before the last step begins."""
     round_s: float = 0.5
     """Time between two rounds."""
-    is_paced: bool = False
-    """Whether a round lasts until its transfers have ended, even if those of training do not."""
     is_exact: bool = False
     """Whether pushing nodes take the exact mean along a tree too, which needs no table of them."""
-    result_bytes: int = 0
-    """The size of the generator as float32; 0 if the nodes do not confirm their result."""
     voters: Collection[str] = ()
     """The nodes that can reach this one, if the overlay may have several components."""
     result: Literal["same", "first", "near"] = "near"
@@ -461,32 +459,23 @@ class PeerSettings(NodeSettings):
     fetches its neighbors' networks, and it does not resume without its neighbors.
     """
     is_paced: bool = False
-    """Whether the node sends its networks only once their last transfer has ended, since transfers
-    that share a slow link would all be late. Such a link thus lengthens the period, and the rounds
-    of the last step.
+    """Whether the node adapts to slow links. A link then gets no push during its last transfer, and
+    timed rounds grow for a mature generator, so that transfers take little of the time.
     """
-    stops_clock: bool = False
-    """Whether the time in which the node is paused is left out of the time limit."""
     inherits: bool = False
     """Whether a node of a new run may take the result of a finished one."""
-    is_fresh: bool | None = None
-    """Whether the user has begun a run with this start; `None` if handshakes do not tell that."""
+    is_fresh: bool = False
+    """Whether the user has begun a run with this start."""
     trusts_time: bool = True
     """Whether the node believes a neighbor that says how much of the time limit has passed."""
-    paces_links: bool = False
-    """Whether a paced node goes on pushing over its fast links during a transfer on a slow one."""
     slow_transfer_s: float | None = None
     """The node uses `encode` only for some rounds after a transfer has been unanswered for this
     long. With `None` it always does, and with infinity never.
     """
-    counts_shared_work: bool = False
-    """Whether paired nodes count only training that partners have merged, and doubt claims."""
     is_couple: bool = False
     """Whether the run has two nodes, so that neither can be behind the work of a group."""
     is_guarded: bool = False
     """Whether merges pass the guard, and a partner that stays out of line is left out."""
-    lengthens_rounds: bool = False
-    """Whether timed rounds grow for a mature generator, so that transfers take little time."""
     earlier_iterations: float = 0
     """The iterations that the generator had made before this run."""
 
@@ -545,7 +534,7 @@ class PeerSettings(NodeSettings):
             is_new = self.around is not None and self.around.is_new
             return (self.gift_nets,) if is_new or self.fetches_if_late else ()
         if purpose == "result":
-            return (("G",),) if self.last_step and self.last_step.result_bytes else ()
+            return (("G",),) if self.last_step else ()
         if purpose == "swap":
             return (self.swap.nets,) if self.swap is not None else ()
         step = self.last_step

@@ -6,14 +6,12 @@ Shape letters: V values of a network.
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from functools import partial
 from typing import Any
 
 from torch import Tensor
 
 from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.mixing._guard import Guard, Networks, Verdict
-from p2pgan.mixing._newest import NewestWins, Versions
 from p2pgan.mixing.mixers import MeritFunction, Mixer, mixer
 from p2pgan.run.plan import RunPlan
 from p2pgan.types import Net
@@ -24,8 +22,6 @@ Details = dict[str, Any]
 
 def mixer_of(plan: RunPlan, net: Net, start_V: Tensor, merit: MeritFunction) -> Mixer:
     """Builds the mixer for one network of one node. `mixing.mixers.mixer` has the arguments."""
-    if net == "G" and plan.model.kind.merging == "newest":
-        return NewestWins(plan.model.family.take_newer, partial(versions_of, plan))
     return mixer(plan.config.robust, net, start_V, merit)
 
 
@@ -85,28 +81,11 @@ class RowKeeper:
         return model.family.keeping_rows([own], others, merger)
 
 
-def versions_of(plan: RunPlan, generator_V: Tensor) -> Versions:
-    """Returns how new the pieces of a generator are. One that is averaged has no pieces."""
-    if plan.model.kind.merging != "newest":
-        return Versions()
-    assert plan.size_table is not None
-    owners = {slot: node for node, slot in plan.size_table.slots.items()}
-    names = [owners.get(slot, f"slot {slot}") for slot in range(plan.model.sites[1])]
-    versions = plan.model.family.versions(generator_V)
-    return Versions(*(dict(zip(names, by_slot, strict=True)) for by_slot in versions))
-
-
-def details_of(taken: Versions) -> Details:
-    """Returns the details of a vector from which a node has taken these pieces."""
-    return {"weight": None, "parts": dict(taken.parts), "groups": list(taken.groups)}
-
-
 class MergeNotes:
     """Notes what one node's mixers have made of the networks in each received message."""
 
     def __init__(self) -> None:
         self._shares: dict[str, dict[Net, float]] = {}
-        self._taken: dict[str, Versions] = {}
         self._excess: dict[str, float] = {}
 
     def judged(self, message: str, verdict: Verdict) -> None:
@@ -117,12 +96,10 @@ class MergeNotes:
         """Notes a message that no mixer has seen."""
         self._shares[message] = dict.fromkeys(nets, 0.0)
 
-    def add(self, net: Net, mixes: Mixer, messages: Sequence[str], shares: Sequence[float]) -> None:
-        """Notes the last call of `mixes`, which gave `shares` to the messages with these keys."""
+    def add(self, net: Net, messages: Sequence[str], shares: Sequence[float]) -> None:
+        """Notes that a merge of `net` gave `shares` to the messages with these keys."""
         for message, share in zip(messages, shares, strict=True):
             self._shares.setdefault(message, {})[net] = float(share)
-        if isinstance(mixes, NewestWins):
-            self._taken.update(zip(messages, mixes.taken, strict=True))
 
     def weights(self) -> dict[str, float]:
         """Returns each message's weight: the least of its networks' shares, or NaN if one is."""
@@ -130,7 +107,7 @@ class MergeNotes:
 
     def details(self) -> dict[str, Details]:
         """Returns the details of the messages that their weight does not describe in full."""
-        details = {message: details_of(taken) for message, taken in self._taken.items()}
+        details: dict[str, Details] = {}
         for message, shares in self._shares.items():
             known = {net: share for net, share in shares.items() if not math.isnan(share)}
             if {*known.values()} - {_least(shares)}:

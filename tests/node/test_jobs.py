@@ -7,6 +7,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from msgspec import structs
 from p2pgan.errors import CheckpointError, RemoteProtocolError
 from p2pgan.node.jobs import Criticised, Job, JobDone, NodeScores, NodeWork, perform, trained
 from p2pgan.protocol import events as ev
@@ -16,7 +17,7 @@ from p2pgan.types import Net
 
 ARRIVAL = Arrival(peer="b", exchange="b.1", nets=(), round=1, data=b"1234", slot=2, number=3)
 
-WRONG = replace(ARRIVAL, data=b"none")
+WRONG = structs.replace(ARRIVAL, data=b"none")
 
 
 class Told(NodeWork):

@@ -140,8 +140,7 @@ def surroundings(node, known, **settings):
         ({}, True),
         ({"membership": MembershipConfig(joins=False)}, False),
         ({"final": "agree"}, False),
-        ({"final": "average", "revision": 6}, True),
-        ({"final": "average", "revision": 5}, False),
+        ({"final": "average"}, True),
     ],
 )
 def test_peers_admit_newcomers_unless_the_run_needs_a_fixed_list(settings, admits):

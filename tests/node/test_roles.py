@@ -346,10 +346,10 @@ def test_a_peer_gets_each_wait_and_period_from_the_setting_of_that_name():
     assert (found.swap, found.last_step, found.is_again) == (None, None, False)
 
 
-@pytest.mark.parametrize(("final", "revision"), [("agree", 7), ("average", 7), ("average", 6)])
-def test_the_last_step_has_its_own_waits_and_is_paced_from_revision_7(final, revision):
-    step = settings_with(f"{DAEMON} final={final} revision={revision}").last_step
-    assert (step.name, step.wait_s, step.round_s, step.is_paced) == (final, 13, 14, revision == 7)
+@pytest.mark.parametrize("final", ["agree", "average"])
+def test_the_last_step_has_its_own_waits(final):
+    step = settings_with(f"{DAEMON} final={final}").last_step
+    assert (step.name, step.wait_s, step.round_s) == (final, 13, 14)
     assert (step.voter is not None) == (final == "agree")
 
 
@@ -378,11 +378,10 @@ def test_a_peer_with_partial_views_never_switches_to_sending_changes(setting, ma
 
 
 @pytest.mark.usefixtures("pretrained")
-def test_only_a_new_run_of_a_joint_model_lengthens_its_timed_rounds() -> None:
+def test_only_a_joint_model_adapts_to_its_links() -> None:
     joint = "model=joint-8-gray score.scorer=random"
-    assert settings_with(joint).lengthens_rounds
-    assert not settings_with(f"{joint} revision=8").lengthens_rounds
-    assert not settings_with("").lengthens_rounds
+    assert settings_with(joint).is_paced
+    assert not settings_with("").is_paced
 
 
 def test_a_node_is_told_the_iterations_of_the_run_that_it_continues(monkeypatch) -> None:

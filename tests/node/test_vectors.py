@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 import torch
 
+from msgspec import structs
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig
 from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
@@ -131,7 +132,7 @@ def test_it_aims_with_what_it_has_received() -> None:
     own = numbers(experiment, 9.0)
     assert voice.tell(order(), own) == own, "it knows nobody yet"
     came = Arrival(peer="0", exchange="a", nets=NETS, round=1, data=numbers(experiment, 1.0))
-    other = dataclasses.replace(came, peer="1", data=numbers(experiment, 3.0))
+    other = structs.replace(came, peer="1", data=numbers(experiment, 3.0))
     voice.hear([came, other])
     assert voice.tell(order(), own) == numbers(experiment, 1.0 + 2 * (1.0 - 2.0))
     assert voice.tell(order(peer="3"), own) == own, "it has not heard from that one"

@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 import torch
 
+from msgspec import structs
 from p2pgan.config.coordinator import FederatedConfig, SplitConfig
 from p2pgan.config.exchange import ExchangeConfig, GateConfig
 from p2pgan.config.run import RunConfig
@@ -246,7 +247,7 @@ def test_a_new_node_takes_networks_that_have_grown_with_their_age(purpose):
 
 def test_no_vector_counts_as_older_than_the_run():
     experiment = experiment_of()
-    grown = replace(arrival(scaled(own(experiment), 20.0)), round=10**9)
+    grown = structs.replace(arrival(scaled(own(experiment), 20.0)), round=10**9)
     assert of_networks(experiment, SEAT)(grown, 0) == NORM
 
 
@@ -255,7 +256,7 @@ def test_a_coordinator_that_resumes_while_gradients_vanish_takes_later_ones():
     inspect, values = of_feedback(parties), Payloads.of(parties).values
     for round_, (norm, verdict) in enumerate([(5e-5, ""), (0.6, ""), (600, NORM)], 200):
         data = words(torch.full((values,), norm / math.sqrt(values)))
-        assert inspect(replace(arrival(data, (), "feedback"), round=round_), 0) == verdict
+        assert inspect(structs.replace(arrival(data, (), "feedback"), round=round_), 0) == verdict
 
 
 @pytest.mark.parametrize(

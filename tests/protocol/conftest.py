@@ -49,6 +49,7 @@ def last_step_of(name: Any, edges: Any, *, rounds: int) -> Callable[[str], LastS
             name=name,
             groups=JOINT,  # type: ignore[arg-type]
             around=around,
+            result_bytes=20,
             rounds=3 * rounds if agrees else rounds,
             voter=Voter(node) if agrees else None,
             stage=lambda round_: stages[(round_ - 1) // rounds],

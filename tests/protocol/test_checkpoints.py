@@ -252,7 +252,7 @@ def test_one_that_had_finished_takes_the_last_step_with_the_others(
     party.settle()
     party.check_closed()
     party.check_accounts()
-    after = [fields["after"] for fields in party.members["A"].kinds("scores")]
+    after = [fields.get("after") for fields in party.members["A"].kinds("scores")]
     assert after == [None, name]
 
 

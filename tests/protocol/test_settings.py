@@ -8,6 +8,7 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.settings import MAX_CLOCK_JUMP, PRESETS, PeerSettings, Timing
+from p2pgan.record.schema import PeerJoined
 
 
 def settings(**changes: Any) -> PeerSettings:
@@ -57,7 +58,7 @@ def test_the_clock_is_ahead_of_everything_seen_and_said() -> None:
     assert core.clock == 11
     core.observe(3)
     assert core.clock == 12
-    core.record("peer_joined", peer="B")
+    core.log(PeerJoined(peer="B"))
     (record,) = core.take()
     assert record.clock == 13  # type: ignore[attr-defined]
     assert core.take() == []

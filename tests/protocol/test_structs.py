@@ -1,9 +1,6 @@
 """Events and instructions as values."""
 
-import dataclasses
-import pprint
-
-import pytest
+from msgspec import structs
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -21,18 +18,10 @@ def test_every_field_of_bytes_is_a_payload_or_known_to_be_small():
         field.name
         for kind in {**vars(ev), **vars(do)}.values()
         if isinstance(kind, type) and issubclass(kind, Value)
-        for field in dataclasses.fields(kind)
+        for field in structs.fields(kind)
         if "bytes" in str(field.type) and field.name != kind.PAYLOAD
     }
     assert unmarked == {"route", "state"}
-
-
-def test_the_functions_of_dataclasses_work_as_in_the_first_release():
-    timer = dataclasses.replace(do.SetTimer(name="a", at_s=1.0), at_s=2.0)
-    assert dataclasses.asdict(timer) == {"name": "a", "at_s": 2.0}
-    assert pprint.pformat(timer, width=5) == repr(timer)
-    with pytest.raises(AttributeError):
-        timer.name = "b"
 
 
 def test_a_typed_record_equals_one_made_of_fields():
@@ -41,4 +30,4 @@ def test_a_typed_record_equals_one_made_of_fields():
     untyped = do.Record(kind="peer_suspected", fields={"peer": "B"}, clock=3)
     assert typed == untyped
     assert typed.body == untyped.body == body
-    assert dataclasses.replace(typed, fields={"peer": "C"}).body.peer == "C"
+    assert structs.replace(typed, fields={"peer": "C"}).body.peer == "C"

@@ -1,14 +1,15 @@
-"""Runs and tapes of 0.1.0 play again, though draws, batches, the gate and final scores differ."""
+"""Recordings of 0.1.0 still open, and their replay is refused with the way out."""
 
 import tarfile
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 
-from p2pgan.cli.app import app
-from p2pgan.node.replay import play_run
+import p2pgan
+from p2pgan.errors import RecordError
+from p2pgan.node.replay import play_run, read
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.sim.virtual.replay import first_play
 
 
 @pytest.fixture(scope="module")
@@ -19,15 +20,18 @@ def stored(tmp_path_factory):
     return folder
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["virtual-ind", "virtual-md"])
-def test_virtual_runs(stored, tmp_path, name):
-    asked = ["simulate", "--replay", str(stored / name), "--out", str(tmp_path / "again")]
-    result = CliRunner().invoke(app, [*asked, "--no-pictures"])
-    assert result.exit_code == 0, result.output
-    assert "the same as" in result.output
+def test_virtual_runs(stored, name):
+    assert p2pgan.open(stored / name).summary
+    with pytest.raises(RecordError, match="an earlier version") as refusal:
+        first_play(stored / name)
+    assert refusal.value.hint.startswith("replay it with p2pgan 0.1")
 
 
 @pytest.mark.parametrize(("name", "nodes"), [("tapes-ind", 3), ("tapes-md", 5)])
 def test_tapes(stored, name, nodes):
-    assert [one.events > 20 for one in play_run(RunDirectory(stored / name))] == [True] * nodes
+    tapes = (stored / name).glob("nodes/*/machine.tape")
+    assert [len(list(read(tape))) > 20 for tape in tapes] == [True] * nodes
+    with pytest.raises(RecordError, match="an earlier version") as refusal:
+        next(play_run(RunDirectory(stored / name)))
+    assert refusal.value.hint.startswith("replay it with p2pgan 0.1")

@@ -19,6 +19,6 @@ from p2pgan.run._merging import MergeNotes
 def test_a_message_weighs_its_least_share_and_unequal_shares_are_listed(shares, weight, details):
     notes = MergeNotes()
     for net, share in zip("GD", shares, strict=True):
-        notes.add(net, None, ["m"], [share])
+        notes.add(net, ["m"], [share])
     assert notes.weights() == {"m": pytest.approx(weight, nan_ok=True)}
     assert notes.details() == details

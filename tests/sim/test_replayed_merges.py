@@ -190,87 +190,11 @@ def test_robust_rules(clock, steps, rule):
     assert any(body.weight for body in check(run, clock, steps, dict.fromkeys("GD", by_the_rule)))
 
 
-@pytest.fixture(scope="module")
-def alike(tmp_path_factory, pretrained):
-    root = tmp_path_factory.mktemp("alike")
-    for count, site in enumerate("abc", 24):
-        for shade in "dark", "light":
-            write_shaded(root / site, shade, count, side=8)
-    return f"sites:{root}"
 
 
-@pytest.mark.parametrize("seed", range(2))
-@pytest.mark.parametrize("algorithm", ["gossip-sites", "gossip-swap"])
-@pytest.mark.thinned
-def test_the_newer_part_wins(clock, steps, alike, algorithm, seed):
-    settings = {"swap": {"average_every": 2}} if algorithm == "gossip-swap" else {}
-    settings |= {"dataset": alike, "model": "parts-8-gray-x3", "iterations": 12}
-    run = simulate(seed, clock, algorithm=algorithm, **settings)
-    saved = Run.open(run.path)
-    shape, nodes = saved.model.sites, saved.overlay.nodes
-    slots = SizeTable.of(shape, nodes, is_trusting=True).slots
-
-    def as_logged(replay, own, arrivals):
-        if arrivals[0][0].purpose == "result":  # the group's generator replaces the node's own
-            return weighted(replay, own, arrivals)
-        merged = own.clone()
-        parts = Parts.of(merged, shape)
-        for body, vector in arrivals:
-            theirs = Parts.of(vector, shape)
-            assert body.weight is None
-            for site, iterations in body.parts.items():
-                assert theirs.iterations()[slots[site]] == iterations
-                for name in "weights_SP", "ages_S":
-                    getattr(parts, name)[slots[site]] = getattr(theirs, name)[slots[site]]
-            for slot in map(slots.get, body.groups):
-                parts.editions_S[slot] = theirs.editions_S[slot]
-                for name in "routes_KSJ", "codes_KSC", "sizes_KSJ":
-                    getattr(parts, name)[:, slot] = getattr(theirs, name)[:, slot]
-        return merged
-
-    check(run, clock, steps, {"G": as_logged})
-    has_moved = False
-    for record in skimmed(RunDirectory.open(run.path)):
-        if isinstance(record.body, RoundFinished):
-            _, after = steps[nodes.index(record.node)][record.body.round - 1]["G"]
-            ((site, iterations),) = record.body.parts.items()
-            assert Parts.of(after, shape).iterations()[slots[site]] == iterations
-            has_moved |= site != record.node
-    assert has_moved == (algorithm == "gossip-swap")
-    check_the_view(run)
-    if not has_moved:  # then a log that names no parts tells the same
-        named = in_rounds(run)
-        log = run.path / "events.jsonl"
-        log.write_text(re.sub(r',"parts":\{.*?\}', "", log.read_text()))
-        assert in_rounds(run) == named
 
 
-def in_rounds(run):
-    """Returns how a run's parts have spread, without the seconds.
-
-    Those depend on which of a round's merges gets the credit for a part that two of them brought.
-    """
-    spread = spread_of(RunDirectory.open(run.path), TRAINING)
-    delays = {site: (one.median_rounds, one.longest_rounds) for site, one in spread.delays.items()}
-    return delays, spread.lacking, spread.held
 
 
-def check_the_view(run):
-    """Compares the parts that `logs mixing` shows with those in the checkpoints."""
-    saved, spread = Run.open(run.path), spread_of(RunDirectory.open(run.path), TRAINING)
-    slots = SizeTable.of(saved.model.sites, saved.overlay.nodes, is_trusting=True).slots
-    for node in saved.saved_nodes:
-        ages = Parts.of(saved.checkpoint(node).generator, saved.model.sites).iterations()
-        assert spread.held[node] == {site: ages[slot] for site, slot in slots.items() if ages[slot]}
 
 
-def test_the_view_follows_parts_through_restarts(clock, alike):
-    settings = {"dataset": alike, "model": "parts-8-gray-x3", "algorithm": "gossip-sites"}
-    if clock == "virtual":
-        faults = {"virtual": {"crash": 0.1, "restart_s": 0.05}, "daemon": {"checkpoint_every": 2}}
-        run = simulate(1, clock, iterations=12, final="none", **settings, **faults)
-        assert "checkpoint_restored" in (run.path / "events.jsonl").read_text()
-    else:
-        run = simulate(0, clock, final="none", **settings)
-        run = p2pgan.simulate(resume=run.path, iterations=ROUNDS + 1, progress=False)
-    check_the_view(run)

@@ -86,9 +86,6 @@ def test_a_worker_that_is_cut_counts_only_the_iterations_that_fit(tmp_path, iter
     assert played.made["1"] * iteration_s <= played.ends["1"][1]
 
 
-@pytest.mark.slow
-def test_revision_6_keeps_one_deadline_for_all(tmp_path):
-    assert Played(tmp_path, [1, 1, 0.5], algorithm="fl-gan", iterations=40, revision=6).late()
 
 
 @pytest.mark.parametrize("algorithm", BOTH)

@@ -160,7 +160,7 @@ def run_simulator(job: Job, tell: Tell) -> None:
         ) as records:
             Lockstep(
                 experiment=experiment,
-                shares=RankNodes(Ranks(Alone()), len(experiment.nodes)),
+                rank=RankNodes(Ranks(Alone()), len(experiment.nodes)),
                 directory=directory,
                 records=records,
                 time_s=time.perf_counter,

@@ -93,7 +93,7 @@ def _watched() -> NodeSettings:
 
 def _averaging(**choices: Any) -> NodeSettings:
     around = {node: frozenset({"A", *PEERS} - {node}) for node in ("A", *PEERS)}
-    last = LastStepSettings(name="average", groups=PAIR, around=around, rounds=3)
+    last = LastStepSettings(name="average", groups=PAIR, around=around, rounds=3, result_bytes=20)
     return _gossip(last_step=last, **choices)
 
 

@@ -1,6 +1,6 @@
 """Runs `p2pgan` as on a machine whose iterations take at least so many seconds.
 
-    python -m tools.reliability._slowed SECONDS study run DIR
+    python -m tools.reliability._slowed SECONDS node start NAME ...
 
 Sites that share a core thus keep their speeds, as long as the core has time to spare.
 """

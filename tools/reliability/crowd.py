@@ -42,7 +42,7 @@ def shake_hands(context: Context, routers: Mapping[Socket, str], hub: str) -> li
             poller.unregister(router)
             dealers.append(context.socket(zmq.DEALER))
             dealers[-1].connect(hub)
-            dealers[-1].send_multipart(encode(replace(hello, node=node, boot="b", circuits=False)))
+            dealers[-1].send_multipart(encode(replace(hello, node=node, boot="b")))
     return dealers
 
 

@@ -41,10 +41,10 @@ from p2pgan.types import COORDINATOR, NETS, Net
 def _told_images(experiment: Experiment, node: str) -> int:
     """Returns the number of images that a worker reports, which is 1 if the mean needs none.
 
-    It is exact only for a shard of a data set that all nodes have, and up to revision 6.
+    It is exact only for a shard of a data set that all nodes have.
     """
     config, images = experiment.config, len(experiment.shards[node])
-    if not config._has.rounded_counts or experiment.dataset.name not in (OWN, SITES):
+    if experiment.dataset.name not in (OWN, SITES):
         return images
     return 1 if config.fl.secure or config.fl.weighting == "uniform" else rounded_up(images)
 

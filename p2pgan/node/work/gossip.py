@@ -22,7 +22,6 @@ from p2pgan.gan.cohort import Losses, Trainees
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.mixing._guard import Networks, admitted
-from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import Incoming, merge, shares
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.own import Arrival as OwnArrival
@@ -40,11 +39,9 @@ from p2pgan.run._merging import (
     Details,
     MergeNotes,
     RowKeeper,
-    details_of,
     guards_of,
     mixer_of,
     trained_values,
-    versions_of,
 )
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
@@ -159,8 +156,6 @@ class CohortWork(ScoredWork):
         self._out_of_line: list[str] = []
         self._own_mixer = OwnMixer(experiment, seat.node)
         self._details: dict[str, Details] = {}
-        self._untrained = Versions()
-        """The versions of the generator's parts when the round began."""
         config = experiment.config
         self._movement = movement(experiment.algorithm, config.exchange, self._networks)
         rows = range(self._index, self._index + 1)
@@ -212,8 +207,6 @@ class CohortWork(ScoredWork):
         """Prepares to train for `iterations`, which must not cross the end of a round."""
         every, played = self._every, self._played
         assert played + iterations <= every, "an exchange within a call"
-        if not played or not self._untrained.parts:  # a restart may be in mid-round
-            self._untrained = self._versions()
         if not played:
             self._round.start(self._iterations // every, [self._index] if self._iterations else [])
         if self._ledger is not None and not self._ledger.is_once:
@@ -243,14 +236,8 @@ class CohortWork(ScoredWork):
             return None
         return optional.own_step.step_metrics(self._cohort, self._index)
 
-    def trained_parts(self) -> dict[str, int] | None:
-        return dict(self._versions().since(self._untrained).parts) or None
-
     def merge_details(self) -> Mapping[str, Details]:
         return self._details
-
-    def _versions(self) -> Versions:
-        return versions_of(self._experiment, self._own("G"))
 
     def is_news(self) -> bool:
         """Returns whether the networks changed enough to be sent; always true in mid-round."""
@@ -321,7 +308,7 @@ class CohortWork(ScoredWork):
                         self._rows_kept(net, own_E, vectors.values(), counted),
                     ):
                         merged = mixes(own_E, list(parts.values()), order.own)
-                notes.add(net, self._mixers[net], [*parts], merged)
+                notes.add(net, [*parts], merged)
                 if net == "G" and is_paired and max(merged) > _REPLACED:
                     self._scored.copy_(self._networks["G"])
             # Adding half a difference can make a second moment negative.
@@ -407,13 +394,10 @@ class CohortWork(ScoredWork):
             self._set_aside = {}  # a longer run goes on from the group's generator
             self._follow()
             return
-        before = self._versions()
         self._replace(arrival)
         if arrival.purpose == "adopt" and self._experiment.is_paired and "G" in arrival.nets:
             # The node's own row may count training that has not reached the result.
             self._own("G").copy_(self._vector(arrival, "G"))
-        taken = self._versions().since(before)
-        self._details = {arrival.exchange: details_of(taken)} if before.parts else {}
         if arrival.purpose == "gift":
             for tracking in self._round.tracked.values():
                 tracking.begin()

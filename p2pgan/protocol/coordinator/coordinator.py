@@ -123,13 +123,13 @@ class CoordinatorState(msgspec.Struct, frozen=True, kw_only=True):
     """Workers that joined after the run began, in the order of joining."""
     used_s: float | UnsetType = UNSET
     """How much of the time limit has passed."""
-    requests: dict[str, int] | UnsetType = UNSET
+    requests: dict[str, int] = {}
     """The rounds (FL-GAN) or iterations (MD-GAN) in which each worker was asked."""
-    contributions: dict[str, int] | UnsetType = UNSET
+    contributions: dict[str, int] = {}
     """How many of each worker's answers were used."""
-    absences: dict[str, int] | UnsetType = UNSET
+    absences: dict[str, int] = {}
     """The rounds that each worker was left out of, because it had missed a deadline."""
-    work: dict[str, int] | UnsetType = UNSET
+    work: dict[str, int] = {}
     """The iterations in each worker's answers that were used."""
 
 
@@ -368,15 +368,8 @@ class CoordinatorMachine(Machine):
     def _plan(self, workers: Iterable[str], iterations: int) -> RoundPlan:
         """Plans a round of at most so many iterations by the workers' speeds."""
         paces = {worker: self._debtors[worker].pace for worker in workers}
-        return round_plan(paces, iterations, self._quorum, uses_late=self._uses_late)
-
-    @property
-    def _quorum(self) -> int:
-        return self._settings.pacing.quorum if self._settings.pacing else len(self._debtors)
-
-    @property
-    def _uses_late(self) -> bool:
-        return self._settings.pacing is not None and self._settings.pacing.uses_late
+        pacing = self._settings.pacing
+        return round_plan(paces, iterations, pacing.quorum, uses_late=pacing.uses_late)
 
     def _may_hurry(self, answers: Iterable[Arrival]) -> bool:
         """Returns whether a round should end with these answers, so as not to waste limited time.
@@ -387,7 +380,8 @@ class CoordinatorMachine(Machine):
             return False
         now, awaited = self._core.now, {*self._owing()} - self._laggards
         most = max((self._debtors[worker].pace.iterations for worker in awaited), default=0)
-        if sum(self._debtors[one.peer].pace.iterations >= most for one in answers) < self._quorum:
+        whole = sum(self._debtors[one.peer].pace.iterations >= most for one in answers)
+        if whole < self._settings.pacing.quorum:
             return False
         if awaited and self._closes_s is None:
             self._closes_s = self._asked_at_s + SLACK * (now - self._asked_at_s)
@@ -421,8 +415,6 @@ class CoordinatorMachine(Machine):
 
     def _own_limit_s(self, worker: str) -> float:
         """Returns how long a worker may take because it is slow, or has yet to show its speed."""
-        if self._settings.pacing is None:
-            return 0.0
         return min(self._debtors[worker].pace.limit_s, self._deadline.longest_s)
 
     def _owing(self) -> list[str]:
@@ -628,7 +620,7 @@ class CoordinatorMachine(Machine):
 
     def _problems(self) -> list[schema.Problem]:
         """Names the workers that were often left out, or of whose work little was used."""
-        if self._settings.pacing is None or self._reason != "finished":
+        if self._reason != "finished":
             return []
         faults, most = {}, max(self._work.values(), default=0)
         for worker, asked in self._requests.items():
@@ -666,7 +658,6 @@ class CoordinatorMachine(Machine):
     # -- resuming from a checkpoint ----------------------------------------------------------------
 
     def _state(self) -> bytes:
-        is_paced = self._settings.pacing is not None
         return msgspec.msgpack.encode(
             CoordinatorState(
                 round=self._round,
@@ -676,10 +667,10 @@ class CoordinatorMachine(Machine):
                 moves_due=self._moves_due,
                 joined=self._register.joined,
                 used_s=self.used_s(self._core.now) if self._limit.is_set else UNSET,
-                requests=dict(self._requests) if is_paced else UNSET,
-                contributions=dict(self._contributions) if is_paced else UNSET,
-                absences=dict(self._absences) if is_paced else UNSET,
-                work=dict(self._work) if is_paced else UNSET,
+                requests=dict(self._requests),
+                contributions=dict(self._contributions),
+                absences=dict(self._absences),
+                work=dict(self._work),
             )
         )
 
@@ -696,10 +687,10 @@ class CoordinatorMachine(Machine):
         self._round, self._updates = state.round, state.updates
         self._moves_due = state.moves_due
         self._limit = TimeLimit(self._settings.limit_s, state.used_s or 0.0)
-        self._requests.update(state.requests or {})
-        self._contributions.update(state.contributions or {})
-        self._absences.update(state.absences or {})
-        self._work.update(state.work or {})
+        self._requests.update(state.requests)
+        self._contributions.update(state.contributions)
+        self._absences.update(state.absences)
+        self._work.update(state.work)
         self._register.recall(state.joined)
         self._debtors |= {row.node: WorkerRequests() for row in self._register.joined}
         self._restored(state)

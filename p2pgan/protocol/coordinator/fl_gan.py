@@ -78,9 +78,7 @@ class FlGanCoordinator(CoordinatorMachine):
         return check_header(link.peer, chunk, expected)
 
     def _ready(self) -> list[str]:
-        ready = [w for w in self._connected() if w not in self._silent]
-        if self._settings.pacing is None:
-            return ready
+        ready = (w for w in self._connected() if w not in self._silent)
         return [w for w in ready if not self._debtors[w].is_late]
 
     def _connected(self) -> list[str]:
@@ -152,7 +150,7 @@ class FlGanCoordinator(CoordinatorMachine):
     def _awaited_round(self, worker: str) -> int | None:
         """Returns the round of the late update that a worker owes, if that would still be used."""
         debtor = self._debtors[worker]
-        if not (self._uses_late and debtor.is_late and debtor.owed):
+        if not (self._settings.pacing.uses_late and debtor.is_late and debtor.owed):
             return None
         asked_in = debtor.owed[0]
         return asked_in if self._round - asked_in < max(_STALE_ROUNDS, asked_in) else None

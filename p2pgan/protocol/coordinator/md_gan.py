@@ -140,9 +140,7 @@ class MdGanCoordinator(CoordinatorMachine):
         if link.outward is Outward.DOWN:
             return True  # the worker reports again once we have reconnected
         self._silent.discard(link.peer)
-        done = self._placement.told(
-            link.peer, message.slot, message.order, spares=self._system.replaces_refused
-        )
+        done = self._placement.told(link.peer, message.slot, message.order)
         if done is not None and (done.is_awaited or done.mover):
             self._moves_deadline.observe(self._core.now - done.since_s)
         if message.refused_by is not UNSET:
@@ -170,7 +168,7 @@ class MdGanCoordinator(CoordinatorMachine):
             source, worker = chosen
             assert worker in idle, "a lost discriminator goes to an idle worker"
             is_cut_off = self._placement.failed_copies[worker] >= COPIES_MAX
-            if source is None or (is_cut_off and self._system.replaces_refused):
+            if source is None or is_cut_off:
                 self._placement.assign(slot, worker, is_awaited=False)
             else:
                 self._placement.copy(source, slot, worker, round=self._round)
@@ -240,7 +238,7 @@ class MdGanCoordinator(CoordinatorMachine):
     def _slow_move_s(self, errand: Transfer) -> float:
         """Returns how long a transfer may take if a slow link is what delays a worker's answers."""
         source = errand.mover or errand.copier
-        if not (self._settings.pacing and source and self.is_ready(source)):
+        if not (source and self.is_ready(source)):
             return 0.0
         if errand.is_awaited and self._limit.is_set:
             return 0.0
@@ -368,7 +366,8 @@ class MdGanCoordinator(CoordinatorMachine):
 
     def _take(self, arrival: Arrival, link: Link) -> None:
         is_owed = self._debtors[arrival.peer].owed == (arrival.round, arrival.slot)
-        is_usable = self._uses_late and is_owed and self._live().get(arrival.slot) == arrival.peer
+        is_held = self._live().get(arrival.slot) == arrival.peer
+        is_usable = self._settings.pacing.uses_late and is_owed and is_held
         in_time = self._answered_by(arrival)
         if (in_time or is_usable) and not self._reason:
             self._taken[arrival.slot] = arrival

@@ -177,14 +177,12 @@ class Placement:
 
     # -- reports from workers ----------------------------------------------------------------------
 
-    def told(
-        self, worker: str, slot: int | None, order: int, *, spares: bool = False
-    ) -> Transfer | None:
+    def told(self, worker: str, slot: int | None, order: int) -> Transfer | None:
         """Handles a worker's report that it holds discriminator `slot` (`None`: it holds none).
 
         `order` is the number of the last order that the worker has read; outdated reports are
-        ignored. A worker is told to drop a discriminator that belongs to another by now. With
-        `spares`, two workers that failed to trade discriminators each keep their own. Returns the
+        ignored. A worker is told to drop a discriminator that belongs to another by now. Two
+        workers that failed to trade discriminators each keep their own. Returns the
         transfer that the report completes, if any.
         """
         if order < self._read.get(worker, 0):
@@ -205,7 +203,7 @@ class Placement:
         if errand.target == worker:
             return errand
         # A target that has not reported yet may also have failed to send its own discriminator.
-        if errand.target in self.holding or not spares:
+        if errand.target in self.holding:
             self.release(errand.target)
         return None
 

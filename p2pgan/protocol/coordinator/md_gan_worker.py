@@ -115,7 +115,7 @@ class MdGanWorker(WorkerMachine):
 
     def _returned(self, out: Outgoing, reason: str) -> None:
         super()._returned(out, reason)
-        if out.purpose == "move" and reason != REPEATED and self._system.replaces_refused:
+        if out.purpose == "move" and reason != REPEATED:
             self._refusers.append(out.peer)
 
     # -- orders from the coordinator ---------------------------------------------------------------

@@ -68,8 +68,6 @@ class MdGan:
     """The initial number of discriminators; 0 means one of each kind."""
     grows: bool = False
     """Whether each worker that joins adds a discriminator."""
-    replaces_refused: bool = True
-    """Whether workers report refused discriminators, and new ones replace failed copies."""
     is_asynchronous: bool = False
     """Whether the generator learns from each feedback as it comes. An iteration is then as many
     feedbacks as there are slots, so that equal iterations see equal amounts of data."""
@@ -163,8 +161,7 @@ class CoordinatorSettings(NodeSettings):
     patience: int = 0
     """Training ends after this many scores in a row without a new lowest FID; 0 disables this."""
     deadline: DeadlineSettings = field(default_factory=DeadlineSettings)
-    pacing: Pacing | None = None
-    """`None`: one deadline holds for all workers, as before revision 7."""
+    pacing: Pacing = field(default_factory=Pacing)
     lost_after_s: float = 30.0
     """Seconds after which a worker that has not answered counts as lost."""
     alone_s: float = 60.0

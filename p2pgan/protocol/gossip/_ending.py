@@ -19,7 +19,6 @@ from p2pgan.protocol.gossip._confirmation import Confirmation
 from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import OF_THE_MEAN, LastMean
 from p2pgan.protocol.gossip._pace import Pace
-from p2pgan.protocol.gossip._shares import EQUAL
 from p2pgan.protocol.gossip.strategies import Strategy
 from p2pgan.protocol.instructions import Adopt, CancelTimer, Mix, SetTimer
 from p2pgan.protocol.links.handshake import Link
@@ -57,7 +56,7 @@ class Ending:
         self._core, self._settings = trade.core, trade.settings
         self._links = trade.neighborhood, trade.exchanges
         self._length = self._settings.iterations, self._settings.limit_s
-        self._is_fresh = bool(self._settings.is_fresh)
+        self._is_fresh = self._settings.is_fresh
         self.skips_training = False
         """Whether the node was started again only to hand out or to fetch the run's result."""
         self.has_diverged = False
@@ -66,7 +65,7 @@ class Ending:
         """The purposes of the networks that the ending takes."""
         self._step: optional.last_step_machine.LastStep | LastMean | None = None
         self._vote: Confirmation | None = None
-        if (step := self._settings.last_step) and step.result_bytes:
+        if step := self._settings.last_step:
             has_partial_views = step.is_exact and self._settings.pairing is None
             awaited = () if has_partial_views else self._settings.neighbors
             self._vote = Confirmation(self._core, step, *self._links, awaited)
@@ -296,6 +295,7 @@ class _MeanEnding(Ending):
     SAVES_FIRST = True
 
     _step: LastMean
+    _vote: Confirmation
 
     def __init__(self, peer: Peer, trade: Strategy, pace: Pace) -> None:
         super().__init__(peer, trade, pace)
@@ -306,18 +306,14 @@ class _MeanEnding(Ending):
     def _begin_step(self, running_s: float) -> None:
         del running_s
         self._peer.go(Cause.BEGUN)
-        trade, progress, transfer_s = self._trade, 0, 0.0
+        trade, transfer_s = self._trade, 0.0
         if isinstance(trade, FreshPairs):
-            progress, transfer_s = trade.progress[0], trade.transfers.slowest_s
-            if self._settings.counts_shared_work:
-                suspects = trade.suspicions.suspects if self._settings.is_guarded else None
-                self._step.count_by(trade.record, suspects)
-        else:
-            self._step.count_by(EQUAL, None)
+            transfer_s = trade.transfers.slowest_s
+            suspects = trade.suspicions.suspects if self._settings.is_guarded else None
+            self._step.count_by(trade.record, suspects)
         used_s = self._pace.limit.used_s(self._core.now)
-        self._step.begin(None if self.has_diverged else progress, used_s, transfer_s)
-        if self._vote:
-            self._vote.report_missing(self._step.left_out)
+        self._step.begin(used_s, transfer_s, is_sound=not self.has_diverged)
+        self._vote.report_missing(self._step.left_out)
         self.fired(ROUND_TIMER)
 
     def go_on(self) -> None:
@@ -337,13 +333,13 @@ class _MeanEnding(Ending):
 
     def _record_step(self) -> None:
         self._step.record()
-        if self._vote and not self._peer.is_stopping():
+        if not self._peer.is_stopping():
             self._vote.concluded(self._step.participants, self._step.in_mean)
             self._vote.report_missing(self._step.left_out)
 
     @property
     def failure(self) -> str:
-        return "" if self._vote and self._vote.is_sure else self._step.failure
+        return "" if self._vote.is_sure else self._step.failure
 
     def hear(self, link: Link, message: Message, *, answers: bool) -> bool:
         if not isinstance(message, Branch):
@@ -386,6 +382,7 @@ class _EndingInRounds(Ending):
     MAY_BEGIN_EARLY = False
 
     _step: "optional.last_step_machine.LastStep"
+    _vote: Confirmation
 
     def __init__(self, peer: Peer, trade: Strategy, pace: Pace) -> None:
         super().__init__(peer, trade, pace)
@@ -396,8 +393,7 @@ class _EndingInRounds(Ending):
         """Whether a round is due but waits for running work."""
 
     def _begin_step(self, running_s: float) -> None:
-        if self._vote:
-            self._vote.report_missing()
+        self._vote.report_missing()
         self._step.settle(running_s)
         self.go_on()
 
@@ -425,8 +421,7 @@ class _EndingInRounds(Ending):
 
     def _end_round(self) -> None:
         step = self._step
-        is_paced = step.may_wait() and (step.settings.is_paced or self._settings.is_paced)
-        if is_paced and any(map(self._trade.exchanges.is_sending, step.settings.groups)):
+        if step.may_wait() and any(map(self._trade.exchanges.is_sending, step.settings.groups)):
             self._set_round_timer()
         else:
             self._is_due = True
@@ -450,14 +445,14 @@ class _EndingInRounds(Ending):
         if self._step.held is not None:
             self._step.adopted(self._peer.next_round() - 1)
         self._step.record()
-        if self._vote and not self._peer.is_stopping():
+        if not self._peer.is_stopping():
             self._vote.concluded(self._step.participants)
             self._vote.report_missing()
 
     def hear(self, link: Link, message: Message, *, answers: bool) -> bool:
         if isinstance(message, News):
             return self._step.hear(link, message)
-        if self._vote and isinstance(message, Confirm) and message.state in ("voted", "sure"):
+        if isinstance(message, Confirm) and message.state in ("voted", "sure"):
             self._step.overtaken()
         return super().hear(link, message, answers=answers)
 

@@ -203,10 +203,7 @@ class FreshPairs(SharedWork):
         partner.offer, partner.heard_s = offer, self.core.now
         self._pace.hear(offer.fastest)
         self._pace.hear(Speed(peer, offer.round, offer.iteration_s, offer.length))
-        if self._claims is None:
-            if offer.used_s:
-                self._pace.limit.hear(offer.used_s, self.core.now)
-        elif self._claims.hear_time(peer, offer.used_s) or offer.round > self.round + _LEAD_MAX:
+        if self._claims.hear_time(peer, offer.used_s) or offer.round > self.round + _LEAD_MAX:
             self._claims.ask_others(peer, self.progress)
         is_sought = key in self._awaited and key not in self.transfers.open
         if is_sought and _waits(offer) and offer.round == self.round:

@@ -24,10 +24,10 @@ from p2pgan.protocol._suspicions import GATE_REASONS
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip import _shares
-from p2pgan.protocol.gossip._progress import ROUND, discount
+from p2pgan.protocol.gossip._progress import ROUND
 from p2pgan.protocol.instructions import GuardedJudge, GuardedMix, Mix, Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.messages import MAX_COUNT, Branch, Shares
+from p2pgan.protocol.messages import MAX_COUNT, Branch
 from p2pgan.protocol.settings import LastStepSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 from p2pgan.record import schema
@@ -101,8 +101,7 @@ class LastMean:
         self.round = 0
         """The rounds of the step that are over. The log counts all of it as one."""
         self.is_over = False
-        self._record: _shares.Record | None = None
-        """The node's work, unless all networks count by their progress."""
+        self._record = _shares.EQUAL
         self._is_weighed = False
         self._composition: _shares.Composition = {core.us.node: 1.0}
         """Whose networks those of the node are the mean of."""
@@ -118,12 +117,10 @@ class LastMean:
         self._record, self._is_guarded = record, suspects is not None
         self._left_out = {*(suspects or ())}
 
-    def begin(self, progress: int | None, trained_s: float, transfer_s: float = 0.0) -> None:
-        """Takes part with networks of this `progress`, which is `None` if they have diverged."""
-        self._is_sound, self._transfer_s = progress is not None, transfer_s
-        if self._record is not None and progress is not None:
-            progress = self._record.progress
-        self._weight, self._progress = float(self._is_sound), progress or 0
+    def begin(self, trained_s: float, transfer_s: float = 0.0, *, is_sound: bool) -> None:
+        """Takes part in the mean. Networks that have diverged are not sound, and have no weight."""
+        self._is_sound, self._transfer_s = is_sound, transfer_s
+        self._weight, self._progress = float(is_sound), self._record.progress * is_sound
         self._began_s = self._asked_s = self._core.now
         self._until_s = self._began_s + max(self.settings.limit_s, trained_s)
         self._begin_tree(attempt=0)
@@ -221,7 +218,7 @@ class LastMean:
             self._core.emit(GuardedJudge(arrival=self.judging, apart=apart))
             return None
         peers = {peer: self._branches.get(peer) for peer in self._present()}
-        if self.held is None and self._record is not None:
+        if self.held is None:
             peers = {peer: one for peer, one in peers.items() if not self._is_minority(one)}
         greatest = max(map(_mean_of, peers.values()), default=(0, ""))
         if greatest > _mean_of(self._own):
@@ -295,20 +292,14 @@ class LastMean:
         unwanted = tuple(one for one in arrivals if one.peer in self._left_out)
         self._exchanges.discard(unwanted, "out_of_line")
         if arrivals := tuple(one for one in arrivals if one.peer not in self._left_out):
-            return self._merge(arrivals) if self._record is None else self._merge_by_work(arrivals)
-        nodes = min(self._is_sound + sum(child.nodes for child in children), MAX_COUNT)
-        shares: Shares = ()
-        if self._record is None:
-            self.lead = self._own.progress
-            counted = self._weight * discount(self._progress, self.lead)
-        else:
-            nodes, counted = min(nodes, len(self._members)), self._weight
-            shares = _shares.listed(self._composition)
+            return self._merge(arrivals)
+        nodes = min(self._is_sound + sum(child.nodes for child in children), len(self._members))
+        shares = _shares.listed(self._composition)
         if not parent:
             (nets,) = self.settings.groups
             own = Arrival(peer=us, exchange="", nets=nets, round=round, data=b"", purpose="adopt")
             self._hold(replace(own, origin=us, number=nodes, shares=shares))
-        elif counted > _NEGLIGIBLE:
+        elif self._weight > _NEGLIGIBLE:
             weight = min(max(self._weight, LEAST_WEIGHT), MOST_WEIGHT)
             parcel = Parcel(purpose="average", weight=weight, number=self._progress, shares=shares)
             self._send(parent, parcel, round)
@@ -316,21 +307,13 @@ class LastMean:
             self._own = replace(self._own, state="summed", nodes=nodes)
         return None
 
-    def _merge(self, arrivals: tuple[Arrival, ...]) -> Mix:
-        parts = [(self._weight, self._progress), *((one.weight, one.number) for one in arrivals)]
-        self._progress = max(progress for weight, progress in parts if weight)
-        own, *weights = (weight * discount(progress, self._progress) for weight, progress in parts)
-        self._weight = own + sum(weights)
-        return Mix(arrivals=arrivals, own=own, weights=tuple(weights))
-
     def _weigh(self, peers: Mapping[str, Branch | None]) -> None:
         """Settles the node's own weight, once its neighbors have ended their training."""
-        if self._record is not None and not self._is_weighed:
+        if not self._is_weighed:
             self.lead, self._is_weighed = self._lead_among(peers), True
             self._weight *= self._record.weight(self.lead)
 
     def _lead_among(self, peers: Mapping[str, Branch | None]) -> int:
-        assert self._record is not None
         claims = (branch.own_progress for branch in peers.values() if branch)
         return self._record.lead([claim for claim in claims if isinstance(claim, int)])
 
@@ -346,7 +329,7 @@ class LastMean:
         spread = rounds_to_mean(min(nodes, len(self._members)), len(self._neighborhood.ready()))
         return abs(lead - self._progress) / ROUND + spread
 
-    def _merge_by_work(self, arrivals: tuple[Arrival, ...]) -> Mix:
+    def _merge(self, arrivals: tuple[Arrival, ...]) -> Mix:
         members, own = self._members, self._composition if self._weight else ()
         counted = {*own, *(one.peer for one in arrivals)}
         weights = tuple(
@@ -367,8 +350,6 @@ class LastMean:
 
     def merged(self, mix: Mix, shares: Mapping[str, float], out_of_line: Collection[str]) -> None:
         """Takes the result of the merge that `advance` has asked for."""
-        if self._record is None:
-            return
         for arrival, weight in zip(mix.arrivals, mix.weights, strict=True):
             if arrival.exchange in out_of_line:
                 self._leave_out(arrival.peer)
@@ -426,7 +407,7 @@ class LastMean:
 
     def _tell(self, peer: str, *, asks: bool = False) -> None:
         message = replace(self._own, clock=self._core.tick(), asks=asks)
-        if self._record is not None:
+        if message.state != "training":
             message = replace(message, own_progress=self._record.progress)
         self._core.emit(Send(peer=peer, message=message))
 

@@ -213,7 +213,7 @@ class Pace:
         if speed is None or not self.limit.is_set or not self._is_valid(speed):
             return
         if speed.round >= self._speeds.get(speed.node, speed).round:
-            longest = self._longest(is_mature=self._settings.lengthens_rounds)
+            longest = self._longest(is_mature=self._settings.is_paced)
             length = min(max(self._settings.exchange_every, speed.length), longest)
             self._speeds[speed.node] = replace(speed, length=length)
         if len(self._speeds) > _SPEEDS_KEPT:
@@ -231,7 +231,7 @@ class Pace:
         self.is_regular &= not is_behind
         # A newcomer or a slow machine has few iterations of its own, but the others' rounds.
         age = settings.earlier_iterations + max(iterations, rounds * usual)
-        self._is_mature = settings.lengthens_rounds and age >= _MATURE_FROM
+        self._is_mature = settings.is_paced and age >= _MATURE_FROM
         if self.is_regular and self.limit.is_set:
             length = usual - iterations % usual
         elif self.is_regular:
@@ -259,7 +259,7 @@ class TimeNews:
             return
         used_s = min(self._pace.limit.used_s(self._core.now), MAX_COUNT)
         for link in links:
-            if link.is_ready and link.route is not None and not link.is_older:
+            if link.is_ready and link.route is not None:
                 message = Elapsed(clock=self._core.tick(), used_s=used_s)
                 self._core.emit(Send(peer=link.peer, message=message))
 
@@ -268,7 +268,7 @@ class TimeNews:
         if not self._settings.trusts_time or self._pace.limit.is_held:
             return False
         own_s = self._pace.limit.used_s(self._core.now)
-        if self._settings.stops_clock and used_s < own_s - _BEHIND_S:
+        if used_s < own_s - _BEHIND_S:
             self.tell([link])
         self._pace.limit.hear(used_s, self._core.now)
         return used_s > own_s + TIME_NEWS_S

@@ -33,7 +33,7 @@ overlay, so that slightly slower machines would otherwise vanish from the result
 
 _ALONE_MEETINGS: Final = 3
 """After so many meetings without a merge, a node trains alone, and makes no progress. It makes
-half as much if its only partner is the whole rest of the run, or if claims are not checked."""
+half as much if its only partner is the whole rest of the run."""
 
 _ROUNDS_TO_MEET: Final = 8
 """In a run of fewer rounds, a healthy node may have had no partner."""
@@ -70,7 +70,7 @@ class SharedWork(Strategy):
         """The node's own training that counts, and that since its last merge which does not."""
         self._is_in_step = False
         """Whether the node has merged since it started."""
-        self._claims = Claims(core, neighborhood, pace) if settings.counts_shared_work else None
+        self._claims = Claims(core, neighborhood, pace)
         self._gains: dict[str, tuple[int, int]] = {}
         """The group and the lead in progress of each arrival that is being merged."""
         self.suspicions = Suspicions(leaves_out=True)
@@ -81,23 +81,21 @@ class SharedWork(Strategy):
 
     def begin(self, rounds: int) -> None:
         self.round, links = rounds, self.neighborhood.links.values()
-        if self._claims is not None:
-            self._claims.is_late |= any(link.round or not link.is_ready for link in links)
+        self._claims.is_late |= any(link.round or not link.is_ready for link in links)
 
     def welcomed(self, link: Link) -> None:
-        if self._claims is not None and link.round and not self.lag.trained:
+        if link.round and not self.lag.trained:
             self._claims.is_late = True
 
     def stood_still(self) -> None:
-        if self._claims is not None:
-            self._claims.stood_still()
+        self._claims.stood_still()
 
     def trained(self, iterations: int) -> None:
         """Adds a round of this length to the progress of the node's networks."""
         whole = self._pace.agreed.length * (_WHOLE_SHARE if self._pace.limit.is_set else 1)
         gain = min(ROUND, int(ROUND * iterations / whole))
         before, settings = self.progress[0], self.settings
-        counts_half = self._claims is None or (settings.is_couple and self.round < settings.rounds)
+        counts_half = settings.is_couple and self.round < settings.rounds
         for group, unmerged in enumerate(self._unmerged):
             self.progress[group] += gain if unmerged < _ALONE_MEETINGS else gain // 2 * counts_half
         counted = self.progress[0] - before
@@ -106,8 +104,7 @@ class SharedWork(Strategy):
         if not counted:
             self._alone += gain
             self.lag.unshared += gain
-        if self._claims is not None:
-            self._claims.trained()
+        self._claims.trained()
 
     @property
     def record(self) -> Record:
@@ -119,7 +116,7 @@ class SharedWork(Strategy):
 
     def told(self, peer: str, standing: Standing) -> bool:
         """Handles a neighbor's word on how far it is. Returns `False` if it is invalid."""
-        if self._claims is None or len(standing.progress) != len(self.progress):
+        if len(standing.progress) != len(self.progress):
             return False
         self._claims.hear_time(peer, standing.used_s)
         for group, progress in enumerate(standing.progress):
@@ -138,8 +135,6 @@ class SharedWork(Strategy):
     def _lead(self, arrival: Arrival, own: int, group: int) -> int:
         """Returns by how much an arrival is believed to be ahead of networks of `own` progress."""
         claimed = min(arrival.number, ROUND * arrival.round)
-        if self._claims is None:
-            return claimed - own
         believed = self._claims.believed_progress(arrival.peer, group, claimed)
         if claimed > max(believed, own) + ROUND:
             self._claims.ask_others(arrival.peer, self.progress)
@@ -148,17 +143,13 @@ class SharedWork(Strategy):
     def _weigh(self, arrival: Arrival, lead: int, group: int) -> tuple[float, int]:
         """Returns the weight of an arrival that has this `lead`, and the progress that it adds."""
         weighting = self.settings.weighting
-        has_images = self._claims is None or (weighting is not None and weighting.travels)
+        has_images = weighting is not None and weighting.travels
         by_images = min(arrival.weight / self._images, _TIMES_MAX) if has_images else 1.0
         weight = by_images * (discount(lead, 0) / discount(0, lead))
         if arrival.peer in self.suspicions.named:
             weight = 0.0
-        gain = round(lead * weight / (1 + weight))
-        if self._claims is None:
-            self._count_merge(group, gain)
-        else:  # the guard or a robust rule may give it less
-            self._gains[arrival.exchange] = group, lead
-        return weight, gain
+        self._gains[arrival.exchange] = group, lead  # the guard or a robust rule may give it less
+        return weight, round(lead * weight / (1 + weight))
 
     def _count_merge(self, group: int, gain: int) -> None:
         self.progress[group], self._unmerged[group] = max(0, self.progress[group] + gain), 0
@@ -167,8 +158,6 @@ class SharedWork(Strategy):
             self.lag.merged(gain, self._pace.limit.used_s(self.core.now))
 
     def used(self, mix: Mix, shares: Mapping[str, float], out_of_line: Collection[str]) -> None:
-        if self._claims is None:
-            return
         for arrival in mix.arrivals:
             group, lead = self._gains.pop(arrival.exchange)
             self._judged(arrival.peer, "distance" if arrival.exchange in out_of_line else None)
@@ -186,17 +175,14 @@ class SharedWork(Strategy):
         self.spoiled(peer)
 
     def lost(self, peer: str) -> None:
-        if self._claims is not None:
-            self._claims.forget(peer)
+        self._claims.forget(peer)
 
     # -- checkpoints -------------------------------------------------------------------------------
 
     def remembered(self, state: PeerState) -> PeerState:
-        state = replace(state, progress=self.progress[0])
-        if self._claims is None:
-            return state
         state = replace(state, strikes=self.suspicions.strikes, named=self.suspicions.named)
-        return replace(state, work=self._work, unmerged=(self._unmerged[0], self._alone))
+        unmerged = self._unmerged[0], self._alone
+        return replace(state, progress=self.progress[0], work=self._work, unmerged=unmerged)
 
     def recall(self, state: PeerState) -> None:
         self.round, self.progress = state.round, [state.progress or 0] * len(self.progress)
@@ -204,8 +190,7 @@ class SharedWork(Strategy):
         unmerged, self._alone = state.unmerged or (0, 0)
         self._unmerged = [unmerged] * len(self.progress)
         self.suspicions.recall(state.strikes or {}, state.named or ())
-        if self._claims is not None:
-            self._claims.is_late = True
+        self._claims.is_late = True
         # The lag is not saved, so the node counts as in step at its checkpoint.
         self.lag.trained = state.progress or 0
         self.lag.merged(0, self._pace.used_s)

@@ -120,11 +120,11 @@ class LastStep:
             if untold or has_begun:
                 self._say_trained(peer, sorted(untold))
 
-    def settle(self, _trained_s: float = 0.0) -> None:
+    def settle(self, trained_s: float) -> None:
         """Announces that this node has finished training, and starts waiting for
         the other nodes."""
         self._alive_s = self._since_s = self._core.now
-        self._limit_s = max(self._limit_s, _trained_s)
+        self._limit_s = max(self._limit_s, trained_s)
         self._set_wait()
         self.trained((self._core.us.node,))
 
@@ -262,7 +262,7 @@ class LastStep:
         """
         self.round += 1
         ready = self._neighborhood.ready()
-        if ready and self.settings.result_bytes and self.round <= _ROUNDS_REPEATED:
+        if ready and self.round <= _ROUNDS_REPEATED:
             self._say_trained(ready[self.round % len(ready)], sorted(self._trained))
         if self.settings.voter is None:
             peers: Sequence[str] = ()

@@ -21,7 +21,6 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip._ending import ROUND_TIMER as ROUND_TIMER
 from p2pgan.protocol.gossip._ending import Peer, ending_of
 from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._pace import Pace, TimeNews
@@ -101,8 +100,7 @@ class PeerMachine(Machine):
         self._ending = ending_of(peer, self._trade, self._pace)
         if settings.state:
             self._restore(decoded(settings.state, PeerState))
-        if settings.is_fresh is not None:
-            self._ending.tell_stage(is_trained=bool(settings.state) and self._is_finished())
+        self._ending.tell_stage(is_trained=bool(settings.state) and self._is_finished())
 
     def _new_strategy(self) -> Strategy:
         settings, links = self._settings, (self._neighborhood, self._exchanges)
@@ -289,8 +287,7 @@ class PeerMachine(Machine):
             return
         if self._wants_pause:
             self._enter(Cause.PAUSED)
-            if self._settings.stops_clock:
-                self._pace.limit.hold(self._core.now)
+            self._pace.limit.hold(self._core.now)
             return
         self._enter(cause)
         if self._pace.limit.is_held:

@@ -229,7 +229,7 @@ class Push(Strategy):
         super().__init__(core, settings, neighborhood, exchanges)
         self._slow_until = 0
         """The first round in which the node's link no longer counts as slow."""
-        self._lanes = {nets: Lanes(exchanges) for nets in settings.groups if settings.paces_links}
+        self._lanes = {nets: Lanes(exchanges) for nets in settings.groups if settings.is_paced}
 
     def send(self, ready: Sequence[str], round: int) -> None:
         rule, slow_s = self.settings.weighting, self.settings.slow_transfer_s
@@ -239,8 +239,6 @@ class Push(Strategy):
                 lanes.end_round()
             if slow_s is not None and self._is_sending(nets, for_s=slow_s):
                 self._slow_until = round + SLOW_ROUNDS
-            if self.settings.is_paced and not lanes and self.exchanges.is_sending(nets):
-                continue
             encodes = slow_s is None or round < self._slow_until
             peers = self.targets(ready, round, nets, taken=peers)
             if lanes:

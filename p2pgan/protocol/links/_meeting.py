@@ -21,13 +21,14 @@ from collections.abc import Collection, Iterable
 from itertools import zip_longest
 from typing import Final, NamedTuple
 
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET, UnsetType, json
 from msgspec.structs import replace
 
 from p2pgan.config._editions import edition_number
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links._handover import Connection, is_from_member
+from p2pgan.protocol.links.handshake import other_protocol
 from p2pgan.protocol.messages import (
     MAX_LISTED,
     MAX_MASK_MARKS,
@@ -79,7 +80,7 @@ class Meeting:
         """Only nodes with the same `nodes` and the same `terms` take part in one meeting."""
         self._node, self._nodes = node, sorted(nodes)
         self.findings = Findings(
-            overlay=hashlib.blake2b(f"{self._nodes!r}{terms}".encode(), digest_size=8).hexdigest(),
+            overlay=hashlib.blake2b(json.encode([self._nodes, terms]), digest_size=8).hexdigest(),
             sites=tuple(images if one == node else None for one in self._nodes),
             classes=_listed(classes),
             **(proposal or Proposal())._asdict(),
@@ -90,6 +91,8 @@ class Meeting:
         """Whether any neighbor is past the meeting, even one that tells no settings."""
         self.strangers: dict[str, int] = {}
         """The neighbors whose overlay has other nodes or terms, with their editions, or with 0."""
+        self.refusals: dict[str, str] = {}
+        """The neighbors with another protocol, and the text that says who must upgrade."""
         self._begun: dict[str, str] = {}
         """The running neighbors of this edition, with the fingerprint of their start."""
         self._starting: set[str] = set()
@@ -186,6 +189,11 @@ class Meeting:
             case ev.LinkDown(peer=peer) if peer in self._peers:
                 del self._peers[peer]
                 return self._changed(self._marked(self.findings, peer, is_ready=False))
+            case ev.Answered(message=Inquire() | Invitation() as word) if _is_foreign(word):
+                self.refusals[event.peer] = self._refusal(event.peer, word).text
+            case ev.Received(message=Hello() | Inquire() as word) if _is_foreign(word):
+                caller = word.node if isinstance(word, Hello) else event.caller or "the caller"
+                return [Reply(route=event.route, message=self._refusal(caller, word))]
             case ev.Answered(message=Begun() as begun):
                 self._meet_running(event.peer, begun.edition, begun.fingerprint)
             case ev.Answered(message=Invitation() | Refuse()):
@@ -211,9 +219,14 @@ class Meeting:
                 return [Reply(route=event.route, message=refusal)]
         return []
 
+    def _refusal(self, peer: str, word: Hello | Inquire | Invitation) -> Refuse:
+        refusal = other_protocol(self._node, peer, word.protocol)
+        return Refuse(clock=0, node=self._node, code=refusal.code, text=refusal.text)
+
     def _compare(self, peer: str | None, heard: Findings) -> None:
         if peer is not None:
             self.strangers.pop(peer, None)
+            self.refusals.pop(peer, None)
             if heard.overlay != self.findings.overlay:
                 self.strangers[peer] = edition_number(heard.edition or "")
 
@@ -237,7 +250,7 @@ class Meeting:
         if hello.node not in self._nodes or event.caller not in (None, hello.node):
             self.has_begun = self.has_begun or not self.findings.edition
             return
-        told = dict(hello.settings or ())
+        told = dict(hello.settings)
         self._meet_running(hello.node, told.get("edition", ""), told.get("start_fingerprint", ""))
         if hello.node in self._begun:
             self._callers[hello.node] = event.route
@@ -295,6 +308,10 @@ class Meeting:
 
     def _word(self) -> Inquire:
         return Inquire(clock=0, protocol=PROTOCOL_VERSION, findings=self.findings)
+
+
+def _is_foreign(word: Hello | Inquire | Invitation) -> bool:
+    return word.protocol != PROTOCOL_VERSION
 
 
 def _marks(marks: Iterable[str]) -> tuple[str, ...] | UnsetType:

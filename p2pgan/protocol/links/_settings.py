@@ -1,7 +1,7 @@
 """The settings that a `Hello` lists, so that a refusal can name those that differ.
 
 The run's name, its minutes and the digests decide a refusal. A node lists the values that
-are not the plain defaults, which are the same in every release.
+are not the plain defaults, which are the same at all nodes of one protocol.
 """
 
 import json
@@ -28,7 +28,7 @@ OTHER_SETTINGS: Final = "the settings differ"
 
 _VALUE_CHARS: Final = 100
 
-_CAUSES: Final = ("revision", "defaults", "algorithm", "dataset", "model", "seed", "robust.")
+_CAUSES: Final = ("defaults", "algorithm", "dataset", "model", "seed", "robust.")
 """Settings that are named first, since the defaults of others follow from them."""
 
 
@@ -36,8 +36,7 @@ def listed(config: RunConfig, facts: Mapping[str, object]) -> Listed:
     """Returns the settings that nodes share, with `facts` in place of the values of some keys."""
     values = {"iterations": None, **flat(common_settings(config)), "defaults": config.defaults}
     texts = {key: _text(value) for key, value in (values | dict(facts)).items()}
-    changed = [(key, text) for key, text in texts.items() if text != _plain().get(key)]
-    return (("revision", str(config.revision)), *changed)
+    return tuple((key, text) for key, text in texts.items() if text != _plain().get(key))
 
 
 def differences(ours: Listed, theirs: Listed) -> Differences:

@@ -117,10 +117,11 @@ def _parts(ask: Callable[[Inquire], Invitation]) -> Sequence[bytes] | None:
 def _asked(ask: Callable[[Inquire], Invitation], part: int) -> Invitation:
     invitation = ask(Inquire(clock=0, protocol=PROTOCOL_VERSION, part=part))
     if invitation.protocol != PROTOCOL_VERSION:
+        behind = "that" if invitation.protocol < PROTOCOL_VERSION else "this"
         raise RemoteProtocolError(
             message=f"the contacted node uses protocol version {invitation.protocol}, "
             f"but this one uses {PROTOCOL_VERSION}", at=AT,
-            hint="install the same version of p2pgan on both sides",
+            hint=f"upgrade p2pgan at {behind} node",
         )  # fmt: skip
     return invitation
 

@@ -31,7 +31,13 @@ from functools import lru_cache
 from itertools import zip_longest
 from typing import Final
 
-from p2pgan.protocol.links._settings import Differences, Listed, differences, in_words
+from p2pgan.protocol.links._settings import (
+    OTHER_SETTINGS,
+    Differences,
+    Listed,
+    differences,
+    in_words,
+)
 from p2pgan.protocol.messages import (
     MAX_OUTLINE_BYTES,
     MAX_TEXT_CHARS,
@@ -47,7 +53,6 @@ LINE_HASH_BYTES: Final = 2
 what rejects other networks.
 """
 
-OTHER_MODELS: Final = "the models differ"
 OTHER_NETWORKS: Final = "the networks differ"
 OTHER_RUNS: Final = "the runs differ"
 OTHER_VIEWS: Final = "`membership.views` differs"
@@ -109,8 +114,6 @@ class Link:
     """The neighbor's round, as its `Welcome` said."""
     stage: str = ""
     """The stage of its run that the neighbor named in its `Hello`, if any."""
-    is_older: bool = False
-    """Whether only this node's `Hello` lists settings, so the neighbor may not know `Elapsed`."""
 
     @property
     def is_ready(self) -> bool:
@@ -167,10 +170,7 @@ class Identity:
     scorer: str = ""
     outline: tuple[str, ...] = ()
     """Lines that describe the user's code: the steps and the tensors of the networks."""
-    fallback: str = ""
     settings: Listed = ()
-    lists_settings: bool = False
-    """Whether its `Hello` has the `settings`. Otherwise they only explain its own refusals."""
     may_differ: tuple[str, ...] | None = None
     """The settings and tables in which a peer may differ; `None` if the run's name decides."""
 
@@ -222,7 +222,7 @@ def other_run(hello: Hello, us: Identity, stage: str, *, is_newcomer: bool) -> R
         stage: what this node's `Hello` tells that peer.
         is_newcomer: whether this node has joined the run, and so has an overlay of its own.
     """
-    if us.may_differ is None or not hello.settings:
+    if us.may_differ is None:
         return None
     free = (*us.may_differ, *(("overlay", "nodes") if is_newcomer or hello.since else ()))
     unlike = {
@@ -250,6 +250,16 @@ def check_welcome(welcome: Welcome, link: Link) -> Refusal | None:
     return None
 
 
+def other_protocol(us: str, them: str, protocol: int) -> Refusal:
+    """Returns the refusal for a peer with another protocol, which says who must upgrade."""
+    behind = them if protocol < PROTOCOL_VERSION else us
+    text = (
+        f"{OTHER_SETTINGS}: the protocol is {PROTOCOL_VERSION} at `{us}` and {protocol} at "
+        f"`{them}`; upgrade p2pgan at `{behind}`"
+    )
+    return Refusal(code="protocol", text=text[:MAX_TEXT_CHARS])
+
+
 def wrong_key(hello: Hello, caller: str) -> Refusal:
     """Returns the refusal for a peer that claims one node id but uses the key of node `caller`."""
     return Refusal(code="wrong_key", text=f"its key is that of `{caller}`, not of `{hello.node}`")
@@ -273,9 +283,7 @@ def leaving(node: str) -> Refusal:
 def disagreement(hello: Hello, us: Identity) -> Refusal | None:
     """Returns a refusal if the two nodes' settings are incompatible, or else `None`."""
     refusal = _mismatch(hello, us)
-    if refusal is None or not (hello.settings and us.settings):
-        return refusal
-    if refusal.text.startswith((OTHER_MODELS, OTHER_NETWORKS)):
+    if refusal is None or refusal.text.startswith(OTHER_NETWORKS):
         return refusal
     unlike = _causes(refusal, hello, us)
     text = in_words(unlike, us.node, hello.node) if unlike else refusal.text
@@ -284,18 +292,18 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
 
 def _causes(refusal: Refusal, hello: Hello, us: Identity) -> Differences:
     """Returns the differences that may have led to a refusal, with this node's values first."""
-    unlike = differences(us.settings, hello.settings or ())
+    unlike = differences(us.settings, hello.settings)
     match refusal.code:
         case "protocol":
             return {}
         case "run":
             return unlike or {"--run": (us.run, hello.run)}
         case "images":
-            return {"image shape": (us.images, hello.images or "")} | unlike
+            return {"image shape": (us.images, hello.images)} | unlike
         case "classes" if "classes" not in unlike:  # the names come from the images
             return {key: unlike[key] for key in ("model", "train.conditional") if key in unlike}
         case "scorer":
-            return {"score.scorer": (us.scorer, hello.scorer or "")}
+            return {"score.scorer": (us.scorer, hello.scorer)}
     if refusal.text.startswith(OTHER_VIEWS):
         return {"membership.views": (_views(us), _views(hello))}
     return unlike
@@ -307,9 +315,7 @@ def _views(node: Hello | Identity) -> str:
 
 def _mismatch(hello: Hello, us: Identity) -> Refusal | None:
     if hello.protocol != PROTOCOL_VERSION:
-        return Refusal(
-            code="protocol", text=f"protocol {PROTOCOL_VERSION} here, {hello.protocol} there"
-        )
+        return other_protocol(us.node, hello.node, hello.protocol)
     if hello.run != us.run:
         return Refusal(code="run", text=f"run `{us.run}` here, `{hello.run}` there")
     if hello.images and us.images and hello.images != us.images:
@@ -317,19 +323,17 @@ def _mismatch(hello: Hello, us: Identity) -> Refusal | None:
             code="images",
             text=f"images of {us.images} here, {hello.images} there: both need the same `--model`",
         )
-    # An earlier release with a shared folder, and a coordinator without images, send no classes.
-    if (us.images or (hello.classes and us.classes)) and (hello.classes or "") != us.classes:
+    # A coordinator without images sends no classes.
+    if (us.images or (hello.classes and us.classes)) and hello.classes != us.classes:
         return Refusal(
             code="classes",
             text="the names of the classes differ: both need the same list of `classes`, in the "
             "overlay file or the settings",
         )
-    if (hello.outline or b"") != us.outline_hashes:
+    if hello.outline != us.outline_hashes:
         return Refusal(code="architecture", text=_other_networks(hello, us))
     if _views(hello) != _views(us):
         return Refusal(code="architecture", text=f"{OTHER_VIEWS}: `{us.node}` has `{_views(us)}`")
-    if hello.architecture != us.architecture and bool(hello.fallback) != bool(us.fallback):
-        return Refusal(code="architecture", text=_other_models(hello, us))
     if hello.architecture != us.architecture:
         return Refusal(
             code="architecture",
@@ -347,20 +351,10 @@ def _mismatch(hello: Hello, us: Identity) -> Refusal | None:
             "take the same `score.scorer`, or `score.shared=false`",
         )
     # An extended run keeps its name, and the node with more time would train alone.
-    ours, theirs = (dict(node.settings or ()).get("minutes") for node in (us, hello))
+    ours, theirs = (dict(node.settings).get("minutes") for node in (us, hello))
     if ours and theirs and ours != theirs:
         return Refusal(code="run", text="the `minutes` differ")
     return None
-
-
-def _other_models(hello: Hello, us: Identity) -> str:
-    """Returns the text that refuses a peer if only one of the two nodes has the fallback model."""
-    node, model = (hello.node, hello.fallback) if hello.fallback else (us.node, us.fallback)
-    return (
-        f"{OTHER_MODELS}: `{node}` trains `{model}`, as a site does that lacks the pretrained "
-        "weights; copy them there and set `P2PGAN_WEIGHTS_DIR`, or start all nodes with "
-        f"`--model {model}`"
-    )[:MAX_TEXT_CHARS]
 
 
 def _other_networks(hello: Hello, us: Identity) -> str:
@@ -371,7 +365,7 @@ def _other_networks(hello: Hello, us: Identity) -> str:
     """
     if not us.outline:
         return f"{OTHER_NETWORKS}: `{us.node}` has built-in ones"
-    pairs = zip_longest(us.outline_hashes, hello.outline or b"")
+    pairs = zip_longest(us.outline_hashes, hello.outline)
     first = next(i for i, (ours, theirs) in enumerate(pairs) if ours != theirs) // LINE_HASH_BYTES
     line = us.outline[first] if first < len(us.outline) else "nothing more"
     return f"{OTHER_NETWORKS}, first where `{us.node}` has `{one_line(line)}`"

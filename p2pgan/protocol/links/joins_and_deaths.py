@@ -112,11 +112,6 @@ class Rewiring:
             if link.is_attached and link.boot is None and row is not None and not row.boot:
                 self.membership.miss(peer)
 
-    def inquired(self, route: bytes, inquire: Inquire) -> None:
-        """Sends a part of the run's description to a node that wants to join, on connection
-        `route`."""
-        self._core.emit(Reply(route=route, message=self._invitation(inquire)))
-
     def _invitation(self, inquire: Inquire) -> Message:
         charter = self._around.charter(self.membership.rows())
         return answer(inquire, charter, self._core.tick()) if charter else closed(self._core)

@@ -3,8 +3,6 @@
 from collections.abc import Callable, Collection
 from typing import Final, Literal
 
-from msgspec import UNSET
-
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.events import Flooded, Malformed, Received
@@ -13,7 +11,6 @@ from p2pgan.protocol.links._settings import OTHER_SETTINGS
 from p2pgan.protocol.links.charter import closed
 from p2pgan.protocol.links.handshake import (
     MAX_FAULTS,
-    OTHER_MODELS,
     OTHER_NETWORKS,
     OTHER_RUNS,
     OTHER_VIEWS,
@@ -73,7 +70,7 @@ NOT_YET_S: Final = 5.0
 MAX_REFUSALS_RECORDED: Final = 256
 """Distinct refusals logged, so that a persistent stranger cannot fill the disk."""
 
-_DETAILED: Final = (OTHER_MODELS, OTHER_NETWORKS, OTHER_RUNS, OTHER_SETTINGS, OTHER_VIEWS)
+_DETAILED: Final = (OTHER_NETWORKS, OTHER_RUNS, OTHER_SETTINGS, OTHER_VIEWS)
 
 UNKNOWN_CALLER: Final = "(unknown)"
 """The name of an unidentified caller in the log."""
@@ -248,16 +245,15 @@ class Neighborhood:
             node=us.node,
             architecture=us.architecture,
             boot=us.boot,
-            images=us.images or UNSET,
-            classes=us.classes or UNSET,
+            images=us.images,
+            classes=us.classes,
             address=own.address,
             incarnation=own.incarnation,
             since=own.since,
-            scorer=us.scorer or UNSET,
-            outline=us.outline_hashes or UNSET,
-            fallback=us.fallback or UNSET,
-            settings=us.settings if us.lists_settings else UNSET,
-            stage=self.stage(link.peer) or UNSET,
+            scorer=us.scorer,
+            outline=us.outline_hashes,
+            settings=us.settings,
+            stage=self.stage(link.peer),
         )
         self._core.emit(Send(peer=link.peer, message=hello))
 
@@ -307,8 +303,7 @@ class Neighborhood:
             self._refuse(route, hello.node, refusal)
             return None
         self._core.observe(hello.clock)
-        link.scorer, link.stage = hello.scorer or "", hello.stage or ""
-        link.is_older = self._core.us.lists_settings and not hello.settings
+        link.scorer, link.stage = hello.scorer, hello.stage or ""
         is_new = (link.route, link.boot) != (route, hello.boot)
         if is_new:
             self._bind(link, route)

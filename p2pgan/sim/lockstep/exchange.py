@@ -18,6 +18,7 @@ from torch import Tensor
 
 from p2pgan import optional
 from p2pgan._devices import to_device
+from p2pgan.config.robust import AIMED
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.mixing.averaging import Incoming, Rows
 from p2pgan.mixing.own import Arrival
@@ -57,11 +58,7 @@ class Attackers:
 
         `vectors_NE` has one row per node. The result is `None` if the attack does not need them.
         """
-        is_needed = (
-            self._rngs
-            and self._attack.kind in optional.attacks.AIMED
-            and net in self._attack.poisoned
-        )
+        is_needed = self._rngs and self._attack.kind in AIMED and net in self._attack.poisoned
         return optional.attacks.Crowd.of(self.without(vectors_NE)) if is_needed else None
 
     def sent(
@@ -105,8 +102,7 @@ class Attackers:
 class NodewiseExchange:
     """Merges received networks one node at a time, when one matrix product cannot do it.
 
-    That is the case with attackers, robust rules, sparse compression, a custom merge function, or a
-    generator whose newer parts win.
+    That is the case with attackers, robust rules, sparse compression or a custom merge function.
     """
 
     STATE = ("_attackers", "_senders", "_mixers", "_memories", "_copies")
@@ -239,7 +235,7 @@ class NodewiseExchange:
                     with counts_guarded(self._experiment.size_table, net, own_E, sent):
                         used = self._mixers[net][node](own_E, [*incoming.values()], own)
                 without_negative_moments(own_E, self._networks[net])
-                notes[node].add(net, self._mixers[net][node], [*sent], used)
+                notes[node].add(net, [*sent], used)
         self.details[nets] = {
             (sender, receiver): details
             for receiver, noted in zip(ids, notes, strict=True)

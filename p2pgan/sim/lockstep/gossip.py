@@ -26,7 +26,6 @@ from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._shared.merging import Merger
-from p2pgan.mixing._newest import Versions
 from p2pgan.mixing.averaging import (
     Rows,
     copying_rows,
@@ -41,7 +40,7 @@ from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.protocol.gossip._shares import is_listable
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
-from p2pgan.run._merging import has_clocks, versions_of
+from p2pgan.run._merging import has_clocks
 from p2pgan.run._reading import has_secrets
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
@@ -174,15 +173,7 @@ class Lockstep(Simulation):
 
     @property
     def generator(self) -> Tensor:
-        model, scored = self.experiment.model, self.cohort.scored
-        first_V, *others = [scored[place] for place in self._places(self._sound)] or [scored[0]]
-        if model.kind.merging != "newest":
-            return first_V
-        # The first node may not have heard of the other parts yet.
-        newest_V = first_V.clone()
-        for own_V in others:
-            model.family.take_newer(newest_V, own_V)
-        return newest_V
+        return self.cohort.scored[next(iter(self._places(self._sound)), 0)]
 
     @property
     def _sound(self) -> list[int]:
@@ -219,10 +210,7 @@ class Lockstep(Simulation):
         is_plain = config.robust.is_trusting and not (self._attackers or self._federation)
         if not (is_owed and is_shared and is_plain and sound[1:] and not config.allow_disconnected):
             return None
-        united_OV, places = self.cohort.scored.clone(), self._places(sound)
-        if plan.model.kind.merging == "newest":
-            united_OV[places] = self.generator
-            return united_OV
+        united_OV = self.cohort.scored.clone()
         with self._rows_kept(united_OV):
             self.rank.mix(mixing_rows(self._among_sound([sound] * self.rank.nodes)), united_OV)
         return united_OV
@@ -422,8 +410,6 @@ class Lockstep(Simulation):
                 exchanges = [(self._exchange_log(nets), self._exchange(nets)) for nets in groups]
                 self.cohort.scored.copy_(self.cohort.vectors["G"])  # scored after an interrupt
             self._end_last_round([(log, self._entries(log, heard)) for log, heard in exchanges])
-            if self._have_the_same_parts():
-                break
 
     def _brought(self, net: Net) -> Tensor:
         """Returns what the nodes send for the last mean, and leaves their own networks alone."""
@@ -457,14 +443,13 @@ class Lockstep(Simulation):
     def _hand_out(self, end: Conclusion) -> None:
         """Lets honest nodes fetch a majority's generator, and logs the mean that each holds."""
         plan, ids = self.experiment, self.experiment.nodes
-        honest, fetched = {node for node in end.roots if ids[node] not in plan.attackers}, {}
-        if plan.config._has.confirmation:
-            fetched = {node: end.fetched[node] for node in honest & end.fetched.keys()}
-            self._apart = tuple(ids[node] for node in honest if not end.decisions[node].is_result)
+        honest = {node for node in end.roots if ids[node] not in plan.attackers}
+        fetched = {node: end.fetched[node] for node in honest & end.fetched.keys()}
+        self._apart = tuple(ids[node] for node in honest if not end.decisions[node].is_result)
         if fetched:
             origins = [fetched.get(node, node) for node in range(len(ids))]
             self.rank.mix(copying_rows(origins), self.cohort.vectors["G"])
-        has_shares = plan.config._has.shared_work and is_listable(ids)
+        has_shares = is_listable(ids)
         for node, root in (end.roots | fetched).items():
             members = end.tree.members[root]
             shares = {ids[one]: 1 / len(members) for one in sorted(members)} if has_shares else None
@@ -474,17 +459,6 @@ class Lockstep(Simulation):
             )
             if node in honest or node not in end.fetched:
                 self._record(body, ids[node])
-
-    def _have_the_same_parts(self) -> bool:
-        """Whether the generator has a part for each site, and all nodes have the newest of each."""
-        copies = self._versions()
-        return bool(copies) and all(copy == copies[0] for copy in copies)
-
-    def _versions(self) -> list[Versions]:
-        """Returns how new the parts of each node's generator are; nothing if it is averaged."""
-        if self.experiment.model.kind.merging != "newest":
-            return []
-        return [versions_of(self.experiment, own_V) for own_V in self.cohort.vectors["G"]]
 
     def _rehearsed(self, rounds: Callable[[Draw, Neighbors, np.random.Generator], int]) -> int:
         neighbors = self.experiment.overlay.neighbor_indices()
@@ -528,10 +502,7 @@ class Lockstep(Simulation):
                 self._federation.begin(weights)
             mean_P = self.cohort.scored[0].clone() if self._has_common_average else None
             self._round.start(self.round, self._places(i for i in trained if self._iterations_N[i]))
-            untrained = self._versions()
             losses = self._train(trained)
-            changed = map(Versions.since, self._versions(), untrained)
-            parts = {index: dict(one.parts) for index, one in enumerate(changed)}
         self.round += 1
         self._diverged = self._find_diverged()
         if weights and self._diverged and (total := sum(weights.get(i, 0) for i in self._sound)):
@@ -560,14 +531,12 @@ class Lockstep(Simulation):
             for node, news in self._guards.take_news() if self._guards is not None else ():
                 self._record(news, node)
             self._record_askings()
-            self._record_round(figures_NK, trained, parts)
+            self._record_round(figures_NK, trained)
 
     @property
     def _has_common_average(self) -> bool:
         """Whether the generator's moving average is the coordinator's, and not each node's own."""
-        plan = self.experiment
-        is_common = plan.config._has.common_average or plan.model.kind.is_joint
-        return bool(self._federation and plan.config.train.ema and is_common)
+        return bool(self._federation and self.experiment.config.train.ema)
 
     def _follow(self, mean_P: Tensor, added: int) -> None:
         """Updates the coordinator's moving average after a round, and gives it to every node."""
@@ -746,9 +715,7 @@ class Lockstep(Simulation):
             return None
         return optional.own_step.step_metrics(self.cohort, index - self.rank.own.start)
 
-    def _record_round(
-        self, figures_NK: np.ndarray, trained: Sequence[int], parts: Mapping[int, dict[str, int]]
-    ) -> None:
+    def _record_round(self, figures_NK: np.ndarray, trained: Sequence[int]) -> None:
         for index in trained:
             loss_d, loss_g, train_s, exchange_s = figures_NK[index].tolist()
             body = schema.RoundFinished(
@@ -759,7 +726,6 @@ class Lockstep(Simulation):
                 train_s=train_s,
                 exchange_s=exchange_s,
                 metrics=self._step_metrics(index),
-                parts=parts.get(index) or None,
             )
             self._record(body, self.experiment.nodes[index])
 

@@ -347,7 +347,7 @@ def fingerprint(experiment: Experiment) -> str:
         engine=msgspec.structs.replace(config.engine, threads=None, block_nodes=None),
     )
     parts = (common, overlay.nodes, snapshot.data_digest(experiment), versions())
-    return hashlib.blake2b(repr(parts).encode(), digest_size=16).hexdigest()
+    return hashlib.blake2b(msgspec.json.encode(parts, enc_hook=str), digest_size=16).hexdigest()
 
 
 def _is_whole(simulation: Simulation) -> bool:

@@ -48,8 +48,8 @@ class Simulation(ABC):
     """
 
     experiment: Experiment
-    shares: RankNodes
-    """The nodes of this process. The engines use the alias `rank`."""
+    rank: RankNodes
+    """The nodes of this process."""
     directory: RunDirectory
     records: RecordWriter | None
     """`None` at all ranks but the first."""
@@ -90,7 +90,6 @@ class Simulation(ABC):
     """Called between two rounds when `state` should be saved."""
 
     def __post_init__(self) -> None:
-        self.rank = self.shares
         self.patience = Patience(self.experiment.config.score.patience)
         self._is_resumed = self.is_diverged = False
 
@@ -195,9 +194,9 @@ class Simulation(ABC):
         resume.store(config, self.directory, ["iterations"])
 
     @property
+    @abstractmethod
     def generator(self) -> Tensor:
         """The flattened weights of this process's first generator: its EMA, if one is kept."""
-        raise NotImplementedError  # not abstract, so that older subclasses can still be made
 
     def offer_state(self) -> None:
         """Calls the `on_state` callback, which saves the state needed to resume the run.

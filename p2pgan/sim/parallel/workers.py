@@ -24,6 +24,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan._system.signals import ENDING
 from p2pgan._temporary import exit_at_once
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.gan.checkpoint import Memory
@@ -32,7 +33,6 @@ from p2pgan.gan.hardware import even, workers
 from p2pgan.gan.layers import Layer
 from p2pgan.gan.losses import loss
 from p2pgan.run.experiment import Experiment
-from p2pgan.sim.interrupt import ENDING
 from p2pgan.text._memory import out_of_memory
 from p2pgan.types import NETS, Net
 
@@ -86,7 +86,6 @@ class WorkerPool:
         rows = _shared(experiment.initial_rows(1), len(nodes))
         parts = RowViews.of(experiment.model, experiment.config.train, rows)
         self.vectors, self.exchanged, self.scored, self.corrections, self.anchors = parts
-        self.judged = self.scored  # alias
         self._workers: list[multiprocessing.process.BaseProcess] = []
         self._channels: list[Connection] = []
         atexit.register(self.close)  # `multiprocessing` would send SIGTERM and wait forever

@@ -157,7 +157,7 @@ class SimulatedWire:
 
     `rng` chooses corrupted bits and reconnection delays. With `forgets`, closed connections are
     deleted, which is needed when nodes keep changing their neighbors. Otherwise they are kept and
-    redialed when a partition heals, which earlier runs rely on to replay exactly.
+    redialed when a partition heals.
     """
 
     def __init__(

@@ -11,7 +11,7 @@ import msgspec
 
 from p2pgan._system.replacing import replace_file
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import RUN_TABLE, as_replayed, config_from, read_settings
+from p2pgan.config.toml import RUN_TABLE, config_from, read_settings
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory
@@ -19,6 +19,7 @@ from p2pgan.record.writer import exclusive
 from p2pgan.run.resume import check_budget
 from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual.run import Progress, prepared, simulate
+from p2pgan.stored.recordings import check_run
 
 ASIDE: Final = ".resumed"
 """The folder in the run directory that holds the replay until it ends."""
@@ -74,10 +75,11 @@ OWN_TO_A_PLAY: Final = ("wall",)
 """The fields of a record that differ between a run and its replay."""
 
 _ASSESSED: Final = ("warnings", "problems", "fingerprint")
-"""The fields that depend on the version's wording, or on the last bit of each weight."""
+"""The fields that depend on the last bit of each weight."""
 
-OWN_TO_A_VERSION: Final = ("versions", "commit", "shards", "class_names", "real_fid")
-"""The fields of the first record that depend on the version, or that some versions lack."""
+
+_OF_THE_MACHINE: Final = ("versions", "commit", "real_fid")
+_LOCAL_SETTINGS: Final = ("engine", "start_from")
 
 COMPUTED: Final = dict.fromkeys(
     (
@@ -111,20 +113,22 @@ def first_play(path: Path) -> tuple[RunConfig, str]:
         RecordError, ConfigError: unless it is an uninterrupted simulation in virtual time.
     """
     directory = RunDirectory.open(path)
-    about: dict[str, Any] = directory.read_run_toml().get(RUN_TABLE, {})
+    tables = directory.read_run_toml()
+    about: dict[str, Any] = tables.get(RUN_TABLE, {})
     if about.get("clock") != "virtual":
         raise ConfigError(
             message="cannot replay this run: it was not simulated in virtual time",
             at=str(directory.run_toml),
             hint="run it again with the same seed; only `--clock virtual` runs can be replayed",
         )
+    check_run(tables, str(directory.run_toml))
     if directory.summary.is_file() and directory.read_summary().get("interrupted"):
         raise ConfigError(
             message="cannot replay this run: it was interrupted",
             at=str(directory.summary),
             hint="finish it with `--resume` first",
         )
-    config = config_from(as_replayed(read_settings(directory.run_toml)), at=str(directory.run_toml))
+    config = config_from(read_settings(directory.run_toml), at=str(directory.run_toml))
     if directory.start.is_file():
         config = msgspec.structs.replace(config, start_from=str(directory.start))
     engine = config.engine
@@ -147,7 +151,6 @@ def check_same(
     """
     count, drifts = 0, False
     for count, (one, other) in enumerate(zip_longest(_lines(first), _lines(second)), 1):
-        other = _as_in_the_version_of(one, other)
         if one != other and on_drift is not None and _has_same_course(one, other):
             if not drifts and _is_near(one, other):
                 drifts = True
@@ -161,22 +164,6 @@ def check_same(
                 hint=f"check that version, commit, data and thread count match {first.run_toml}",
             )
     return count
-
-
-def _as_in_the_version_of(
-    stored: dict[str, Any] | None, replayed: dict[str, Any] | None
-) -> dict[str, Any] | None:
-    """Returns a replay's record without the fields on merges that an older log lacks.
-
-    Such a log has a weight in place of the parts that were taken.
-    """
-    if not stored or not replayed:
-        return replayed
-    lacking = {"parts", "groups", "weights"} - stored.keys()
-    kept = {key: value for key, value in replayed.items() if key not in lacking}
-    if "parts" in lacking & replayed.keys() and "weight" in stored:
-        kept["weight"] = stored["weight"]
-    return kept
 
 
 def _has_same_course(one: dict[str, Any] | None, other: dict[str, Any] | None) -> bool:
@@ -205,15 +192,9 @@ def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:
 
 
 def _without_machine(record: dict[str, Any]) -> dict[str, Any]:
-    """Returns a log's `run_started` record without details of the computer and software version.
-
-    Settings that the record lacks get their defaults, so that logs of different versions compare
-    equal.
-    """
-    config = msgspec.to_builtins(config_from(as_replayed(record["config"]), at="run_started"))
-    config.pop("engine")
-    config.pop("start_from")
-    kept = {key: value for key, value in record.items() if key not in OWN_TO_A_VERSION}
+    """Returns a log's `run_started` record without what depends on the computer."""
+    config = {key: value for key, value in record["config"].items() if key not in _LOCAL_SETTINGS}
+    kept = {key: value for key, value in record.items() if key not in _OF_THE_MACHINE}
     return {**kept, "config": config}
 
 

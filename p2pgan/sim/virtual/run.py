@@ -205,7 +205,6 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
         chunk_bytes=design.config.daemon.chunk_bytes,
         rng=stream(seed, EVERYONE, "network"),
         forgets=has_views(design),
-        tells_thaws=design.config._has.stopped_clock,
     )
 
 
@@ -460,8 +459,7 @@ class VirtualRun:
         begun_s, design = time.monotonic(), self.design
         has_hub = self._cohort is None
         networks_of = {} if has_hub else self._honest_networks()
-        is_logged = self.records is not None and design.config._has.closing_records
-        if is_logged:
+        if self.records is not None:
             for node in filter(self._is_cut_short, self.survivors):
                 saved = load(self.directory.checkpoint(node), design.model)
                 self._score(node, {**saved.vectors, "G": saved.generator})
@@ -531,7 +529,7 @@ class VirtualRun:
     ) -> dict[str, dict[Net, Tensor]]:
         """Returns `networks_of` with each generator replaced by its EMA, if `train.ema` is on."""
         config, cohort = self.design.config, self._cohort
-        if cohort is None or not config.train.ema or not config._has.closing_records:
+        if cohort is None or not config.train.ema:
             return networks_of
         before = self._trainings.means_before
         return {

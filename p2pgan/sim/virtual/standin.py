@@ -168,7 +168,6 @@ class StandInCohort:
         self.exchanged = self.vectors
         self._images_bytes = design.images_bytes
         self.scored = self.vectors["G"]
-        self.judged = self.scored  # alias
         self.corrections: dict[Net, Tensor] = {}
         self.anchors: dict[Net, Tensor] = {}
 

@@ -126,7 +126,6 @@ def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
         iterations=int(rng.choice((100, 300, 100_000))),
         exchange_every=EXCHANGE_EVERY,
         final=_one_of(FINALS, rng),
-        revision=6 + seed % 2,  # only the earlier one's last step does not wait for its transfers
         seed=seed,
         device="cpu",
         exchange=ExchangeConfig(

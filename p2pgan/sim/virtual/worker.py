@@ -16,7 +16,7 @@ from typing import Protocol
 import msgspec
 from torch import Tensor
 
-from p2pgan.config.virtual import SPLIT_SHARE as SPLIT_SHARE
+from p2pgan.config.virtual import SPLIT_SHARE
 from p2pgan.gan.cohort import Trainees
 from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
 from p2pgan.node.work.gossip import CohortWork

@@ -128,8 +128,6 @@ class Physics:
     """The stream of `SimulatedWire`."""
     forgets: bool = False
     """Whether `SimulatedWire` forgets closed connections."""
-    tells_thaws: bool = False
-    """Whether a node learns for how long it was frozen, as a daemon does."""
 
 
 class ObservedMachine:
@@ -461,8 +459,7 @@ class World:
         self._unpause(node)
         if member.suspended or member.host is None:
             return
-        if self._physics.tells_thaws:
-            self.tell(node, ev.Thawed(lost_s=lost_s))
+        self.tell(node, ev.Thawed(lost_s=lost_s))
         deferred, member.deferred = member.deferred, []
         for event in deferred:
             self.tell(node, event)

@@ -8,6 +8,7 @@ import msgspec
 import numpy as np
 import pytest
 
+from msgspec import structs
 from p2pgan.config.coordinator import FederatedConfig
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
@@ -207,7 +208,7 @@ def test_where_nobody_knows_the_shards_workers_say_what_they_have(tmp_path: Path
     coordinator = ModelWork(experiment, seat_of("coordinator", tmp_path / "model"))
     model = model_of(coordinator)
     told = {"0": 30, "1": 60, "new": 10, "liar": 0}
-    updates = [replace(arrival(peer, model), number=images) for peer, images in told.items()]
+    updates = [structs.replace(arrival(peer, model), number=images) for peer, images in told.items()]
     weights = coordinator.average(updates)
     counts = {"0.1": 30, "1.1": 60, "new.1": 10, "liar.1": 1}
     assert weights == pytest.approx({name: count / 101 for name, count in counts.items()})
@@ -216,7 +217,7 @@ def test_where_nobody_knows_the_shards_workers_say_what_they_have(tmp_path: Path
 def test_where_all_know_the_shards_a_worker_s_word_counts_nothing(tmp_path: Path) -> None:
     coordinator = ModelWork(experiment_of(tmp_path), seat_of("coordinator", tmp_path / "model"))
     model = model_of(coordinator)
-    updates = [replace(arrival(peer, model), number=10**9 * int(peer)) for peer in "01"]
+    updates = [structs.replace(arrival(peer, model), number=10**9 * int(peer)) for peer in "01"]
     assert list(coordinator.average(updates).values()) == pytest.approx([0.5, 0.5], abs=1e-3)
 
 

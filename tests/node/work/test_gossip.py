@@ -16,6 +16,7 @@ import pytest
 import torch
 
 import p2pgan
+from msgspec import structs
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
@@ -128,12 +129,12 @@ def test_what_changes_places_replaces_and_the_rest_is_averaged(work: CohortWork)
     """In one mixture; a discriminator that comes back is taken from those that were kept."""
     own = {net: numbers(work, net).astype(np.float64) for net in NETS}
     ones = {net: np.ones(own[net].size) for net in NETS}
-    swapped = dataclasses.replace(arrival("d", ("D",), ones["D"]), purpose="swap")
+    swapped = structs.replace(arrival("d", ("D",), ones["D"]), purpose="swap")
     weights = work.mix(do.Mix(arrivals=(arrival("g", ("G",), ones["G"]), swapped)))
     assert weights == {"g": 0.5, "d": 0.95}
     np.testing.assert_allclose(numbers(work, "G"), (own["G"] + 1) / 2, rtol=1e-6)
     np.testing.assert_allclose(numbers(work, "D"), 0.95 + 0.05 * own["D"], rtol=1e-6)
-    refused = dataclasses.replace(swapped, exchange="own.1", data=b"")
+    refused = structs.replace(swapped, exchange="own.1", data=b"")
     kept = {"own.1": own["D"].astype("<f4").tobytes()}
     assert work.mix(do.Mix(arrivals=(refused,), kept=kept)) == {"own.1": 1.0}
     np.testing.assert_array_equal(numbers(work, "D"), own["D"].astype("<f4"))

@@ -20,7 +20,7 @@ class Site:
     """A node after several rounds, each with a merge that has moved it by several steps."""
 
     def __init__(self, path):
-        settings = {"nodes": 3, "revision": 8, "exchange_every": PERIOD, "device": "cpu"}
+        settings = {"nodes": 3, "exchange_every": PERIOD, "device": "cpu"}
         settings |= {"exchange": {"draw": "pairs"}, "train": {"learning_rate": 0.003}}
         plan = prepare(config_from(settings, at="test"), Path())
         self.work = CohortWork(plan, seat_of("1", path), own_cohort(plan, "1"))

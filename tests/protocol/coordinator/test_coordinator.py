@@ -155,14 +155,6 @@ def test_silence_lasts_over_new_questions() -> None:
     assert debtor.since_s == 11.0
 
 
-def test_an_untimed_run_of_an_earlier_revision_saves_no_newer_fields(star_of):
-    star = star_of(1, "fl")
-    star.start()
-    star.settle()
-    saved = msgspec.msgpack.decode(star.coordinator.states[-1])
-    assert {*saved} == {"round", "updates", "clock", "places", "moves_due", "joined"}
-
-
 def paced(star_of, workers, **choices):
     """Returns a started FL-GAN run whose timed rounds train for a second."""
     overrides = {"coordinator": {"pacing": Pacing()}}

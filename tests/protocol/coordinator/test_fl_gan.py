@@ -53,7 +53,9 @@ def test_the_last_round_may_be_shorter(star_of: StarOf) -> None:
 
 
 def test_of_more_than_are_needed_the_last_is_late(star_of: StarOf) -> None:
-    star = star_of(3, "fl", seed=1, rule={"select": lambda ready, round_: (ready, 2)})
+    strict = {"coordinator": {"pacing": Pacing(uses_late=False)}}
+    rule = {"select": lambda ready, round_: (ready, 2)}
+    star = star_of(3, "fl", seed=1, rule=rule, overrides=strict)
     star.start()
     star.settle()
     star.check_accounts()

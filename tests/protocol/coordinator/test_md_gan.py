@@ -79,7 +79,8 @@ def test_moves_in_a_ring_do_not_wait_for_each_other(star_of: StarOf) -> None:
 
 
 def test_a_frozen_worker_costs_the_deadline_once_and_then_nothing(star_of: StarOf) -> None:
-    star = star_of(3, "sync", **LIMITS, iterations=30, exchange_every=30)
+    strict = {"coordinator": {"pacing": Pacing(uses_late=False)}}
+    star = star_of(3, "sync", **LIMITS, iterations=30, exchange_every=30, overrides=strict)
     star.start()
     star.settle(until=lambda: len(star.coordinator.learned) == 5)
     star.settle(until=lambda: star.coordinator.phase == "collecting")

@@ -87,6 +87,7 @@ def test_who_stays_gets_no_order(core: Core, placement: Placement) -> None:
 def test_a_move_that_could_not_be_sent_is_taken_back(core: Core, placement: Placement) -> None:
     placement.move({0: "c", 1: "b"}, round=1)
     number = sent(core)[-1][1].order  # type: ignore[union-attr]
+    assert placement.told("c", None, number) is None
     assert placement.told("a", 0, number) is None
     assert placement.places() == {0: "a", 1: "b"}
     assert [(peer, type(message)) for peer, message in sent(core)] == [("c", Release)]
@@ -187,6 +188,6 @@ def test_two_workers_without_a_link_both_keep_their_discriminators():
     for slot, worker in enumerate("AB"):
         placement.told(worker, slot, 0)
     placement.move({0: "B", 1: "A"}, round=1)
-    placement.told("A", 0, 4, spares=True)
-    placement.told("B", 1, 3, spares=True)
+    placement.told("A", 0, 4)
+    placement.told("B", 1, 3)
     assert (placement.places(), placement.errands) == ({0: "A", 1: "B"}, {})

@@ -47,9 +47,7 @@ def test_who_comes_takes_part_in_the_next_round(star_of: StarOf) -> None:
     assert updates_of(star, "new")[0] <= 6
     assert updates_of(star, "new")[-1] == 30
     assert updates_of(star, "w0") == [*range(1, 31)], "nobody is disturbed"
-    assert {"nodes": 4, "edges": 3, "spectral_gap": None} in star.coordinator.kinds(
-        "overlay_changed"
-    )
+    assert {"nodes": 4, "edges": 3} in star.coordinator.kinds("overlay_changed")
 
 
 @pytest.mark.slow

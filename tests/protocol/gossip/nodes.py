@@ -5,6 +5,7 @@ from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import LastMean
 from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.gossip._progress import ROUND
+from p2pgan.protocol.gossip._shares import Record
 from p2pgan.protocol.messages import Branch, Offer
 from p2pgan.protocol.settings import LastStepSettings
 from tests.protocol.cores import Node, arrival_from
@@ -40,6 +41,19 @@ class Paired(Node):
         self.pairs.keep(came)
         return came
 
+    def merge(self, round_):
+        """Merges what has arrived, as a mean without a guard does."""
+        mix = self.pairs.take(round_)
+        total = mix.own + sum(mix.weights)
+        weights = zip(mix.arrivals, mix.weights, strict=True)
+        self.pairs.used(mix, {one.exchange: weight / total for one, weight in weights}, ())
+        return mix
+
+    def come_late(self, *, without):
+        """Makes the node a newcomer with two neighbors, which believes either one's claims."""
+        self.disconnect(without)
+        self.pairs.stood_still()
+
     def wait(self, seconds):
         self.core.now += seconds
         self.pairs.fired("meeting")
@@ -70,10 +84,12 @@ class Summing(Node):
             groups=self.settings.groups,
             around=dict.fromkeys(members, frozenset()),
             rounds=1,
+            result_bytes=20,
             wait_s=wait_s,
         )
         self.mean = LastMean(self.core, step, self.neighborhood, self.exchanges)
-        self.mean.begin(progress, trained_s, transfer_s)
+        self.mean.count_by(Record(progress or 0, progress or 0, is_in_step=True), None)
+        self.mean.begin(trained_s, transfer_s, is_sound=progress is not None)
 
     def hear(self, peer, root, state="summing", **fields):
         fields = {"clock": self.core.tick(), "progress": ROUND} | fields

@@ -26,7 +26,13 @@ class Voting(Node):
         super().__init__("BC")
         around, self.members = dict.fromkeys(members, frozenset()), members
         step = LastStepSettings(
-            name="average", groups=(), around=around, rounds=1, wait_s=WAIT_S, result=result
+            name="average",
+            groups=(),
+            around=around,
+            rounds=1,
+            result_bytes=20,
+            wait_s=WAIT_S,
+            result=result,
         )
         self.votes = Confirmation(self.core, step, self.neighborhood, self.exchanges, ())
         self.core.now = BEGAN_S

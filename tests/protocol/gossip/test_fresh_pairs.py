@@ -38,10 +38,11 @@ def test_networks_are_sent_when_both_are_ready_and_the_round_waits_for_the_retur
 )
 def test_an_arrival_counts_by_its_progress_and_its_images(own, theirs, images, weight, after):
     node = Paired(weighting=BySamples(samples=8))
+    node.come_late(without="D")
     node.pairs.progress = [own * ROUND]
     node.meet(5)
     node.receive(5, number=theirs * ROUND, weight=images)
-    assert node.pairs.take(5).weights == (weight,)
+    assert node.merge(5).weights == (weight,)
     assert node.pairs.progress == [pytest.approx(after * ROUND)]
 
 
@@ -55,8 +56,8 @@ def test_a_round_adds_its_share_of_a_whole_one_to_the_progress(choices, iteratio
     assert node.pairs.progress == [node.pairs.lag.trained] == [gain * ROUND]
 
 
-def test_training_counts_half_after_three_missed_meetings_until_the_next_merge():
-    node = Paired()
+def test_a_couples_training_counts_half_after_three_missed_meetings_until_the_next_merge():
+    node = Paired(is_couple=True, iterations=100)
     node.disconnect("B")
     for round_ in range(1, 5):
         node.pairs.trained(10)
@@ -66,7 +67,7 @@ def test_training_counts_half_after_three_missed_meetings_until_the_next_merge()
     node.connect("B")
     node.meet(5)
     node.receive(5, number=node.pairs.progress[0])
-    node.pairs.take(5)
+    node.merge(5)
     node.pairs.trained(10)
     assert node.pairs.progress == [4.5 * ROUND]
 
@@ -161,6 +162,7 @@ def test_an_offer_outside_a_meeting_is_answered_at_once(is_away, state):
 def test_an_offer_tells_for_how_long_the_run_has_trained():
     node = Paired(limit_s=60.0)
     node.pace.begin(0.0)
+    node.come_late(without="D")
     node.offer(1, used_s=45.0)
     assert node.said("B")[-1].used_s == node.pace.limit.used_s(0.0) == 45.0
 
@@ -311,7 +313,7 @@ def test_a_partner_whose_iteration_outlasts_two_rounds_is_not_awaited(iteration_
         node.pairs.hurry()
         assert node.offers()[-1] == ("training", round_ + 1)
     node.pairs.trained(20)
-    assert node.pairs.progress == [ROUND / 2 if is_awaited else ROUND], "it has missed no meeting"
+    assert node.pairs.progress == [0 if is_awaited else ROUND], "it has missed no meeting"
 
 
 def test_offers_pass_on_the_node_s_speed_and_the_fastest_that_it_knows():
@@ -363,6 +365,7 @@ def test_no_neighbor_is_left_waiting_in_vain():
 @pytest.mark.parametrize(("lead", "is_kept"), [(1, True), (2, False)])
 def test_a_node_that_has_caught_up_gives_up_its_older_transfers(lead, is_kept):
     node = Paired()
+    node.come_late(without="D")
     assert begins_transfer(node, "C", 1)
     node.partner = "B"
     node.meet(2)

@@ -104,33 +104,31 @@ def test_a_state_that_was_overtaken_on_the_way_is_ignored():
     assert node.weights_sent() == [("B", 1.0)]
 
 
-def test_a_parent_merges_by_weight_and_progress_and_hands_on_the_sum():
-    node = Summing()
+def test_networks_that_have_diverged_are_not_sent():
+    node = Summing("B", None)
+    node.hear("B", "B")
+    node.advance()
+    assert (node.sent(), node.said("B")[-1].state) == ([], "summed")
+
+
+def test_a_parent_merges_by_weight_and_hands_on_the_sum():
+    node = Summing(members="ABCDE")
     node.hear("B", "B", progress=2 * ROUND)
     node.hear("C", "B", progress=2 * ROUND, parent="A")
-    node.mean.keep(arrival_from("C", "average", weight=3.0, number=2 * ROUND), round=9)
+    shares = tuple((child, 1 / 3) for child in "CDE")
+    came = arrival_from("C", "average", weight=3.0, number=ROUND, shares=shares)
+    node.mean.keep(came, round=9)
     assert node.advance() is None, "the child has yet to say that it is summed"
     node.hear("C", "B", "summed", progress=2 * ROUND, parent="A", nodes=3)
     mix = node.advance()
-    assert (mix.own, mix.weights) == (0.25, (3.0,)), "a round behind counts a quarter"
+    assert (mix.own, mix.weights) == (1.0, (3.0,))
+    node.mean.merged(mix, {came.exchange: 0.75}, ())
     node.advance()
     (order,) = node.sent()
-    assert (order.peer, order.weight, order.number) == ("B", 3.25, 2 * ROUND)
+    assert (order.peer, order.weight, order.number) == ("B", 4.0, ROUND)
     node.mean.answered(node.answer(order), "")
     node.advance()
-    assert (node.said("B")[-1].nodes, node.mean.lead) == (4, 2 * ROUND)
-
-
-@pytest.mark.parametrize(
-    ("progress", "is_sent"), [(None, False), (2 * ROUND, False), (3 * ROUND, True)]
-)
-def test_networks_that_have_diverged_or_count_next_to_nothing_are_not_sent(progress, is_sent):
-    """18 rounds behind, networks count 1 / 19², which is below 0.003; 1 / 18² is above it."""
-    node = Summing("B", progress)
-    node.hear("B", "B", progress=20 * ROUND)
-    node.advance()
-    assert bool(node.sent()) == is_sent
-    assert node.said("B")[-1].state == ("summing" if is_sent else "summed")
+    assert (node.said("B")[-1].nodes, node.mean.lead) == (4, ROUND)
 
 
 def test_a_root_that_has_diverged_is_no_part_of_the_mean():

@@ -17,7 +17,7 @@ class Weighed(Summing):
     def __init__(self, part=1.0, suspects=(), progress=RUN):
         super().__init__(members="ABCDEF")
         self.mean.count_by(Record(progress, int(part * RUN), is_in_step=True), suspects)
-        self.mean.begin(0, 0.0)
+        self.mean.begin(0.0, is_sound=True)
 
     def hear(self, peer, root, state="summing", **fields):
         super().hear(peer, root, state, **{"progress": RUN, "own_progress": RUN} | fields)

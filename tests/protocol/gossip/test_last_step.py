@@ -1,5 +1,6 @@
 """The last step between machines, without sockets."""
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
@@ -46,7 +47,7 @@ def test_all_adopt_one_pair(
     assert pairs(party) == [before[origin]] * len(party.members)
     for member in party.members.values():
         assert member.kinds("node_stopped")[0]["reason"] == "finished"
-        assert [fields["after"] for fields in member.kinds("scores")] == [None, "agree"]
+        assert [fields.get("after") for fields in member.kinds("scores")] == [None, "agree"]
         own = member.settings.identity.node
         peers = {fields["peer"] for fields in member.kinds("vector_judged")}
         assert peers == set(member.settings.neighbors)
@@ -72,7 +73,7 @@ def test_averaging_is_exchanges_without_training(
         rounds = [fields["round"] for fields in member.kinds("vector_sent")]
         assert rounds == list(range(1, 3 + 7 + 1))
         assert [fields["round"] for fields in member.kinds("round_finished")] == [1, 2, 3]
-        assert [fields["after"] for fields in member.kinds("scores")] == [None, "average"]
+        assert [fields.get("after") for fields in member.kinds("scores")] == [None, "average"]
         assert any(fields["round"] > 3 for fields in member.kinds("vector_mixed"))
     assert not party.logged("agreed")
 
@@ -134,7 +135,10 @@ def test_on_a_dense_overlay_nobody_repeats_what_all_have_heard(
     party.start()
     party.settle(until=lambda: any(m.phase == "concluding" for m in party.members.values()))
     party.settle(until=lambda: not party.steps())
-    assert sorted(nodes for nodes in told if nodes) == sorted((n,) for n in "ABCDE" for _ in "four")
+    firsts = Counter((node,) for node in "ABCDE" for _ in "four")
+    repeated = Counter(nodes for nodes in told if nodes) - firsts
+    assert Counter(told) >= firsts
+    assert repeated.total() <= 5, "each node repeats the news to one neighbor in a round"
     assert told.count(()) <= 5 * 4
 
 
@@ -256,16 +260,19 @@ def test_who_leaves_is_not_waited_for(party_of: Callable[..., Any], last_step: A
     assert not party.members["B"].kinds("agreed")
 
 
-def test_who_is_left_alone_ends_at_once(party_of: Callable[..., Any], last_step: Any) -> None:
+def test_who_is_left_alone_ends_the_step_at_once(
+    party_of: Callable[..., Any], last_step: Any
+) -> None:
     party = party_of(PAIR, last_step=last_step("agree", PAIR, rounds=1000))
     party.start()
     party.settle(until=lambda: all(m.phase == "concluding" for m in party.members.values()))
     party.tell("B", ev.StopRequested(reason="stopped"))
+    party.settle(until=lambda: party.members["A"].phase == "confirming")
+    assert party.now < 3.0
     party.settle()
     party.check_closed()
     party.check_accounts()
     assert party.members["A"].kinds("node_stopped")[0]["reason"] == "finished"
-    assert party.now < 3.0
 
 
 @pytest.mark.sampled

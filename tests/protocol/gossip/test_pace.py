@@ -1,12 +1,9 @@
 """In a timed run, rounds follow the fastest machine, however noisy the measurements are."""
 
-from dataclasses import replace
-
 import numpy as np
 import pytest
 
-from p2pgan.protocol.gossip._pace import Pace, TimeNews
-from p2pgan.protocol.gossip.peer import PeerMachine
+from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Speed
 from p2pgan.protocol.settings import PeerSettings
@@ -76,18 +73,6 @@ def test_no_claim_and_no_link_makes_a_round_longer_than_four_usual_ones(seed):
         assert 1 <= pace.length(1, 0) <= 4 * PERIOD
 
 
-@pytest.mark.parametrize("seed", range(4))
-def test_a_peer_of_an_earlier_release_is_not_told_the_time(party_of, monkeypatch, seed):
-    party, told = party_of([("A", "B"), ("A", "old")], limit_s=60.0, seed=seed), set()
-    for member in map(party.members.get, "AB"):
-        us = replace(member.settings.identity, settings=(("revision", "7"),), lists_settings=True)
-        member.machine = PeerMachine(replace(member.settings, identity=us))
-    monkeypatch.setattr(TimeNews, "hear", lambda news, *_: told.add(news._core.us.node))
-    party.start()
-    party.settle()
-    assert told == {"A", "B"}
-
-
 @pytest.mark.parametrize(
     ("rounds", "iterations", "length"), [(2, 20, 10), (5, 20, 16), (9, 20, 40), (9, 95, 5)]
 )
@@ -125,7 +110,7 @@ def test_a_round_trains_three_times_as_long_as_a_transfer_takes():
     ],
 )
 def test_a_mature_generator_trains_twelve_times_as_long(lengthens, iterations, transfer_s, length):
-    pace = pace_of(0, lengthens_rounds=lengthens)
+    pace = pace_of(0, is_paced=lengthens)
     pace.trained(1, 1.0)
     pace.transfer_s = transfer_s
     assert pace.length(1, iterations) == length
@@ -140,7 +125,7 @@ def test_a_mature_generator_trains_twelve_times_as_long(lengthens, iterations, t
 def test_the_age_of_a_generator_includes_others_rounds_and_an_earlier_run(
     earlier, rounds, iterations, length
 ):
-    pace = pace_of(0, lengthens_rounds=True, earlier_iterations=earlier)
+    pace = pace_of(0, is_paced=True, earlier_iterations=earlier)
     pace.trained(1, 1.0)
     pace.transfer_s = 10
     assert pace.length(rounds, iterations) == length
@@ -148,7 +133,7 @@ def test_the_age_of_a_generator_includes_others_rounds_and_an_earlier_run(
 
 @pytest.mark.parametrize(("lengthens", "length"), [(True, 8 * PERIOD), (False, 4 * PERIOD)])
 def test_a_young_node_passes_on_a_mature_proposal_as_it_was_made(lengthens, length):
-    pace = pace_of(0, lengthens_rounds=lengthens)
+    pace = pace_of(0, is_paced=lengthens)
     pace.hear(Speed("1", 1, 1.0, 8 * PERIOD))
     assert pace.fastest.length == length
 

@@ -31,7 +31,8 @@ def test_both_save_their_training_and_then_take_the_mean_of_the_sound_nodes(part
     party.tell("B", ev.TrainingDone(iterations=2, loss_g=loss_g))
     party.settle()
     (_, ours), (_, theirs) = party.logged("averaged")
-    assert ours == theirs == {"nodes": nodes, "origin": ours["origin"]}
+    shares = dict.fromkeys("AB"[:nodes], 1 / nodes)
+    assert ours == theirs == {"nodes": nodes, "origin": ours["origin"], "shares": shares}
     for member in party.members.values():
         kinds = [record.kind for record in member.log]
         assert kinds.index("checkpoint_saved") < kinds.index("averaged")

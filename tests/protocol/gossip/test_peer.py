@@ -209,8 +209,9 @@ def test_every_refusal_has_its_reason(
     (refuse,) = answer(party, b"stranger", message)
     assert refuse.code == code
     assert refuse.text
+    detail = {"detail": refuse.text} if code in ("protocol", "run") else {}
     assert party.members["A"].kinds("peer_refused") == [
-        {"peer": message.node, "reason": code, "by": "us"}
+        {"peer": message.node, "reason": code, "by": "us"} | detail
     ]
     party.settle()
     party.check_accounts()

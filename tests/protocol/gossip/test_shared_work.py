@@ -11,9 +11,9 @@ from tests.protocol.gossip.nodes import Paired
 
 class Guarded(Paired):
     def __init__(self, **choices):
-        super().__init__(counts_shared_work=True, is_guarded=True, **choices)
+        super().__init__(is_guarded=True, **choices)
 
-    def merge(self, round_, claim=None, share=0.5):
+    def meet_and_merge(self, round_, claim=None, share=0.5):
         """Meets the partner, which gets a `share`. Networks that get none are out of line."""
         self.meet(round_)
         came = self.receive(round_, number=self.pairs.progress[0] if claim is None else claim)
@@ -35,11 +35,11 @@ class Guarded(Paired):
 def test_training_after_three_missed_meetings_sets_a_node_back_until_its_next_merge():
     node = Guarded()
     assert node.pairs.record == Record(0, 0, is_in_step=False)
-    node.merge(1)
+    node.meet_and_merge(1)
     node.train_alone(range(2, 7))
     assert node.pairs.record == Record(ROUND, 3 * ROUND, is_in_step=False)
     assert (node.pairs.lag.trained, node.pairs.lag.unshared) == (3 * ROUND, 2 * ROUND)
-    node.merge(7)
+    node.meet_and_merge(7)
     assert node.pairs.record == Record(3 * ROUND, 3 * ROUND, is_in_step=True)
 
 
@@ -47,7 +47,7 @@ def test_training_after_three_missed_meetings_sets_a_node_back_until_its_next_me
 def test_a_lead_counts_as_far_as_it_is_confirmed_and_merged(confirmed, lead):
     node = Guarded()
     assert node.pairs.told("C", Standing(clock=0, progress=(confirmed * ROUND,)))
-    mix = node.merge(4, claim=4 * ROUND, share=0.25)
+    mix = node.meet_and_merge(4, claim=4 * ROUND, share=0.25)
     assert (mix.weights, mix.apart, mix.turn) == (((1 + lead) ** 2,), (lead,), 3)
     assert node.pairs.progress == [lead * ROUND / 4]
     assert node.questions() == [(0,)] * (confirmed < 3)
@@ -70,7 +70,6 @@ def test_an_offer_from_far_ahead_gets_a_second_opinion(round_, used_s, asks):
 
 def test_a_standing_must_fit_the_run():
     assert not Guarded().pairs.told("C", Standing(clock=0, progress=(0, 0)))
-    assert not Paired().pairs.told("C", Standing(clock=0, progress=(0,)))
 
 
 @pytest.mark.parametrize(
@@ -97,15 +96,15 @@ def test_a_node_that_knows_that_it_is_late_believes_one_of_two_neighbors(event, 
 
 def test_three_strikes_leave_a_partner_out_even_across_restarts():
     node = Guarded()
-    node.merge(1, share=0.0)
+    node.meet_and_merge(1, share=0.0)
     node.pairs.failed_gate("B", "late")
     node.pairs.failed_gate("B", "norm")
     node = resumed(node, 1)
-    assert node.merge(2, share=0.0).weights == (1.0,)
+    assert node.meet_and_merge(2, share=0.0).weights == (1.0,)
     (news,) = node.logged("peer_out_of_line")
     assert (news["peer"], news["round"], news["reason"]) == ("B", 2, "distance")
     assert not node.pairs.record.is_in_step
-    assert resumed(node, 2).merge(3).weights == (0.0,)
+    assert resumed(node, 2).meet_and_merge(3).weights == (0.0,)
 
 
 def resumed(node, rounds, more=0):
@@ -142,6 +141,6 @@ def test_a_restart_changes_neither_progress_nor_work(rounds, more):
 def test_a_node_reports_training_that_has_reached_no_one(choices, rounds, merges, lead, code):
     node = Guarded(**choices)
     if merges:
-        node.merge(1)
+        node.meet_and_merge(1)
     problems = [(one.code, one.nodes) for one in node.pairs.problems(rounds, lead)]
     assert problems == ([(code, ["A"])] if code else [])

@@ -198,22 +198,21 @@ def test_a_paced_node_pushes_again_when_its_transfer_is_answered_or_counts_as_lo
 
 
 def test_a_slow_link_holds_up_no_fast_one_and_two_untried_links_are_tried_at_once():
-    node = Node("BCD", is_paced=True, paces_links=True)
+    node = Node("BCD", is_paced=True)
     push = Push(*node.parts)
     assert [pushed(node, push, round_, "BD") for round_ in (1, 2, 3)] == ["BC", "BD", "BD"]
 
 
 def test_slow_links_take_turns():
-    node = Node("BC", is_paced=True, paces_links=True)
+    node = Node("BC", is_paced=True)
     push = Push(*node.parts)
     assert [pushed(node, push, round_) for round_ in (1, 2)] == ["BC", ""]
     node.core.now = 15.0
     assert [len(pushed(node, push, round_)) for round_ in (3, 4)] == [1, 0]
 
 
-@pytest.mark.parametrize("paces_links", [False, True])
-def test_changes_are_sent_for_some_rounds_after_a_slow_transfer(paces_links):
-    pacing = {"is_paced": True, "paces_links": paces_links, "slow_transfer_s": 2.0}
+def test_changes_are_sent_for_some_rounds_after_a_slow_transfer():
+    pacing = {"is_paced": True, "slow_transfer_s": 2.0}
     node = Node("B", encode=lambda peer, nets: b"less", **pacing)
     push = Push(*node.parts)
     push.send(["B"], 1)

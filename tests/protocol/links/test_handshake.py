@@ -129,25 +129,7 @@ def test_a_refusal_names_the_first_line_in_which_networks_differ(ours, theirs, s
     assert len(refusal.text) <= MAX_TEXT_CHARS
 
 
-@pytest.mark.parametrize("lacking", ["A", "B"])
-def test_a_refusal_names_the_site_that_has_fallen_back(lacking: str) -> None:
-    us = replace(US, fallback="pixel-32" if lacking == "A" else "")
-    theirs = {"fallback": "pixel-32"} if lacking == "B" else {}
-    refusal = check_hello(hello(architecture="other", **theirs), us, Link(peer="B"))
-    assert refusal is not None
-    assert f"`{lacking}` trains `pixel-32`" in refusal.text
-    assert "pretrained weights" in refusal.text
-    assert check_hello(hello(**theirs), us, Link(peer="B")) is None
-
-
-def test_the_weights_are_not_blamed_if_both_sites_have_fallen_back() -> None:
-    theirs = hello(architecture="other", fallback="pixel-32")
-    refusal = check_hello(theirs, replace(US, fallback="pixel-32"), Link(peer="B"))
-    assert refusal is not None
-    assert "pretrained" not in refusal.text
-
-
-SETTINGS = (("revision", "8"), ("seed", "3"))
+SETTINGS = (("defaults", "best"), ("seed", "3"))
 
 
 @pytest.mark.parametrize(
@@ -159,7 +141,7 @@ SETTINGS = (("revision", "8"), ("seed", "3"))
         ({"train.learning_rate_g": "0.3"}, ("train",), 0, None),
         ({"train.learning_rate_g": "0.3"}, ("train.learning_rate",), 0, "`train.learning_rate_g`"),
         ({"train.learning_rate_g": "0.3"}, None, 0, None),
-        ({"revision": "7"}, (), 0, "`revision`"),
+        ({"defaults": "plain"}, (), 0, "`defaults`"),
         ({"overlay": "other"}, (), 0, "`overlay`"),
         ({"overlay": "other"}, (), 1, None),
     ],
@@ -201,3 +183,11 @@ def test_a_refusal_names_only_what_can_have_caused_it(theirs, code, named, blame
     refusal = check_hello(hello(**{"settings": (("seed", "2"),)} | theirs), us, None)
     assert (refusal.code, "seed" in refusal.text) == (code, blames_the_seed)
     assert all(word in refusal.text for word in named), refusal.text
+
+
+@pytest.mark.parametrize(("step", "behind"), [(-1, "B"), (1, "A")])
+def test_a_peer_of_another_protocol_is_told_who_must_upgrade(step: int, behind: str) -> None:
+    refusal = check_hello(hello(protocol=PROTOCOL_VERSION + step), US, Link(peer="B"))
+    assert refusal is not None
+    assert refusal.code == "protocol"
+    assert refusal.text.endswith(f"upgrade p2pgan at `{behind}`")

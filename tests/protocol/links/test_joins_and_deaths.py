@@ -43,7 +43,6 @@ def test_the_overlay_is_mended_around_who_dies(ring: Company) -> None:
     assert ring.neighbors("D") == {"B", "E"}
     for node in ("A", "B", "D", "E"):
         assert ring.members[node].kinds("overlay_changed")[-1] == {
-            "nodes": 4, "edges": 4, "spectral_gap": None,
         }  # fmt: skip
     assert ("B", {"peer": "C", "reason": "silent"}) in ring.logged("peer_lost")
 

@@ -201,3 +201,13 @@ def test_any_counters_leave_a_message_that_can_be_sent(readiness):
     meeting.handle(ev.LinkDown(peer="b"))
     (call,) = meeting.handle(ev.LinkUp(peer="b"))
     assert len(decode(encode(call.message))[0].findings.readiness) == 2
+
+
+def test_a_neighbor_of_another_protocol_has_no_part_in_the_meeting_and_is_told_to_upgrade():
+    ours, theirs = (Meeting(node, "ab", NO_IMAGES, ()) for node in "ab")
+    word = Inquire(clock=0, protocol=PROTOCOL_VERSION - 1, findings=theirs.findings)
+    (reply,) = ours.handle(ev.Received(route=b"b", message=word, caller="b"))
+    assert ours.handle(ev.Answered(peer="b", message=word)) == []
+    assert ours.refusals == {"b": reply.message.text}
+    assert reply.message.text.endswith("upgrade p2pgan at `b`")
+    assert (ours.absent, ours.has_begun) == (["b"], False)

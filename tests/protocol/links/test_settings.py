@@ -63,9 +63,8 @@ def test_nodes_that_were_extended_by_other_minutes_refuse_each_other():
     assert "`minutes` is `5.0` at node `a` and `9.0`" in refusal(RunConfig(minutes=9.0), us)
 
 
-def test_the_list_decides_nothing_else_and_an_earlier_release_needs_none():
+def test_the_list_decides_nothing_else():
     assert refusal(RunConfig(iterations=5)) is None
-    assert refusal(RunConfig(), run="two", settings=msgspec.UNSET) == "run `run` here, `two` there"
 
 
 def test_any_list_gives_a_valid_refusal_without_paths():

@@ -216,7 +216,9 @@ def lasting_of(core: Core) -> Exchanges:
         groups=(BOTH,),
         exchange="mass",
         weighting=SumWeights(conserves=True),
-        last_step=LastStepSettings(name="average", groups=(BOTH,), around={}, rounds=1),
+        last_step=LastStepSettings(
+            name="average", groups=(BOTH,), around={}, rounds=1, result_bytes=20
+        ),
     )
     return Exchanges(core, weighed, lambda arrival: "busy" if arrival.round == 9 else "")
 

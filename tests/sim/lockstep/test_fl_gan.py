@@ -317,29 +317,8 @@ def test_all_nodes_get_the_coordinators_running_mean(simulated: Simulate) -> Non
     assert not torch.equal(first.generator, first.vectors["G"])
 
 
-def test_in_revision_6_running_means_of_the_idle_stay_where_they_were(simulated: Simulate) -> None:
-    settings = SETTINGS | {"iterations": EVERY, "train": TrainConfig(ema=0.9), "revision": 6}
-    finished = simulated(**settings, fl=FederatedConfig(fraction=0.6))
-    [chosen] = chosen_rounds(0.6, rounds=1)
-    start = prepare(RunConfig(**settings, device="cpu"), Path()).initial_rows(1)["G"][0]
-    for node in range(NODES):
-        mean_P = load(finished.directory.checkpoint(str(node)), PAIR).ema
-        assert mean_P is not None
-        stayed = torch.equal(mean_P, start[: len(mean_P)])
-        assert stayed == (node not in chosen)
 
 
-@pytest.mark.parametrize("final", ["average", "agree"])
-def test_a_last_step_after_rounds_of_some(simulated: Simulate, final: str) -> None:
-    """Running means differ, so there is one; all take part in it, and weigh the same."""
-    settings = SETTINGS | {"train": TrainConfig(ema=0.9), "final": final, "partition": "iid"}
-    finished = simulated(**settings, revision=6, fl=FederatedConfig(fraction=0.6, momentum=0.5))
-    assert finished.summary["consensus"]["g"] == pytest.approx(0, abs=1e-5)
-    last = [body for _, body in bodies(finished, VectorSent) if body.round > ROUNDS]
-    assert last
-    if final == "average":
-        assert finished.summary["final"]["rounds"] == 1
-        assert len(last) == 2 * NODES
 
 
 def test_an_interrupted_run_says_what_was_made(simulated: Simulate) -> None:

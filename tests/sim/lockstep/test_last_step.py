@@ -190,34 +190,6 @@ def test_a_step_that_is_not_taken_publishes_nothing(
     assert torch.equal(vectors(plain, 0)["G"], vectors(final, 0)["G"])
 
 
-@pytest.mark.parametrize("count", [1, 2])
-@pytest.mark.parametrize("step", ["agree", "average"])
-def test_running_means_differ_where_a_coordinator_makes_all_else_equal(
-    simulated: Simulate, room: Callable[[int], Any], step: str, count: int
-) -> None:
-    settings: dict[str, Any] = {"algorithm": "fl-gan", "train": EMA, "nodes": 4, "revision": 6}
-    plain = simulated("plain", **settings)
-    final = room(count).run(lambda ranks: simulated("f", final=step, ranks=ranks, **settings))[0]
-    told = final.summary["final"]
-    assert told["rounds"] > 0
-    assert told["before"]["scores"]["fid"] == pytest.approx(
-        plain.summary["scores"]["fid"], rel=0.1 * (count - 1)
-    )
-    assert told["before"]["consensus"]["g"] > 1e-3 > plain.summary["consensus"]["g"]
-    assert told["after"]["consensus"] == pytest.approx({"g": 0, "d": 0}, abs=1e-5)
-    saved = [load(final.directory.checkpoint(str(node)), PAIR) for node in range(4)]
-    for pair in saved:
-        assert pair.ema is not None
-        assert torch.equal(pair.ema, pair.vectors["G"])
-        assert torch.equal(pair.vectors["G"], saved[0].vectors["G"])
-    if step == "agree":
-        assert told["agreed"] == 4
-        mean = load(plain.directory.checkpoint(told["origin"]), PAIR).ema
-        torch.testing.assert_close(saved[0].ema, mean, rtol=0, atol=0.01 * (count - 1))
-    else:
-        assert told["rounds"] == 1
-        # 4 rounds of training, and one of the step
-        assert final.summary["traffic"]["messages"] == 5 * 2 * 4
 
 
 def test_a_failure_in_the_step_loses_no_training(

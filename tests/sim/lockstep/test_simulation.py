@@ -36,6 +36,10 @@ class Idle(Simulation):
     def _nodes(self) -> tuple[str, ...]:
         return self.experiment.nodes
 
+    @property
+    def generator(self):
+        return self.experiment.first_vectors["G"]
+
     def _play_round(self) -> None:
         self.round += 1
         self.did += (f"round {self.round}",)

@@ -198,7 +198,7 @@ def test_the_last_step_waits_for_a_neighbor_however_long_ago_it_was_lost(back_s)
 @pytest.mark.slow
 @pytest.mark.parametrize("fanout", [2, 5])
 def test_pushes_of_one_round_take_turns_on_slow_links(monkeypatch, fanout):
-    paced = {"is_paced": True, "paces_links": True}
+    paced = {"is_paced": True}
     monkeypatch.setattr(roles, "_simulated", lambda settings: replace(settings, **paced))
     graph, exchange = nx.star_graph(5), {"draw": "auto", "fanout": fanout}
     nx.set_edge_attributes(graph, 3, "transfer")
@@ -210,7 +210,7 @@ def test_pushes_of_one_round_take_turns_on_slow_links(monkeypatch, fanout):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_slow_link_holds_up_no_pushes_on_fast_ones(monkeypatch, seed):
-    paced = {"is_paced": True, "paces_links": True}
+    paced = {"is_paced": True}
     monkeypatch.setattr(roles, "_simulated", lambda settings: replace(settings, **paced))
     given = {"iterations": 30 * PERIOD, "exchange": {"draw": "auto"}, "final": "none", "seed": seed}
     slow, fast = play(four(transfer=6), **given), play(four(), **given)

@@ -95,11 +95,10 @@ def test_a_timed_round_has_the_iterations_that_fit_into_the_fastest_machines(spe
     ],
     ids=["a slow machine", "a ring of unequal machines", "an absence"],
 )
-@pytest.mark.parametrize("revision", [7, 8])
-def test_networks_count_by_their_progress(graph, speeds, frozen_s, revision):
+def test_networks_count_by_their_progress(graph, speeds, frozen_s):
     outage = Outage(kind="freeze", nodes=frozenset("1"), from_s=5, to_s=5 + frozen_s)
     outages, minutes = [outage] if frozen_s else [], (18 + frozen_s) / 60
-    played = play(graph, speeds, outages, minutes=minutes, revision=revision)
+    played = play(graph, speeds, outages, minutes=minutes)
     rounds = {node: lengths(played, node) for node in played.generators}
     merges = {
         (node, one.round): one
@@ -108,7 +107,7 @@ def test_networks_count_by_their_progress(graph, speeds, frozen_s, revision):
         if one.round in rounds[node]
     }
     partners = {key: one.peer for key, one in merges.items()}
-    wanted = weights_in_pairs(rounds, partners, needs_second_claim=revision > 7 and len(graph) > 2)
+    wanted = weights_in_pairs(rounds, partners, needs_second_claim=len(graph) > 2)
     assert {key: one.weight for key, one in merges.items()} == pytest.approx(wanted, abs=0.002)
     assert len(wanted) >= 5 * len(rounds)
     assert min(wanted.values()) < 0.35
