@@ -1,13 +1,12 @@
 """Jobs of the training thread: each becomes its own event."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock, call
 
 import pytest
-
 from msgspec import structs
+
 from p2pgan.errors import CheckpointError, RemoteProtocolError
 from p2pgan.node.jobs import Criticised, Job, JobDone, NodeScores, NodeWork, perform, trained
 from p2pgan.protocol import events as ev

@@ -1,14 +1,13 @@
 """Networks on their way from one node to another, without anybody in between."""
 
-import dataclasses
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import pytest
 import torch
-
 from msgspec import structs
+
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig
 from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig

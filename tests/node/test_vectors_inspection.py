@@ -8,8 +8,8 @@ from typing import Any, Literal
 import numpy as np
 import pytest
 import torch
-
 from msgspec import structs
+
 from p2pgan.config.coordinator import FederatedConfig, SplitConfig
 from p2pgan.config.exchange import ExchangeConfig, GateConfig
 from p2pgan.config.run import RunConfig

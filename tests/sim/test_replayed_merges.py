@@ -4,7 +4,6 @@ The replay is a plain loop that knows only the log, the run's rule, and how much
 training has changed a node. Virtual time runs the code of the daemons.
 """
 
-import re
 from collections import defaultdict, deque
 
 import numpy as np
@@ -13,15 +12,10 @@ import torch
 
 import p2pgan
 from p2pgan.gan.cohort import Cohort
-from p2pgan.gan.sites._parts.layout import Parts
-from p2pgan.gan.sites.groups import SizeTable
-from p2pgan.inspect.vectors._parts import spread_of
-from p2pgan.inspect.vectors.mixing import TRAINING
 from p2pgan.mixing.robust import aggregate, aggregator
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import RoundFinished, VectorMixed, VectorReturned, VectorSent
 from p2pgan.run.results.saved import Run
-from tests.sites import write_shaded
 
 pytestmark = [
     pytest.mark.slow,
@@ -188,13 +182,3 @@ def test_robust_rules(clock, steps, rule):
     settings = {"overlay": "complete", "exchange": {"draw": "push", "fanout": 3}}
     run = simulate(1, clock, nodes=4, algorithm="gossip", robust={"generator": rule}, **settings)
     assert any(body.weight for body in check(run, clock, steps, dict.fromkeys("GD", by_the_rule)))
-
-
-
-
-
-
-
-
-
-

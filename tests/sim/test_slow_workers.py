@@ -86,8 +86,6 @@ def test_a_worker_that_is_cut_counts_only_the_iterations_that_fit(tmp_path, iter
     assert played.made["1"] * iteration_s <= played.ends["1"][1]
 
 
-
-
 @pytest.mark.parametrize("algorithm", BOTH)
 def test_a_hung_worker_is_waited_for_once_and_is_named(tmp_path, algorithm):
     played = Played(tmp_path, [1, 1, 1e-4], algorithm=algorithm, iterations=30)

@@ -1,14 +1,13 @@
 """FL-GAN's two sides on real networks."""
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import numpy as np
 import pytest
-
 from msgspec import structs
+
 from p2pgan.config.coordinator import FederatedConfig
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
@@ -208,7 +207,9 @@ def test_where_nobody_knows_the_shards_workers_say_what_they_have(tmp_path: Path
     coordinator = ModelWork(experiment, seat_of("coordinator", tmp_path / "model"))
     model = model_of(coordinator)
     told = {"0": 30, "1": 60, "new": 10, "liar": 0}
-    updates = [structs.replace(arrival(peer, model), number=images) for peer, images in told.items()]
+    updates = [
+        structs.replace(arrival(peer, model), number=images) for peer, images in told.items()
+    ]
     weights = coordinator.average(updates)
     counts = {"0.1": 30, "1.1": 60, "new.1": 10, "liar.1": 1}
     assert weights == pytest.approx({name: count / 101 for name, count in counts.items()})

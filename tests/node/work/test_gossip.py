@@ -14,9 +14,9 @@ import networkx as nx
 import numpy as np
 import pytest
 import torch
+from msgspec import structs
 
 import p2pgan
-from msgspec import structs
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig

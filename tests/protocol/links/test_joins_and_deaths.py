@@ -42,8 +42,7 @@ def test_the_overlay_is_mended_around_who_dies(ring: Company) -> None:
     assert ring.neighbors("B") == {"A", "D"}
     assert ring.neighbors("D") == {"B", "E"}
     for node in ("A", "B", "D", "E"):
-        assert ring.members[node].kinds("overlay_changed")[-1] == {
-        }  # fmt: skip
+        assert ring.members[node].kinds("overlay_changed")[-1] == {"nodes": 4, "edges": 4}
     assert ("B", {"peer": "C", "reason": "silent"}) in ring.logged("peer_lost")
 
 

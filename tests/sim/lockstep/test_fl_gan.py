@@ -317,10 +317,6 @@ def test_all_nodes_get_the_coordinators_running_mean(simulated: Simulate) -> Non
     assert not torch.equal(first.generator, first.vectors["G"])
 
 
-
-
-
-
 def test_an_interrupted_run_says_what_was_made(simulated: Simulate) -> None:
     def stop(simulation: Lockstep) -> None:
         if simulation.round == 2:

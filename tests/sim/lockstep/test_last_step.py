@@ -190,8 +190,6 @@ def test_a_step_that_is_not_taken_publishes_nothing(
     assert torch.equal(vectors(plain, 0)["G"], vectors(final, 0)["G"])
 
 
-
-
 def test_a_failure_in_the_step_loses_no_training(
     simulated: Simulate, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
