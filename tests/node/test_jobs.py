@@ -187,18 +187,15 @@ def test_the_models_of_late_rounds_are_kept_before_the_next_average():
     assert work.mock_calls[:2] == [call.keep_models((2,)), call.average((ARRIVAL,))]
 
 
-@pytest.mark.parametrize("job", [do.Mix(arrivals=()), do.Adopt(arrival=ARRIVAL)])
-def test_a_merge_hands_on_its_details(job):
+def test_a_merge_hands_on_its_details():
     work = Told()
-    work.merge_details = lambda: {"b.1": {"groups": ["cats"]}}
-    assert perform(work, job).details == {"b.1": {"groups": ["cats"]}}
+    work.merge_details = lambda: {"b.1": {"excess": 2.0}}
+    assert perform(work, do.Mix(arrivals=())).details == {"b.1": {"excess": 2.0}}
 
 
-def test_a_training_hands_on_its_networks_images_metrics_and_parts():
+def test_a_training_hands_on_its_networks_images_and_metrics():
     work, event = Told(), ev.Started()
-    vars(work).update(
-        images=lambda: b"i", step_metrics=lambda: {"f1": 0.5}, trained_parts=lambda: {"b": 2}
-    )
+    vars(work).update(images=lambda: b"i", step_metrics=lambda: {"f1": 0.5})
     assert trained(work, event) == JobDone(
-        event=event, snapshot={"G": b"g"}, images=b"i", metrics={"f1": 0.5}, parts={"b": 2}
+        event=event, snapshot={"G": b"g"}, images=b"i", metrics={"f1": 0.5}
     )

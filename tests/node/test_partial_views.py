@@ -93,7 +93,7 @@ def test_a_table_and_partial_views_refuse_each_other() -> None:
     for us, them in ((table, views), (views, table)):
         told = {"run": "run", "node": "1", "boot": "b", "architecture": them.architecture}
         refusal = disagreement(Hello(clock=0, protocol=PROTOCOL_VERSION, **told), us)
-        assert "`membership.views` differs" in refusal.text
+        assert "`membership.views` is `" in refusal.text
 
 
 def test_the_nodes_of_a_last_step_share_one_adjacency() -> None:

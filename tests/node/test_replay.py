@@ -178,7 +178,7 @@ def test_a_tape_of_another_version_names_who_wrote_it(taped: Taped, tmp_path: Pa
     assert isinstance(birth, TapeHeader)
     made_by = {"p2pgan": "9.9"}
     newer = msgspec.structs.replace(birth, version=99, made_by=made_by)
-    with pytest.raises(RecordError, match=r"version 99, .*version 1 .*play it with p2pgan 9\.9"):
+    with pytest.raises(RecordError, match=r"a newer version .*play it with p2pgan 9\.9"):
         play(written(tmp_path / "tape", [newer]))
 
 

@@ -1,14 +1,13 @@
 """What the numbers of vectors are held against, in every role."""
 
 import math
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal
 
 import numpy as np
 import pytest
 import torch
-from msgspec import structs
+from msgspec.structs import replace
 
 from p2pgan.config.coordinator import FederatedConfig, SplitConfig
 from p2pgan.config.exchange import ExchangeConfig, GateConfig
@@ -247,7 +246,7 @@ def test_a_new_node_takes_networks_that_have_grown_with_their_age(purpose):
 
 def test_no_vector_counts_as_older_than_the_run():
     experiment = experiment_of()
-    grown = structs.replace(arrival(scaled(own(experiment), 20.0)), round=10**9)
+    grown = replace(arrival(scaled(own(experiment), 20.0)), round=10**9)
     assert of_networks(experiment, SEAT)(grown, 0) == NORM
 
 
@@ -256,7 +255,7 @@ def test_a_coordinator_that_resumes_while_gradients_vanish_takes_later_ones():
     inspect, values = of_feedback(parties), Payloads.of(parties).values
     for round_, (norm, verdict) in enumerate([(5e-5, ""), (0.6, ""), (600, NORM)], 200):
         data = words(torch.full((values,), norm / math.sqrt(values)))
-        assert inspect(structs.replace(arrival(data, (), "feedback"), round=round_), 0) == verdict
+        assert inspect(replace(arrival(data, (), "feedback"), round=round_), 0) == verdict
 
 
 @pytest.mark.parametrize(

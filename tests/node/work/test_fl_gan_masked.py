@@ -1,6 +1,5 @@
 """FL-GAN's two sides where updates are masked, on real networks."""
 
-from dataclasses import replace
 from os import urandom
 from pathlib import Path
 from typing import Any
@@ -8,6 +7,7 @@ from typing import Any
 import msgspec
 import numpy as np
 import pytest
+from msgspec.structs import replace
 
 from p2pgan.config.coordinator import FederatedConfig
 from p2pgan.config.run import RunConfig

@@ -187,7 +187,7 @@ class Scripted(Idle):
 
 
 def scripted(run: Idle, fids, diverges=math.inf) -> Scripted:
-    made = Scripted(run.experiment, run.shares, run.directory, None, run.time_s, run.on_round)
+    made = Scripted(run.experiment, run.rank, run.directory, None, run.time_s, run.on_round)
     made.fids, made.diverges, made.on_state = fids, diverges, note_state
     return made
 

@@ -1,11 +1,11 @@
 """Small trials for tests: a few nodes in perfect health, and what they said."""
 
-from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig

@@ -1,10 +1,9 @@
 """Vectors are sent, taken and mixed once: a machine that says something else is found out."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from msgspec import structs
+from msgspec.structs import replace
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.errors import CheckFailed
@@ -69,7 +68,7 @@ def test_nothing_of_an_earlier_life_is_taken(recorded: Recorded) -> None:
     assert isinstance(met.event.message, Hello)
     hello = Hello(**{name: getattr(met.event.message, name) for name in Hello.__struct_fields__
                      if name != "boot"}, boot=f"{5:08x}")  # fmt: skip
-    recorded.checkers.watch(replace(met, event=structs.replace(met.event, message=hello)))
+    recorded.checkers.watch(replace(met, event=replace(met.event, message=hello)))
     late = said(moment, record, exchange=f"{sender}.00000001.{number + 1}")
     assert "(5)" in complaint(recorded, late).expected
     assert "incarnation 1" in complaint(recorded, met).got
@@ -83,7 +82,7 @@ def test_a_node_that_answers_is_met_as_well(recorded: Recorded) -> None:
     )
     assert isinstance(met.event, ev.Answered)
     welcome = Welcome(clock=1, node=met.event.peer, boot=f"{7:08x}", round=0)
-    recorded.checkers.watch(replace(met, event=structs.replace(met.event, message=welcome)))
+    recorded.checkers.watch(replace(met, event=replace(met.event, message=welcome)))
     assert "after 7" in complaint(recorded, met).got
 
 
@@ -110,7 +109,7 @@ def test_a_vector_ends_once(recorded: Recorded, kind: str) -> None:
 def test_a_repetition_may_be_dropped_as_often_as_it_comes(recorded: Recorded) -> None:
     moment, record = recorded.find("vector_received")
     for _ in range(2):
-        dropped = structs.replace(record, kind="vector_dropped")
+        dropped = replace(record, kind="vector_dropped")
         recorded.checkers.watch(said(moment, dropped, reason="repeated"))
 
 
@@ -162,7 +161,7 @@ def test_vectors_of_runs_with_a_coordinator_are_left_alone(recorded: Recorded) -
         recorded.checkers.watch(
             said(
                 moment,
-                structs.replace(record, kind=kind),
+                replace(record, kind=kind),
                 reason="late",
                 staleness_rounds=0,
                 weight=1.0,
