@@ -1,5 +1,6 @@
 """What the numbers of vectors are held against, in every role."""
 
+import dataclasses
 import math
 from pathlib import Path
 from typing import Any, Literal
@@ -196,7 +197,7 @@ def test_discriminators_and_generated_images_pass_the_gate() -> None:
 def test_batches_of_many_classes_pass_the_gate(images: Any, monkeypatch) -> None:
     """White images, whose bytes would be NaN as float32."""
     parties = Parties(experiment_of(algorithm="md-gan", md=SplitConfig(images=images)))
-    payloads = replace(Payloads.of(parties), classes=5000)
+    payloads = dataclasses.replace(Payloads.of(parties), classes=5000)
     monkeypatch.setattr(Payloads, "of", lambda parties: payloads)
     white, labels_B = torch.ones(payloads.shape), torch.full(payloads.shape[:1], 4999)
     usual, large = (

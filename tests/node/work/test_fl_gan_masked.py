@@ -1,5 +1,6 @@
 """FL-GAN's two sides where updates are masked, on real networks."""
 
+import dataclasses
 from os import urandom
 from pathlib import Path
 from typing import Any
@@ -186,7 +187,7 @@ def test_workers_with_keys_need_those_of_all_others(tmp_path: Path) -> None:
     public = {node: KeyPair(secret).public for node, secret in secrets.items()}
     for node in experiment.nodes:
         keys = NodeKeys(secret=secrets[node], public_of=public.get)
-        seat = replace(seat_of(node, tmp_path / node), keys=keys)
+        seat = dataclasses.replace(seat_of(node, tmp_path / node), keys=keys)
         team.workers[node] = MaskedUpdateWork(experiment, seat)
     team.train(1)
     weights, _ = team.unmask()
