@@ -22,8 +22,7 @@ from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
 from p2pgan.node.wire import NodeKeys
 from p2pgan.record.schema import SamplesSaved
-from p2pgan.run._guarantee import LEDGER, stored
-from p2pgan.run._guarantee import read_ledger
+from p2pgan.run._guarantee import LEDGER, read_ledger, stored
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.promise import recorded_in
