@@ -1,21 +1,15 @@
-"""Records what the installed version offers to programs and stores for users, in tests/released/.
+"""Archives what the installed version stores for users, in tests/released/.
 
 Run it once for every release, in that release's checkout:
 
     .venv/bin/python -m tools.make_released VERSION
 
-`VERSION.json` holds names, parameters, options and handshakes. `VERSION.tar.xz` holds small runs,
-and what the views showed of one of them. `VERSION-sites.tar.xz` holds a run and a study of the
-default model for own images, a run with masks, and a group that has trained two editions. Later
-versions keep all of it, which the tests in `tests/released/` check.
+`VERSION.tar.xz` holds small runs of both simulators and of daemons. `VERSION-sites.tar.xz` holds a
+run of the default model for own images, a run with masks, and a group that has trained two
+editions. `readings.json` gains what this version reads from each of these runs. Later versions must
+read the same, which `tests/released/test_released.py` checks.
 """
 
-import asyncio
-import csv
-import enum
-import functools
-import importlib
-import inspect
 import io
 import itertools
 import json
@@ -23,296 +17,38 @@ import lzma
 import os
 import re
 import shutil
-import socket
 import subprocess
 import sys
 import tarfile
 import tempfile
 import time
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import chdir
-from html.parser import HTMLParser
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 from unittest import mock
 
-import httpx
-import msgspec
 import numpy as np
-import typer
 from PIL import Image
 from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.daemon.up.supervisor import reserve_ports
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.results.export import privacy_of
+from p2pgan.run.results.saved import Run
+from p2pgan.run.resume import stored_config
+from p2pgan.user_code import is_own
 from tools import repeating
 
 FOLDER = Path(__file__).parents[1] / "tests" / "released"
 
-SETTINGS: dict[str, dict[str, Any]] = {
-    "usual": {},
-    "gossip-ind": {"algorithm": "gossip-ind", "nodes": 4, "overlay": "ring"},
-    "gossip-swap": {"algorithm": "gossip-swap", "nodes": 4},
-    "gossip-samples": {"algorithm": "gossip-samples", "nodes": 4},
-    "gossip-feedback": {"algorithm": "gossip-feedback", "nodes": 4},
-    "push-sum": {"algorithm": "push-sum", "nodes": 4, "exchange": {"moments": "travel"}},
-    "ad-psgd": {"algorithm": "ad-psgd", "nodes": 4, "exchange": {"fanout": 1}},
-    "fl-gan": {"algorithm": "fl-gan", "nodes": 4, "codec": {"format": "int8"}},
-    "md-gan": {"algorithm": "md-gan", "nodes": 4},
-    "standalone": {"algorithm": "standalone", "nodes": 2, "final": "none"},
-    "tracking": {"nodes": 4, "train": {"tracking": True}, "final": "agree"},
-    "by-class": {"nodes": 5, "partition": "by-class:2", "model": "mlp-digits", "seed": 7},
-}
-"""Configurations of which the handshake and the name are recorded."""
+READINGS = FOLDER / "readings.json"
 
-STAR = {"overlay": "star.json"}
-NODE_OPTIONS: dict[str, dict[str, Any]] = {
-    "gossip": {},
-    "gossip-ind": {"algorithm": "gossip-ind"},
-    "gossip-swap": {"algorithm": "gossip-swap"},
-    "gossip-samples": {"algorithm": "gossip-samples"},
-    "gosgd": {"algorithm": "gosgd"},
-    "push-sum": {"algorithm": "push-sum"},
-    "ad-psgd": {"algorithm": "ad-psgd"},
-    "moments travel": {"set": ["exchange.moments=travel"]},
-    "fl-gan worker": {"algorithm": "fl-gan", **STAR},
-    "fl-gan coordinator": {"algorithm": "fl-gan", "id": "coordinator", **STAR},
-    "adacomp worker": {"algorithm": "adacomp", **STAR},
-    "md-gan worker": {"algorithm": "md-gan", **STAR},
-    "md-gan coordinator": {"algorithm": "md-gan", "id": "coordinator", **STAR},
-    "own grey images": {"data": "grey32"},
-    "own colour images": {"data": "colour64"},
-    "own images, gossip-swap": {"data": "grey32", "algorithm": "gossip-swap"},
-    "own images, fl-gan": {"data": "grey32", "algorithm": "fl-gan", **STAR},
-    "shared grey folder": {"dataset": "folder:grey32"},
-    "shared colour folder": {"dataset": "folder:colour64"},
-}
-"""Options of `p2pgan node start`, added to `--overlay peers.json --id 0`. Unlike `SETTINGS`, they
-pass through the defaults that the command chooses. `write_node_files` makes the files they name."""
+TOTALS = ("rounds", "iterations", "records", "sent", "received", "mixed", "dropped", "bytes_sent")
+"""The figures of `logs summary` that are recorded, beside the scores and the outcome."""
 
-PROTOCOLS = ("__call__", "__contains__", "__enter__", "__getitem__", "__iter__", "__len__")
-"""Special methods that callers use, and that therefore count as public."""
-
-
-# --------------------------------------------------------------------------------------------------
-# Names and parameters
-
-
-def modules() -> Iterator[ModuleType]:
-    root = Path(p2pgan.__file__).parent
-    for path in sorted(root.rglob("*.py")):
-        parts = path.relative_to(root.parent).with_suffix("").parts
-        if not any(part.startswith("_") for part in parts):
-            yield importlib.import_module(".".join(parts))
-
-
-def defined(module: ModuleType) -> list[str]:
-    """Public names that a module defines and does not import."""
-    source = Path(str(module.__file__)).read_text(encoding="utf-8")
-    names = []
-    for name, value in vars(module).items():
-        if name.startswith("_") or inspect.ismodule(value):
-            continue
-        if _is_defined_in(module, value) or re.search(rf"^{name}(:| =)", source, re.MULTILINE):
-            names.append(name)
-    return sorted(names)
-
-
-def _is_defined_in(module: ModuleType, value: Any) -> bool:
-    """Whether a value is a class or function of the module, even behind a decorator."""
-    is_code = inspect.isclass(value) or inspect.isfunction(inspect.unwrap(value))
-    return is_code and value.__module__ == module.__name__
-
-
-def parameters(function: Any, *, skip: int = 0) -> str:
-    """Returns the parameters in the form `a,/,b=,*,c=,**rest`, where `=` marks a default."""
-    if inspect.isclass(function) and issubclass(function, msgspec.Struct):
-        return _struct_parameters(function)
-    bare = [
-        each.replace(annotation=each.empty, default=each.empty if each.default is each.empty else 0)
-        for each in list(inspect.signature(function).parameters.values())[skip:]
-    ]
-    return str(inspect.Signature(bare))[1:-1].replace("=0", "=").replace(" ", "")
-
-
-def _struct_parameters(kind: Any) -> str:
-    """Avoids `inspect.signature`, which fails on annotations that only type checkers resolve."""
-    fields, defaults = kind.__struct_fields__, kind.__struct_defaults__
-    last = zip(reversed(fields), reversed(defaults), strict=False)
-    optional = {name for name, default in last if default is not msgspec.NODEFAULT}
-    words = [f"{name}=" if name in optional else name for name in fields]
-    if len(kind.__match_args__) < len(fields):
-        words.insert(len(kind.__match_args__), "*")
-    return ",".join(words)
-
-
-def member_parameters(kind: type, name: str) -> str | None:
-    """Returns a method's parameters without `self`, or `None` if the member is not a method."""
-    member = inspect.getattr_static(kind, name)
-    if isinstance(member, staticmethod | classmethod):
-        return parameters(getattr(kind, name))
-    return parameters(member, skip=1) if inspect.isfunction(inspect.unwrap(member)) else None
-
-
-def signatures(module: ModuleType) -> dict[str, str | None]:
-    """Returns the parameters of a module's public functions, classes and methods.
-
-    The value is `None` where only the name is promised, as for a property.
-    """
-    recorded: dict[str, str | None] = {}
-    for name in defined(module):
-        value = getattr(module, name)
-        if not _is_defined_in(module, value):
-            continue
-        if not inspect.isclass(value) or _has_own_constructor(value):
-            recorded[name] = parameters(value)
-        if inspect.isclass(value):
-            for member in _members(value):
-                is_called_by_python = member in PROTOCOLS and member != "__call__"
-                accepted = None if is_called_by_python else member_parameters(value, member)
-                recorded[f"{name}.{member}"] = accepted
-    return recorded
-
-
-def _members(kind: type) -> list[str]:
-    """Returns the public methods and properties that a class has from this package."""
-    wrappers = (staticmethod, classmethod, property, functools.cached_property)
-    return sorted(
-        {
-            name
-            for base in filter(_is_ours, kind.__mro__)
-            for name, member in vars(base).items()
-            if not name.startswith("_") or name in PROTOCOLS
-            if isinstance(member, wrappers) or inspect.isfunction(inspect.unwrap(member))
-        }
-    )
-
-
-def _has_own_constructor(kind: type) -> bool:
-    """Whether this package decides a class's parameters; others vary with Python or a library."""
-    if issubclass(kind, msgspec.Struct):
-        return True
-    if issubclass(kind, enum.Enum) or any(vars(base).get("_is_protocol") for base in kind.__mro__):
-        return inspect.isfunction(kind.__init__) and _is_ours(kind.__init__)
-    owner = next(base for base in kind.__mro__ if {"__init__", "__new__"} & vars(base).keys())
-    return owner is object or _is_ours(owner)
-
-
-def _is_ours(value: Any) -> bool:
-    return value.__module__.partition(".")[0] == "p2pgan"
-
-
-def options(command: Any, path: tuple[str, ...] = ("p2pgan",)) -> Iterator[str]:
-    """Every command with its options."""
-    yield " ".join(path)
-    for parameter in command.params:
-        for name in (*parameter.opts, *parameter.secondary_opts):
-            yield " ".join((*path, name))
-    for name, below in sorted(getattr(command, "commands", {}).items()):
-        yield from options(below, (*path, name))
-
-
-def keys(kind: Any, before: str = "") -> Iterator[str]:
-    for field in msgspec.structs.fields(kind):
-        if isinstance(field.default, msgspec.Struct):
-            yield from keys(type(field.default), f"{before}{field.name}.")
-        else:
-            yield before + field.name
-
-
-# --------------------------------------------------------------------------------------------------
-# Handshakes
-
-
-def experiments() -> dict[str, dict[str, str]]:
-    """Handshake and name of every configuration in `SETTINGS`."""
-    from p2pgan.config.toml import config_from
-    from p2pgan.daemon.directory import run_name
-    from p2pgan.run.prepare import prepare
-
-    found = {}
-    for name, tables in SETTINGS.items():
-        tables = {"device": "cpu", **tables}
-        experiment = prepare(config_from(tables, at=name), Path("nowhere"))
-        found[name] = {"architecture": experiment.architecture, "run_name": run_name(experiment)}
-    return found
-
-
-def write_node_files() -> None:
-    """Writes the overlays and images that `NODE_OPTIONS` name into the working directory."""
-    ids = ("0", "1", "coordinator")
-    nodes = [{"id": id, "address": f"tcp://127.0.0.1:{5550 + n}"} for n, id in enumerate(ids)]
-    for name, members, pairs in (
-        ("peers.json", nodes[:2], [("0", "1")]),
-        ("star.json", nodes, [("0", "coordinator"), ("1", "coordinator")]),
-    ):
-        edges = [{"source": source, "target": target} for source, target in pairs]
-        Path(name).write_text(json.dumps({"nodes": members, "edges": edges}), encoding="utf-8")
-    random = np.random.default_rng(0)
-    for folder, shape in (("grey32", (32, 32)), ("colour64", (64, 64, 3))):
-        for number in range(100):
-            path = Path(folder, "ab"[number % 2], f"{number}.png")
-            path.parent.mkdir(parents=True, exist_ok=True)
-            Image.fromarray(random.integers(256, size=shape, dtype=np.uint8)).save(path)
-
-
-def node_handshake(given: dict[str, Any]) -> dict[str, str]:
-    """Returns the handshake and run name that `p2pgan node start` gets with these options.
-
-    The node is only planned, and meets no other daemon, so it opens no socket.
-    """
-    from p2pgan.library.node_options import NodeOptions, Role
-    from p2pgan.library.node_plan import plan_node
-    from p2pgan.library.sources import Sources
-
-    given = {"overlay": "peers.json", **given}
-    id, data, assignments = given.pop("id", "0"), given.pop("data", None), given.pop("set", ())
-    alone = mock.patch("p2pgan.library._other_sites._overlay_to_meet", return_value=None)
-    with tempfile.TemporaryDirectory() as folder, alone:
-        own = NodeOptions(id, Role.auto, None, None, None, Path(folder, "run"), False, None, False)
-        sources = Sources(given, assignments=assignments)
-        plan, experiment = plan_node(sources, own._replace(data=data), None, lambda line: None)
-    return {"architecture": experiment.architecture, "run_name": plan.run}
-
-
-def released() -> dict[str, Any]:
-    """Returns the contents of `VERSION.json`. It writes into the working directory."""
-    from p2pgan.cli.app import app
-    from p2pgan.config.run import RunConfig
-    from p2pgan.gan.models import MODELS, model
-    from p2pgan.record.schema import KINDS
-
-    write_node_files()
-    return {
-        "modules": {
-            "p2pgan": dir(p2pgan),
-            **{module.__name__: defined(module) for module in modules()},
-        },
-        "signatures": {module.__name__: signatures(module) for module in modules()},
-        "options": list(options(typer.main.get_command(app))),
-        "keys": sorted(keys(RunConfig)),
-        "records": {
-            kind.__struct_config__.tag: [field.name for field in msgspec.structs.fields(kind)]
-            for kind in KINDS.values()
-        },
-        "models": {name: model(name).digest() for name in MODELS},
-        "settings": SETTINGS,
-        "experiments": experiments(),
-        "node_options": NODE_OPTIONS,
-        "nodes": {name: node_handshake(given) for name, given in NODE_OPTIONS.items()},
-    }
-
-
-# --------------------------------------------------------------------------------------------------
-# Views of a run
-
-LOG_VIEWS = ("summary", "exchanges", "traffic", "mixing", "node 0", "tail --last 0")
-"""Subcommands of `p2pgan logs` whose text and JSON are recorded."""
-
-DASHBOARD_VIEWS = ("settings", "state", "glance", "matrix", "mix", "nodes/0", "nodes/0/film")
-"""The dashboard's routes below `/api/runs/RUN`."""
+PIXELS = 24
+"""So many evenly spaced values of a run's samples are recorded."""
 
 
 def invoke(*words: str) -> str:
@@ -325,88 +61,32 @@ def invoke(*words: str) -> str:
     return result.stdout
 
 
-def views(run: str) -> dict[str, Any]:
-    """Returns what each view shows of a run in the working directory, where exports are written.
-
-    A name that ends in `text` has words as its value, and any other has JSON data.
-    """
-    shown: dict[str, Any] = {}
-    for view in LOG_VIEWS:
-        name, *rest = view.split()
-        shown[f"logs {name} text"] = invoke("logs", name, run, *rest)
-        shown[f"logs {name}"] = json.loads(invoke("logs", name, run, *rest, "--json"))
-    invoke("logs", "report", run, "--out", "report.html")
-    report = _ReportFigures()
-    report.feed(Path("report.html").read_text(encoding="utf-8"))
-    shown |= {f"report {name} text": " ".join(words) for name, words in report.sections.items()}
-    # A thread of its own has no running event loop, which a browser of other tests leaves behind.
-    with ThreadPoolExecutor(1) as pool:
-        shown |= pool.submit(asyncio.run, _dashboard(run)).result()
-    lines = [line for axes in p2pgan.open(run).plot().axes for line in axes.lines]
-    shown["plot"] = [line.get_xydata().tolist() for line in lines]
-    return shown | _exports(run)
+def readings(folder: Path) -> dict[str, Any]:
+    """Returns the log's figures, the samples and the privacy guarantee of each run in `folder`."""
+    runs = sorted(path.parent for path in folder.rglob("run.toml"))
+    return {run.relative_to(folder).as_posix(): reading(run) for run in runs}
 
 
-def _exports(run: str) -> dict[str, Any]:
-    shown = {}
-    for form in ("csv", "chrome-trace", "parquet", "tensorboard"):
-        result = invoke("logs", "export", run, "--format", form, "--out", form, "--json")
-        shown[f"export {form}"] = json.loads(result)
-    for path in sorted(Path("csv").glob("*.csv")):
-        with path.open(encoding="utf-8", newline="") as file:
-            shown[f"export {path.name}"] = list(csv.DictReader(file))
-    invoke("logs", "graph", run, "--out", "graph.json")
-    for name, path in (("trace", Path("chrome-trace")), ("graph", Path("graph.json"))):
-        shown[f"export {name}"] = json.loads(path.read_text(encoding="utf-8"))
-    return shown
+def reading(path: Path) -> dict[str, Any]:
+    """Returns what one stored run holds. A part that it lacks is left out."""
+    read: dict[str, Any] = {}
+    if RunDirectory(path).event_files():
+        summary = json.loads(invoke("logs", "summary", str(path), "--json"))
+        read["totals"] = {name: summary[name] for name in TOTALS}
+        read["scores"] = {name: one["mean"] for name, one in (summary["scores"] or {}).items()}
+        read["outcome"] = [
+            (summary["outcome"] or {}).get(name) for name in ("state", "fingerprint")
+        ]
+    if is_own(stored_config(RunDirectory(path)).model):  # it opens only with its user's code
+        return read
+    run = Run.open(path)
+    read["privacy"] = privacy_of(run)
+    if not run.is_single and any(path.glob("nodes/*/checkpoint.safetensors")):
+        values = run.images(run.saved_nodes[-1], 3, 0).astype(float).ravel()
+        places = np.linspace(0, len(values) - 1, PIXELS).astype(int)
+        read["samples"] = [round(float(one), 4) for one in (values.mean(), *values[places])]
+    return json.loads(json.dumps(read))
 
-
-async def _dashboard(run: str) -> dict[str, Any]:
-    """Calls the dashboard's application directly, without a socket."""
-    from p2pgan.dashboard.server import Dashboard, watched
-
-    transport = httpx.ASGITransport(Dashboard(watched([Path(run)])).app("token"))
-    routes = {view: f"/api/runs/{run}/{view}" for view in DASHBOARD_VIEWS}
-    shown = {}
-    async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1") as client:
-        for view, route in {**routes, "overview": "/api/overview"}.items():
-            response = await client.get(route, params={"token": "token"})
-            shown[f"dashboard {view}"] = response.raise_for_status().json()
-    return shown
-
-
-class _ReportFigures(HTMLParser):
-    """Collects the words of a report's tiles, tables and charts, tooltips included, by section.
-
-    Prose and geometry are left out, because they may change while the data stays the same.
-    """
-
-    FIGURES = ("dl", "table", "svg")
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.sections: dict[str, list[str]] = {}
-        self._section = ""
-        self._depth = 0
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        if tag == "section":
-            named = dict(attrs)
-            self._section = named.get("aria-labelledby") or named.get("aria-label") or ""
-        self._depth += tag in self.FIGURES
-
-    def handle_endtag(self, tag: str) -> None:
-        if tag == "section":
-            self._section = ""
-        self._depth -= tag in self.FIGURES
-
-    def handle_data(self, data: str) -> None:
-        if self._section and self._depth:
-            self.sections.setdefault(self._section, []).extend(data.split())
-
-
-# --------------------------------------------------------------------------------------------------
-# Stored runs
 
 MINE = 'algorithm = "gossip"\nnodes = 3\niterations = 40\n[train]\nloss = "hinge"\n'
 """A file of settings as a user writes it."""
@@ -479,11 +159,7 @@ def resumed(run: Path) -> dict[str, Any]:
 def archive() -> bytes:
     """Returns the contents of `VERSION.tar.xz`. It writes into the working directory."""
     write_runs()
-    # The views read an unpacked copy, as the tests do, so that they see the same file times.
-    with tarfile.open(fileobj=io.BytesIO(_packed(STORED))) as packed:
-        packed.extractall("copy", filter="data")
-    with chdir("copy"):
-        expected = {"views": views("lockstep"), "resumed": resumed(Path("lockstep"))}
+    expected = {"resumed": resumed(shutil.copytree(Path("lockstep"), Path("copy")))}
     Path("expected.json").write_text(compact(expected), encoding="utf-8")
     return _compressed(_packed((*STORED, "expected.json")))
 
@@ -502,18 +178,17 @@ def site_archive() -> bytes:
     sites = ("--data", "images/a", "--data", "images/b")
     with repeating.everywhere():
         invoke("simulate", *sites, *small, "--no-pictures", "--out", "run")
-        _write_study(small)
         _write_run_with_masks(small)
         _write_group(shared)
-    for folder in ("run", "study", "group/run-a"):
+    for folder in ("run", "group/run-a"):
         invoke("sample", folder, "--count", "4", "--out", f"{folder}.npy")
-    for folder in ("run", "study", "a", "masks", "group"):
-        for pattern in ("run.toml", "summary.json", "site.json", "events.jsonl"):
+    for folder in ("run", "masks", "group"):
+        for pattern in ("run.toml", "summary.json", "events.jsonl"):
             for path in Path(folder).rglob(pattern):
                 _remove_local_paths(path)
         for path in Path(folder).rglob("best.safetensors"):
             path.unlink()
-    names = ("images", "run", "run.npy", "study", "study.npy", "a", "masks", "group")
+    names = ("images", "run", "run.npy", "masks", "group")
     return _compressed(_packed(names))
 
 
@@ -566,18 +241,6 @@ def _start_site(site: str) -> subprocess.Popen[bytes]:
     return subprocess.Popen([sys.executable, "-m", "p2pgan", *words])
 
 
-def _write_study(options: list[str]) -> None:
-    """Runs a study of two sites to its end. Their folders are `a` and `study`."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
-    invoke("study", "new", "a", "--data", "images/a", "--name", "a", "--address", address, *options)
-    ticket = invoke("study", "invite", "a", "b").strip()
-    command = [sys.executable, "-m", "p2pgan", "study"]
-    joining = ["join", "study", ticket, "--data", "images/b", "--address", "none", "--yes"]
-    with subprocess.Popen([*command, "run", "a"]):
-        subprocess.run([*command, *joining], check=False)
-
-
 def _compressed(data: bytes) -> bytes:
     for place in (Path.cwd(), Path(p2pgan.__file__).parents[1], Path(sys.prefix)):
         if os.fsencode(place) in data:
@@ -615,10 +278,13 @@ def main(version: str) -> None:
     with tempfile.TemporaryDirectory() as scratch, chdir(scratch):
         # Planning a node takes note of its images, which must not reach the user's own cache.
         os.environ["XDG_CACHE_HOME"] = os.environ["XDG_STATE_HOME"] = str(Path(scratch, "cache"))
-        text, data, sites = compact(released()) + "\n", archive(), site_archive()
-    (folder / f"{version}.json").write_text(text, encoding="utf-8")
-    (folder / f"{version}.tar.xz").write_bytes(data)
-    (folder / f"{version}-sites.tar.xz").write_bytes(sites)
+        archives = {version: archive(), f"{version}-sites": site_archive()}
+        recorded = json.loads(READINGS.read_text(encoding="utf-8"))
+        for name, data in archives.items():
+            (folder / f"{name}.tar.xz").write_bytes(data)
+            shutil.unpack_archive(folder / f"{name}.tar.xz", Path("read", name), filter="data")
+            recorded[name] = readings(Path("read", name))
+    READINGS.write_text(compact(recorded) + "\n", encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -15,16 +15,16 @@ from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
 from p2pgan.config.training import SamplesConfig
-from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
+from p2pgan.data._places import folder_at
+from p2pgan.data._site_places import site_places
+from p2pgan.data.datasets import DATASETS, FOLDER, SITES, kind_of
 from p2pgan.data.examples import Examples
-from p2pgan.data.folder import class_names
 from p2pgan.data.images import sources
 from p2pgan.data.images._classes import check_not_patients, with_classes
 from p2pgan.data.images._plan import Place, planned, why_no_classes
 from p2pgan.data.images._words import may_be_patients
-from p2pgan.data.images.sources import Survey
+from p2pgan.data.images.sources import Survey, class_names
 from p2pgan.data.images.tree import ImageTree
-from p2pgan.data.own import site_places
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.models import Model, fitting_model, fitting_site_model, is_single, model
 from p2pgan.mixing.algorithms import algorithm
@@ -32,8 +32,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
 from p2pgan.run._inheritance import earlier_config
-from p2pgan.run._reading import reading_rules
-from p2pgan.run.images import held_images
+from p2pgan.run._reading import held_images, reading_rules
 from p2pgan.run.prepare import device_of, with_model
 from p2pgan.run.systems import system_of
 
@@ -113,7 +112,7 @@ class Situation:
             "own images": has_own_images(config),
             "built-in data": not has_own_images(config),
             "over 16 pixels": kind.is_site_model or bool(config.size) or side > SMALL_SIDE,
-            "class folders": not why_no_classes(labels, by_site=True),
+            "class folders": not why_no_classes(labels),
             "all classes seen": sees_all and len(config.classes) in (0, _DIGITS),
             "named model": config.model is not None,
             "single network": is_alone,

@@ -12,6 +12,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.run.resume import check_budget, extend_daemons, extended, store, stored_config
 from p2pgan.run.start import begin
+from p2pgan.stored.settings import FORMAT
 from tests.run.experiments import unchecked
 
 
@@ -30,7 +31,9 @@ def test_a_coordinator_with_a_short_last_round_is_refused(tmp_path):
 
 def stored(path, **settings):
     directory = RunDirectory(path)
-    directory.run_toml.write_text(tomli_w.dumps({**settings, "run": {"name": "first"}}))
+    directory.run_toml.write_text(
+        tomli_w.dumps({**settings, "run": {"name": "first", "format": FORMAT}})
+    )
     return directory
 
 
@@ -42,7 +45,7 @@ def test_resumed_daemons_store_a_longer_length_and_never_a_shorter_one(tmp_path,
     directory = stored(tmp_path, **{key: 20})
     extend_daemons(unchecked(seed=5, **{key: asked}), directory)
     assert stored_config(directory) == RunConfig(**{key: kept})
-    assert directory.read_run_toml()["run"] == {"name": "first"}
+    assert directory.read_run_toml()["run"] == {"name": "first", "format": FORMAT}
 
 
 def test_a_run_of_fixed_iterations_gets_no_time_limit(tmp_path):
