@@ -7,7 +7,7 @@ import builtins
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final, Literal, NamedTuple
+from typing import ClassVar, Final, Literal, NamedTuple
 
 import numpy as np
 import torch
@@ -189,7 +189,7 @@ class Sender:
     Error feedback means that a node's rounding error is remembered and added to its next message.
     """
 
-    STATE = ("_left_NT",)
+    STATE: ClassVar = {"left": "_left_NT"}
 
     def __init__(self, codec: Codec, trained: int = 0) -> None:
         """Creates a sender that applies error feedback only to the first `trained` values of a row.

@@ -9,7 +9,7 @@ Shape letter: P values of a network.
 
 from collections.abc import Sequence
 from hashlib import blake2b
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 import torch
 from torch import Tensor
@@ -58,7 +58,7 @@ class Copies:
     change from that copy. Copies are kept for at most `most` neighbors in each direction.
     """
 
-    STATE = ("_sent", "_confirmed", "_received")
+    STATE: ClassVar = {"sent": "_sent", "confirmed": "_confirmed", "received": "_received"}
 
     def __init__(self, codecs: Sequence[tuple[Codec, SparseCodec]], most: int) -> None:
         """Takes two codecs per network, one for full weights and one for differences.

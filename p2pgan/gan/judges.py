@@ -11,7 +11,7 @@ Shape letters: J discriminators, B images, C H W image; any dimensions may stand
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 import torch
 from torch import Tensor
@@ -144,7 +144,7 @@ def _total(logits: Tensor, weights: Tensor) -> Tensor:
 class Reminder:
     """Penalizes a generator for moving away from a frozen copy of itself."""
 
-    STATE = ("_vector_1P",)
+    STATE: ClassVar = {"vector": "_vector_1P"}
 
     def __init__(self, network: Network, vector_1P: Tensor, weight: float) -> None:
         self._network, self._weight = network, weight

@@ -10,6 +10,7 @@ Shape letters: K batches, N discriminators, B batch, Z latent, C H W image.
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from typing import ClassVar
 
 import torch
 from torch import Tensor
@@ -89,7 +90,7 @@ class Batches:
 class Source:
     """MD-GAN's central generator, which makes images and learns from the gradients sent back."""
 
-    STATE = ("player", "_staleness")
+    STATE: ClassVar = {"player": "player", "staleness": "_staleness"}
 
     def __init__(
         self, player: Player, latents: LatentSource, batch: int, staleness: StalenessRule = "none"

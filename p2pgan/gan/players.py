@@ -10,7 +10,7 @@ networks.
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import ClassVar, Literal
 
 import torch
 from torch import Tensor
@@ -113,7 +113,7 @@ class UpdateCounts:
 class Staleness:
     """Counts the updates of one network, and scales down steps whose gradients are stale."""
 
-    STATE = ("_updates", "_touched")
+    STATE: ClassVar = {"updates": "_updates", "touched": "_touched"}
 
     def __init__(self, rule: StalenessRule, tensors: Sequence[Tensor]) -> None:
         """Takes the rule for scaling down stale steps, and the network's trainable tensors."""
@@ -188,7 +188,7 @@ class Placed:
 class StepCounts:
     """Counts Adam steps and moving-average updates, for one node or several in lockstep."""
 
-    STATE = ("steps", "followed")
+    STATE: ClassVar = {"steps": "steps", "followed": "followed"}
 
     steps: Tensor
     """Adam's steps, a float32 scalar on the network's device."""
@@ -202,7 +202,7 @@ class Player:
     It holds their optimizer state. Call `load` before training, and `store` afterward.
     """
 
-    STATE = ("_moments", "_clocks")
+    STATE: ClassVar = {"moments": "_moments", "clocks": "_clocks"}
 
     def __init__(
         self,

@@ -1,7 +1,9 @@
 """Serializes the mutable state of objects as plain data, and restores it.
 
-A class names the attributes that change during a run in `STATE`. Their values are restored into an
-object that was built from the same settings: the data names no class and holds no code.
+A class lists what changes during a run in `STATE`, which maps each stored name to its attribute.
+The stored names are a file format: an attribute may be renamed, but a stored name may change only
+with a conversion in `p2pgan.stored.state`. The values are restored into an object that was built
+from the same settings: the data names no class and holds no code.
 """
 
 from typing import Any, Final
@@ -12,6 +14,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.seeds import go_to, position
+from p2pgan.stored.state import FORMAT, current
 
 ARRAY: Final = 1
 TENSOR: Final = 2
@@ -45,10 +48,10 @@ def restored(value: Any, saved: Any) -> Any:
     valid. Otherwise `saved` itself is returned.
     """
     if hasattr(value, "STATE"):
-        for name in value.STATE:
-            before = getattr(value, name)
-            if (after := restored(before, _entry(saved, name, before))) is not before:
-                setattr(value, name, after)
+        for name, entry in current(saved, value).items():
+            before = getattr(value, value.STATE[name])
+            if (after := restored(before, entry)) is not before:
+                setattr(value, value.STATE[name], after)
     elif isinstance(value, np.random.Generator):
         go_to(value, saved)
     elif hasattr(value, "go_to"):
@@ -67,25 +70,10 @@ def restored(value: Any, saved: Any) -> Any:
     return value
 
 
-def _entry(saved: dict[str, Any], name: str, value: Any) -> Any:
-    """Looks up the attribute `name` in a snapshot, allowing for renames since older versions.
-
-    `value` is the attribute's current value.
-    """
-    if name in saved:
-        return saved[name]
-    if value is None:  # the snapshot's version lacks this setting
-        return None
-    if name == "_images":  # MD-GAN's coordinator notes them again
-        return {}
-    if name == "_round":
-        return {"tracked": dict(zip(value.tracked, saved["_tracked"], strict=True))}
-    return saved[{"_attackers": "_liars", "_lossy": "_telling"}[name]]
-
-
 def _plain(value: Any) -> Any:
     if hasattr(value, "STATE"):
-        value = {name: getattr(value, name) for name in value.STATE}
+        entries = {name: getattr(value, attribute) for name, attribute in value.STATE.items()}
+        value = {"format": FORMAT, **entries}
     if isinstance(value, dict):
         return {key: _plain(item) for key, item in value.items()}
     if isinstance(value, list | tuple):

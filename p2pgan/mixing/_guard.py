@@ -16,7 +16,7 @@ import math
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from statistics import median_low
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 import msgspec
 import torch
@@ -85,7 +85,7 @@ def allowance(steps: float) -> float:
 class Guard:
     """Judges the arrivals of one node, for one group of networks."""
 
-    STATE = ("_from", "_step", "_partners")
+    STATE: ClassVar = {"from": "_from", "step": "_step", "partners": "_partners"}
 
     def __init__(self, own: Networks) -> None:
         """`own` are views of the node's networks, which training and merges change in place."""

@@ -7,7 +7,7 @@ Shape letters: K known vectors, P values per vector.
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 import numpy as np
 import torch
@@ -108,7 +108,7 @@ class Liar:
     It serves nodes that never see the networks of others, such as a coordinator's workers.
     """
 
-    STATE = ("_rng",)
+    STATE: ClassVar = {"rng": "_rng"}
 
     def __init__(self, config: AttackConfig, node: str, seed: int) -> None:
         self._config, self._rng = config, stream(seed, node, "attack")

@@ -14,6 +14,7 @@ Shape letters: P values of a network.
 """
 
 from collections.abc import Mapping
+from typing import ClassVar
 
 import torch
 from torch import Tensor
@@ -27,7 +28,7 @@ from p2pgan.types import Net
 class Movement:
     """Tracks how far one node's networks have moved since it last sent them."""
 
-    STATE = ("_sent",)
+    STATE: ClassVar = {"sent": "_sent"}
 
     def __init__(self, start: Mapping[Net, Tensor], threshold: float) -> None:
         """Starts tracking. The initial networks count as already sent, since all nodes know them.
@@ -107,7 +108,7 @@ def _length(vector_P: Tensor) -> float:
 class Tracking:
     """Holds the gradient-tracking state of one network for a set of nodes."""
 
-    STATE = ("_starts_OP", "_own_OP")
+    STATE: ClassVar = {"starts": "_starts_OP", "own": "_own_OP"}
 
     def __init__(self, exchanged_OE: Tensor, corrections_OP: Tensor) -> None:
         """Starts gradient tracking for nodes that have not trained yet.

@@ -9,7 +9,7 @@ Shape letters: N nodes, K workers selected for a round, P values of a network.
 
 import math
 from collections.abc import Sequence
-from typing import TypeVar
+from typing import ClassVar, TypeVar
 
 import numpy as np
 import numpy.typing as npt
@@ -148,7 +148,7 @@ class Server:
     because a variance that overshoots could become negative.
     """
 
-    STATE = ("model_P", "velocity_T")
+    STATE: ClassVar = {"model": "model_P", "velocity": "velocity_T"}
 
     def __init__(
         self,

@@ -8,7 +8,7 @@ Shape letters: K vectors, P values of each.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Final, Protocol
+from typing import ClassVar, Final, Protocol
 
 import torch
 from torch import Tensor
@@ -56,7 +56,7 @@ class Mixer(Protocol):
 class Forgetful:
     """Base class for mixers (which merge received networks) that keep no state between rounds."""
 
-    STATE = ()
+    STATE: ClassVar[dict[str, str]] = {}
 
     def begin(self, own_P: Tensor) -> None:
         del own_P
@@ -91,7 +91,7 @@ class ClippedGossip:
     steps.
     """
 
-    STATE = ("_from_P", "radius")
+    STATE: ClassVar = {"from": "_from_P", "radius": "radius"}
 
     def __init__(self, start_P: Tensor, reach: float = USUAL_REACH) -> None:
         """Starts from the node's initial flattened weights, `start_P`.
@@ -177,7 +177,7 @@ class ScoreGate:
     above its own.
     """
 
-    STATE = ("_mixes",)
+    STATE: ClassVar = {"mixes": "_mixes"}
 
     def __init__(self, mixes: Mixer, merit: MeritFunction, worse: float) -> None:
         """Wraps the mixer `mixes`, which then gets only received networks that score well enough.

@@ -5,6 +5,8 @@ Source: thesis, section 3.2, equations 3.1 to 3.3; n-softsync is from section 2.
 Shape letters: P values of a network, T the trained ones among them, K changed ones.
 """
 
+from typing import ClassVar
+
 import torch
 from torch import Tensor
 
@@ -12,7 +14,13 @@ from torch import Tensor
 class ParameterServer:
     """Holds one network in asynchronous SGD, and applies workers' changes as they arrive."""
 
-    STATE = ("model_P", "sum_T", "pushes", "_touched_T", "_pulled")
+    STATE: ClassVar = {
+        "model": "model_P",
+        "sum": "sum_T",
+        "pushes": "pushes",
+        "touched": "_touched_T",
+        "pulled": "_pulled",
+    }
 
     def __init__(
         self, model_P: Tensor, trained: int, rule: str, buffer: int = 1, step_size: float = 1.0

@@ -7,7 +7,7 @@ node, the indices of the nodes whose vectors it receives. The mixing rule then m
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import TypeVar
+from typing import ClassVar, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -229,7 +229,7 @@ class Tours:
     It remembers the nodes that each discriminator has visited, to send it to new ones first.
     """
 
-    STATE = ("held", "_trails", "_rounds_alone")
+    STATE: ClassVar = {"held": "held", "trails": "_trails", "rounds_alone": "_rounds_alone"}
 
     def __init__(self, nodes: int, *, is_random: bool = False) -> None:
         """Starts with each of the `nodes` holding its own discriminator.

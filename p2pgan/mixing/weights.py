@@ -24,7 +24,7 @@ Shape letters: N nodes.
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, Literal
+from typing import ClassVar, Final, Literal
 
 import numpy as np
 
@@ -48,7 +48,7 @@ class Averaging:
     optimization*, 2019), with rounds in the place of the server's versions.
     """
 
-    STATE = ()
+    STATE: ClassVar[dict[str, str]] = {}
 
     exponent: float = 0.0
     """The exponent A. With 0, all vectors count equally."""
@@ -140,7 +140,7 @@ class SumWeights:
     a forged weight still send valid weights.
     """
 
-    STATE = ("own",)
+    STATE: ClassVar = {"own": "own"}
 
     def __init__(self, *, conserves: bool) -> None:
         """Starts with a push-sum weight of 1.

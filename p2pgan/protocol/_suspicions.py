@@ -8,7 +8,7 @@ import math
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from statistics import median_high
-from typing import Final
+from typing import ClassVar, Final
 
 from p2pgan.record.schema import OutOfLineReason, PeerOutOfLine
 
@@ -36,7 +36,7 @@ _COMPARED_MAX: Final = 32
 class Suspicions:
     """What one node holds against the others."""
 
-    STATE = ("strikes", "named")
+    STATE: ClassVar = {"strikes": "strikes", "named": "named"}
 
     def __init__(self, *, leaves_out: bool) -> None:
         """`leaves_out` says whether the node stops merging a member that it has named."""
@@ -76,7 +76,7 @@ class Suspicions:
 class Steps:
     """Compares the steps of members that all start from one model."""
 
-    STATE = ("_latest", "suspicions")
+    STATE: ClassVar = {"latest": "_latest", "suspicions": "suspicions"}
 
     def __init__(self, *, is_defended: bool = False) -> None:
         """`is_defended` says whether a robust rule keeps out the steps that are out of line."""

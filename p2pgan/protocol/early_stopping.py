@@ -1,6 +1,7 @@
 """Early stopping: ends training when the FID has stopped improving."""
 
 import math
+from typing import ClassVar
 
 
 class Patience:
@@ -9,7 +10,7 @@ class Patience:
     A limit of 0 turns it off.
     """
 
-    STATE = ("lowest", "waited")
+    STATE: ClassVar = {"lowest": "lowest", "waited": "waited"}
 
     def __init__(self, limit: int) -> None:
         self.limit, self.lowest, self.waited = limit, math.inf, 0

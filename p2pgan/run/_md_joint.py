@@ -19,7 +19,7 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, cast
+from typing import ClassVar, Final, cast
 
 import torch
 from torch import Tensor
@@ -201,7 +201,7 @@ def _malformed(what: str) -> RemoteProtocolError:
 class JointCoordinator:
     """Makes the workers' batches and learns from their feedback, as payloads."""
 
-    STATE = ("_source",)
+    STATE: ClassVar = {"source": "_source"}
 
     def __init__(self, parties: Parties, player: Player) -> None:
         """Takes the loaded generator, which it trains in place."""
@@ -243,7 +243,7 @@ class JointCoordinator:
 class JointWorker:
     """Answers one worker's batches, as payloads."""
 
-    STATE = ("_critic",)
+    STATE: ClassVar = {"critic": "_critic"}
 
     def __init__(self, parties: Parties, critic: JointCritic) -> None:
         self._payloads, self._critic = JointPayloads.of(parties), critic

@@ -6,6 +6,7 @@ A private batch carries its clipping and noise terms, so no training step can by
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import ClassVar
 
 import msgspec
 import numpy as np
@@ -33,7 +34,7 @@ class PrivateBatches:
     Each batch carries the clipping bound and noise source that its training step must use.
     """
 
-    STATE = ("streams",)
+    STATE: ClassVar = {"streams": "streams"}
 
     def __init__(
         self,
@@ -197,7 +198,7 @@ class ShardBatches:
     Each node has its own sampler of indices into one shared copy of the images.
     """
 
-    STATE = ("samplers",)
+    STATE: ClassVar = {"samplers": "samplers"}
 
     def __init__(
         self, dataset: Dataset, samplers: Sequence[BatchSampler], device: torch.device

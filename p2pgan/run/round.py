@@ -1,6 +1,7 @@
 """The steps that all simulators and daemons apply to networks as a round starts and ends."""
 
 from collections.abc import Collection, Sequence
+from typing import ClassVar
 
 from torch import Tensor
 
@@ -17,7 +18,7 @@ class Round:
     lockstep simulation uses one instance for all nodes; an asynchronous node has its own.
     """
 
-    STATE = ("tracked",)
+    STATE: ClassVar = {"tracked": "tracked"}
 
     def __init__(
         self, plan: RunPlan, cohort: Trainees, rows: range, nodes: Sequence[str] = ()

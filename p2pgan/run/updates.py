@@ -8,7 +8,7 @@ Shape letters: P values of a network, T the trained ones among them.
 
 import struct
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 import torch
 from torch import Tensor
@@ -38,7 +38,7 @@ class UpdateWriter:
     With `codec.feedback`, each message's compression error is added to the next one.
     """
 
-    STATE = ("_left",)
+    STATE: ClassVar = {"left": "_left"}
 
     def __init__(self, plan: RunPlan) -> None:
         self._plan = plan

@@ -1,16 +1,19 @@
 """Objects saved as plain data, and restored in place."""
 
 from types import SimpleNamespace
+from typing import ClassVar
 
 import numpy as np
+import pytest
 import torch
 
 from p2pgan.data.batches import BatchSampler
+from p2pgan.errors import CheckpointError
 from p2pgan.gan.serialisation import packed, restored, unpacked
 
 
 class Walker:
-    STATE = ("steps", "rng", "rows")
+    STATE: ClassVar = {"steps": "steps", "rng": "rng", "rows": "rows"}
 
     def __init__(self, seed):
         self.seed = self.steps = seed
@@ -25,12 +28,26 @@ def test_only_named_attributes_are_restored_and_views_follow():
     assert other.rng.random() == saved.rng.random()
 
 
-def test_former_names_in_a_snapshot_are_read():
-    round_ = SimpleNamespace(STATE=("tracked",), tracked={"G": 0})
-    names = ("_round", "_attackers", "_lossy")
-    run = SimpleNamespace(STATE=names, _round=round_, _attackers=0, _lossy=0)
-    restored(run, {"_tracked": [1], "_liars": 2, "_telling": 3})
-    assert (round_.tracked, run._attackers, run._lossy) == ({"G": 1}, 2, 3)
+def test_state_that_is_keyed_by_attributes_is_read_and_what_it_lacks_starts_afresh():
+    round_ = SimpleNamespace(STATE={"tracked": "tracked"}, tracked={"G": 0})
+    names = {"round": "_round", "attackers": "_a", "left": "_b", "guards": "_c"}
+    run = SimpleNamespace(STATE=names, _round=round_, _a=0, _b=0, _c="fresh")
+    restored(run, {"_tracked": [1], "_liars": 2, "_left_NT": 3})
+    assert (round_.tracked, run._a, run._b, run._c) == ({"G": 1}, 2, 3, "fresh")
+
+
+def test_an_attribute_can_be_renamed_without_changing_what_is_stored():
+    saved = packed(SimpleNamespace(STATE={"left": "_left_NT"}, _left_NT=7))
+    renamed = SimpleNamespace(STATE={"left": "residual"}, residual=0)
+    assert restored(renamed, unpacked(saved, torch.device("cpu"))).residual == 7
+
+
+@pytest.mark.parametrize(
+    ("saved", "error"), [({"format": 2}, CheckpointError), ({"format": 1, "steps": 1}, KeyError)]
+)
+def test_newer_or_incomplete_state_is_refused(saved, error):
+    with pytest.raises(error):
+        restored(Walker(1), saved)
 
 
 def test_containers_lose_the_items_that_the_saved_state_lacks():

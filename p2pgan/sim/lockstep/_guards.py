@@ -4,6 +4,7 @@ Shape letters: N nodes, O nodes of this rank, E values of a network as it is exc
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import ClassVar
 
 import numpy as np
 from torch import Tensor
@@ -33,7 +34,7 @@ Forge = Callable[[Net, int, Tensor], Tensor]
 class Guards:
     """Judges every node's partner. Each rank measures for its own nodes, and knows all verdicts."""
 
-    STATE = ("_guards", "_suspicions")
+    STATE: ClassVar = {"guards": "_guards", "suspicions": "_suspicions"}
 
     def __init__(self, plan: RunPlan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
         self._plan, self._rank, self._exchanged = plan, rank, exchanged
@@ -171,7 +172,7 @@ class Guards:
 class WorkerWatch:
     """Names the workers whose updates are out of line, as a real coordinator does."""
 
-    STATE = ("_steps",)
+    STATE: ClassVar = {"steps": "_steps"}
 
     def __init__(self, plan: RunPlan, rank: RankNodes, exchanged: Mapping[Net, Tensor]) -> None:
         self._plan, self._rank, self._exchanged = plan, rank, exchanged

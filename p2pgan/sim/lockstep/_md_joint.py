@@ -4,7 +4,7 @@ It passes the daemons' own payloads between the two sides. Moves, lost workers, 
 are those of `md_gan`.
 """
 
-from typing import Any
+from typing import Any, ClassVar
 
 import numpy as np
 
@@ -15,7 +15,12 @@ from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 class JointLockstep(MdGanLockstep):
     """Simulates MD-GAN with a `joint-` model. Its arguments are those of `Simulation`."""
 
-    STATE = (*MdGanLockstep.STATE, "_coordinator", "_workers", "_batches")
+    STATE: ClassVar = {
+        **MdGanLockstep.STATE,
+        "coordinator": "_coordinator",
+        "workers": "_workers",
+        "batches": "_batches",
+    }
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)

@@ -4,6 +4,7 @@ Between rounds every node holds the coordinator's model, as in `fl_gan`, so that
 """
 
 from collections.abc import Mapping
+from typing import ClassVar
 
 import torch
 from torch import Tensor
@@ -30,7 +31,7 @@ class ChangeFederation(Federation):
     It is used with sparse compression (`codec.sparse`) or loss-based weighting (`fl.fairness`).
     """
 
-    STATE = (*Federation.STATE, "_writers")
+    STATE: ClassVar = {**Federation.STATE, "writers": "_writers"}
 
     def __init__(
         self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
@@ -83,7 +84,12 @@ class AsyncFederation(ChangeFederation):
     - 2`.
     """
 
-    STATE = (*ChangeFederation.STATE, "_parameters", "_pulled", "_versions")
+    STATE: ClassVar = {
+        **ChangeFederation.STATE,
+        "parameters": "_parameters",
+        "pulled": "_pulled",
+        "versions": "_versions",
+    }
 
     def __init__(
         self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]

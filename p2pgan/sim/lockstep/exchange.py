@@ -10,6 +10,7 @@ Shape letters: N nodes, O nodes of one rank, E values of a network as it is exch
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from typing import ClassVar
 
 import numpy as np
 import torch
@@ -34,7 +35,7 @@ from p2pgan.types import NETS, Net
 class Attackers:
     """Forges the network weights that a simulation's malicious nodes send, to test defenses."""
 
-    STATE = ("_rngs",)
+    STATE: ClassVar = {"rngs": "_rngs"}
 
     def __init__(self, experiment: Experiment) -> None:
         nodes, seed = experiment.nodes, experiment.config.seed
@@ -105,7 +106,13 @@ class NodewiseExchange:
     That is the case with attackers, robust rules, sparse compression or a custom merge function.
     """
 
-    STATE = ("_attackers", "_senders", "_mixers", "_memories", "_copies")
+    STATE: ClassVar = {
+        "attackers": "_attackers",
+        "senders": "_senders",
+        "mixers": "_mixers",
+        "memories": "_memories",
+        "copies": "_copies",
+    }
 
     def __init__(self, experiment: Experiment, exchanged: Mapping[Net, Tensor]) -> None:
         """Takes the untrained weights in `exchanged`: a matrix per network, with a row per node.
@@ -270,7 +277,7 @@ class LossyExchange:
     Each node averages its own exact weights with the compressed weights of its senders.
     """
 
-    STATE = ("_senders",)
+    STATE: ClassVar = {"senders": "_senders"}
 
     def __init__(self, experiment: Experiment, shares: RankNodes) -> None:
         self._rank, self._networks = shares, experiment.model.networks

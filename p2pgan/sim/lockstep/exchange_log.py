@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, ClassVar
 
 import numpy as np
 
@@ -170,7 +170,7 @@ class FeedbackRequests:
     so that they stand in for all its neighbors.
     """
 
-    STATE = ("_rng",)
+    STATE: ClassVar = {"rng": "_rng"}
 
     def __init__(self, experiment: Experiment) -> None:
         self._nodes, self._config = experiment.nodes, experiment.config

@@ -10,6 +10,7 @@ cancel. Messages about masks, a few KB per round and worker, are not counted.
 """
 
 from collections.abc import Mapping
+from typing import ClassVar
 
 import numpy as np
 import torch
@@ -34,7 +35,13 @@ class Federation:
     If the simulation has several processes, each has its own copy.
     """
 
-    STATE: tuple[str, ...] = ("_workers", "_coordinator", "_rng", "_servers", "_elastic")
+    STATE: ClassVar = {
+        "workers": "_workers",
+        "coordinator": "_coordinator",
+        "rng": "_rng",
+        "servers": "_servers",
+        "elastic": "_elastic",
+    }
 
     def __init__(
         self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 import numpy as np
 import torch
@@ -84,21 +84,21 @@ class Lockstep(Simulation):
     Its arguments are those of `Simulation`.
     """
 
-    STATE = (
-        "_askings",
-        "_rng",
-        "_weights",
-        "_iterations_N",
-        "_tours",
-        "_movements",
-        "_round",
-        "_attackers",
-        "_lossy",
-        "_one_by_one",
-        "_federation",
-        "_guards",
-        "_watch",
-    )
+    STATE: ClassVar = {
+        "askings": "_askings",
+        "rng": "_rng",
+        "weights": "_weights",
+        "iterations": "_iterations_N",
+        "tours": "_tours",
+        "movements": "_movements",
+        "round": "_round",
+        "attackers": "_attackers",
+        "lossy": "_lossy",
+        "one_by_one": "_one_by_one",
+        "federation": "_federation",
+        "guards": "_guards",
+        "watch": "_watch",
+    }
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)

@@ -13,7 +13,7 @@ batch.
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, ClassVar
 
 import msgspec
 import numpy as np
@@ -231,18 +231,18 @@ class MdGanLockstep(Simulation):
     Its arguments are those of `Simulation`.
     """
 
-    STATE: tuple[str, ...] = (
-        "workers",
-        "places",
-        "_draws",
-        "_faults",
-        "_arrivals",
-        "_row_1E",
-        "_source",
-        "_streams",
-        "_attackers",
-        "_reminder",
-    )
+    STATE: ClassVar = {
+        "workers": "workers",
+        "places": "places",
+        "draws": "_draws",
+        "faults": "_faults",
+        "arrivals": "_arrivals",
+        "row": "_row_1E",
+        "source": "_source",
+        "streams": "_streams",
+        "attackers": "_attackers",
+        "reminder": "_reminder",
+    }
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)

@@ -5,7 +5,7 @@ Shape letter: P trained values of the generator.
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 import torch
 from torch import Tensor
@@ -65,7 +65,7 @@ def _optimizer(name: str) -> type[Regression | RmsProp | Shampoo]:
 class Descent:
     """Shampoo and RMSprop for a `joint-` generator, whose weights others may change at any time."""
 
-    STATE = ("steps", "_optimizers")
+    STATE: ClassVar = {"steps": "steps", "optimizers": "_optimizers"}
 
     def __init__(self, entries: Sequence[Entry], device: torch.device) -> None:
         """Takes the entries of the generator's trained tensors."""

@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import IntEnum
 from functools import cached_property, partial
-from typing import Final, NamedTuple, cast
+from typing import ClassVar, Final, NamedTuple, cast
 
 import numpy as np
 import torch
@@ -89,7 +89,7 @@ def recording() -> Iterator[None]:
 class JointCritic:
     """A worker's side. It stays with the worker's images, while the heads may move."""
 
-    STATE = ("rng",)
+    STATE: ClassVar = {"rng": "rng"}
 
     examples: Examples
     loss: Loss
@@ -152,7 +152,16 @@ class JointCritic:
 class JointSource:
     """The coordinator's side. It needs neither images nor the frozen network."""
 
-    STATE = ("rng", "_descent", "_attendance", "_kept_P", "_wishes", "_sent", "_sent_at", "_images")
+    STATE: ClassVar = {
+        "rng": "rng",
+        "descent": "_descent",
+        "attendance": "_attendance",
+        "kept": "_kept_P",
+        "wishes": "_wishes",
+        "sent": "_sent",
+        "sent_at": "_sent_at",
+        "images": "_images",
+    }
 
     player: Player
     """The loaded generator with its moving average. Its step count is kept, but not its Adam."""

@@ -8,7 +8,7 @@ Shape letter: P trained values of the generator.
 """
 
 import math
-from typing import Final
+from typing import ClassVar, Final
 
 import torch
 from torch import Tensor
@@ -57,7 +57,13 @@ def outer_share(sites: int, period: int, most: float = SHARE_MAX) -> float:
 class OuterMomentum:
     """Follows how one site's generator moves from round to round."""
 
-    STATE = ("_start_P", "_velocity_P", "_share", "_period", "_unmerged")
+    STATE: ClassVar = {
+        "start": "_start_P",
+        "velocity": "_velocity_P",
+        "share": "_share",
+        "period": "_period",
+        "unmerged": "_unmerged",
+    }
 
     def __init__(self) -> None:
         self._start_P: Tensor | None = None

@@ -10,7 +10,7 @@ Shape letters: M images, G clusters, B batch, D description.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple, Self
+from typing import ClassVar, Final, NamedTuple, Self
 
 import numpy as np
 import torch
@@ -68,7 +68,7 @@ class Regression(Optimizer):
     centers and hardly any other, so a few exchanges tell all sites apart.
     """
 
-    STATE = ()
+    STATE: ClassVar[dict[str, str]] = {}
     _SHARE: Final = 0.1
     """The share of its error that a center loses in a step."""
 

@@ -9,7 +9,7 @@ Shape letters: B batch, D description, K classes, S slots, Z noise.
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 import numpy as np
 import torch
@@ -55,7 +55,12 @@ class ReplayBatch(NamedTuple):
 class Attendance:
     """Tells from the other sites' clocks which of them are still training."""
 
-    STATE = ("_clocks", "_moved_at", "_pauses", "silent")
+    STATE: ClassVar = {
+        "clocks": "_clocks",
+        "moved_at": "_moved_at",
+        "pauses": "_pauses",
+        "silent": "silent",
+    }
 
     def __init__(self, patience: int) -> None:
         """A site counts as silent if its clock stands for `patience` of this site's iterations.

@@ -15,7 +15,7 @@ Shape letters: V values of the generator, K classes, S slots, D description, L m
 import math
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 import torch
 from torch import Tensor
@@ -241,7 +241,7 @@ def keeping_newest_rows(
 class Tenure:
     """Notices that a site has restarted with other images. What it keeps never leaves the site."""
 
-    STATE = ("began", "_sketches")
+    STATE: ClassVar = {"began": "began", "sketches": "_sketches"}
 
     def __init__(self) -> None:
         self.began = 0

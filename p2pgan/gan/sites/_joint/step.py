@@ -14,7 +14,7 @@ Shape letters: B batch, H W image, P trained values of the generator, Z noise.
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 import numpy as np
 import torch
@@ -92,7 +92,14 @@ def _paired(examples: Examples, batch: int, steps: int) -> int:
 class _Learner:
     """What one site keeps between the iterations, apart from the networks."""
 
-    STATE = ("descent", "drift_P", "momentum", "kept", "attendance", "tenure")
+    STATE: ClassVar = {
+        "descent": "descent",
+        "drift": "drift_P",
+        "momentum": "momentum",
+        "kept": "kept",
+        "attendance": "attendance",
+        "tenure": "tenure",
+    }
 
     def __init__(self, examples: Examples, slot: int, descent: Descent, period: int) -> None:
         self.examples, self.slot, self.descent = examples, slot, descent
@@ -156,7 +163,7 @@ class JointTask:
             learner = self._learners[node]
             saved = unpacked(state, learner.drift_P.device)
             learner.momentum = OuterMomentum()  # it stays at rest if the state has none
-            restored(learner, {"momentum": vars(learner.momentum)} | saved)
+            restored(learner, saved)
 
     def skip_early_steps(self) -> None:
         """Skips the optimizer's first steps, which cost a third more than later ones."""

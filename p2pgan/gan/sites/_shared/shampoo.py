@@ -10,7 +10,7 @@ optimizers of a kind take their steps together.
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from typing import Final, Self
+from typing import ClassVar, Final, Self
 
 import torch
 from torch import Tensor
@@ -63,7 +63,7 @@ def step_all(
 class Shampoo(Optimizer):
     """Updates one weight, seen as a tensor of outputs, places in the kernel, and inputs."""
 
-    STATE = ("_covariances", "_roots")
+    STATE: ClassVar = {"covariances": "_covariances", "roots": "_roots"}
 
     def __init__(self, weight: Tensor) -> None:
         self._weight = weight.detach().view(len(weight), -1, weight.shape[-1])
@@ -130,7 +130,7 @@ def _whitened(tensor: Tensor, roots: Mapping[int, Tensor]) -> Tensor:
 class RmsProp(Optimizer):
     """Updates one bias, as Adam does without momentum, at half the weights' rate."""
 
-    STATE = ("_squares",)
+    STATE: ClassVar = {"squares": "_squares"}
     _MEMORY: Final = 0.99
 
     def __init__(self, bias: Tensor) -> None:

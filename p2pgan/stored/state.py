@@ -1,0 +1,44 @@
+"""Converts the saved state of one object (`p2pgan.gan.serialisation`) to today's names.
+
+Up to 0.7.0, state had no version, and its keys were the names of attributes, such as `_left_NT`.
+"""
+
+import re
+from typing import Any, Final
+
+from p2pgan.errors import CheckpointError
+
+FORMAT: Final = 1
+"""The version of today's saved state, which each object's entry holds as `format`."""
+
+_RENAMED: Final = {"liars": "attackers", "telling": "lossy"}
+
+
+def current(saved: dict[str, Any], owner: Any) -> dict[str, Any]:
+    """Returns the saved state of the object `owner` by the names in its `STATE`.
+
+    A name that the version which saved it did not have is left out, so that it starts afresh.
+
+    Raises:
+        CheckpointError: if a newer version saved it.
+    """
+    version = saved.get("format", 0)
+    if version > FORMAT:
+        raise CheckpointError(
+            message="cannot resume: a newer version of p2pgan saved this run's state",
+            at="",
+            hint="upgrade p2pgan",
+        )
+    if version == FORMAT:
+        return {name: saved[name] for name in owner.STATE}
+    entries = {_name_of(attribute): value for attribute, value in saved.items()}
+    if "round" in owner.STATE and "tracked" in entries:  # it has moved into an object of its own
+        nets = getattr(owner, owner.STATE["round"]).tracked
+        entries["round"] = {"tracked": dict(zip(nets, entries["tracked"], strict=True))}
+    return {name: entries[name] for name in owner.STATE if name in entries}
+
+
+def _name_of(attribute: str) -> str:
+    """Returns an attribute's name without its leading underscore and the suffix of its shape."""
+    name = re.sub(r"^_|_[A-Z0-9]+$", "", attribute)
+    return _RENAMED.get(name, name)
