@@ -12,7 +12,6 @@ import msgspec
 import tomli_w
 
 from p2pgan.config._told_form import form_to_tell
-from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
 from p2pgan.config.values import IF_SET, LOCAL, declared
@@ -21,30 +20,6 @@ from p2pgan.stored.settings import current
 from p2pgan.text.decoding import decode, syntax_hint
 from p2pgan.text.numbers import GROUPED
 from p2pgan.user_code import OWN, identity, is_own
-
-
-def as_continued(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns a stored run's settings, with old defaults filled in for keys that it predates.
-
-    A run from an older version then resumes as it began: MD-GAN keeps its number of batches, and in
-    a run of over 1,000 nodes every node still tracks all members.
-    """
-    nodes, members = tables.get("nodes"), tables.get("membership")
-    if isinstance(nodes, int) and nodes > TABLE_NODES_MAX and isinstance(members, Mapping):
-        tables = {**tables, "membership": {"views": "table", **members}}
-    split = tables.get("md")
-    if tables.get("algorithm") != "md-gan" or not isinstance(split, Mapping):
-        return dict(tables)
-    return {**tables, "md": {"logarithm": "natural", **split}}
-
-
-def as_replayed(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns a stored run's settings for replaying it as the version that recorded it behaved.
-
-    Settings without a `revision` are from version 0.1.0, and get revision 1.
-    """
-    return {"revision": 1, **as_continued(tables)}
-
 
 RUN_TABLE = "run"
 """The table of `run.toml` that identifies the run. The other tables are configuration."""

@@ -18,12 +18,13 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli.app import app
-from p2pgan.config.toml import read_settings
+from p2pgan.config.toml import read_settings, read_tables
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.record.reader import merged
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStopped
 from p2pgan.run.results.saved import Run
+from p2pgan.stored.settings import revision_of
 from tests.released.archives import unpack
 from tools import make_released
 
@@ -71,6 +72,10 @@ def changes(old: Any, new: Any, at: str, tolerance: float = 1e-6) -> Iterator[st
             yield f"{at} was {old} and is {new}"
     elif old != new:
         yield f"{at} was {old!r} and is {new!r}"
+
+
+def without_fid(figures: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in figures.items() if name != "fid"}
 
 
 def contents(folder: Path) -> dict[Path, bytes]:
@@ -133,7 +138,10 @@ def test_a_stored_simulation_resumes_with_its_own_settings(
     assert list(changes(settings, read_settings(run / "run.toml"), "run.toml")) == []
     assert {node["iterations"] for node in last.values()} == {make_released.RESUMED_ITERATIONS}
     if name == "lockstep":  # virtual time trains from the start, which amplifies rounding
-        assert list(changes(expected(later)["resumed"], last, "nodes", tolerance=1e-3)) == []
+        recorded = expected(later)["resumed"]
+        if revision_of(read_tables(run / "run.toml")) < 8:  # it scored on other latents
+            recorded = {node: without_fid(one) for node, one in recorded.items()}
+        assert list(changes(recorded, last, "nodes", tolerance=1e-3)) == []
 
 
 @pytest.mark.slow

@@ -39,6 +39,7 @@ from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.exchange_log import ExchangeLog
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.stored.state import current
 from p2pgan.types import COORDINATOR, Net
 
 
@@ -298,7 +299,7 @@ class MdGanLockstep(Simulation):
     def restore(self, pieces: Iterator[bytes]) -> None:
         super().restore(pieces)
         own, waiting, panels = unpacked(next(pieces), self.experiment.device)
-        if own["_reminder"] is not None:
+        if current(own, self).get("reminder") is not None:
             self._remind()
         restored(self, own)
         self._waiting = {
