@@ -2,10 +2,7 @@
 # ruff: noqa: I001
 
 # Views
-from p2pgan.inspect import progress as time_left
-from p2pgan.inspect.terminal import sentences as sentences
 from p2pgan.inspect import _named as named_sites
-from p2pgan.daemon import doctor as doctor
 from p2pgan.run import device_check as device_check
 from p2pgan.daemon import http as health
 
@@ -17,17 +14,10 @@ from p2pgan.data.images import _plan as image_plan
 from p2pgan.data.images import _rules as image_rules
 from p2pgan.data.images import archive as archives
 from p2pgan.data.images import cache as image_cache
-from p2pgan.data.images import decode as decoding
-from p2pgan.data import folder as folders
 from p2pgan.data import memory as memory
 from p2pgan.data import examples as examples
 from p2pgan.data import own as own_images
-from p2pgan.overlay.formats import xml as xml
-from p2pgan.overlay.formats import dot as dot
-from p2pgan.overlay.formats import edgelist as edgelist
-from p2pgan.overlay.formats import cytoscape as cytoscape
 from p2pgan.record import bundles as bundles
-from p2pgan.run.results import saved as saved_runs
 from p2pgan.run.results import _finished as last_result
 
 # Coordinators
@@ -48,7 +38,6 @@ from p2pgan.node.work import _md_joint as md_joint_work
 
 # Privacy and shared statistics
 from p2pgan.gan import privacy as privacy
-from p2pgan.run import privacy_notice as privacy_notice
 from p2pgan.run import _min_patients as min_patients
 from p2pgan.gan.mixture import _family as mixture_family
 from p2pgan.gan.mixture import task as mixture_task
@@ -58,10 +47,7 @@ from p2pgan.protocol.sharing import machines as sharing
 
 # Training on unlike sites
 from p2pgan.gan.sites import _family as family
-from p2pgan.gan.sites import _averaged as averaged_family
 from p2pgan.gan.sites._joint import family as joint_family
-from p2pgan.gan.sites._parts import family as parts_family
-from p2pgan.gan.sites import task as site_task
 from p2pgan.protocol.gossip import swaps as swaps
 
 # The last step
@@ -83,25 +69,17 @@ from p2pgan.node import partial_views as partial_views
 from p2pgan.protocol.links import partial as partial_links
 
 # Relays
-from p2pgan.daemon.network.circuits import routing as routing
-from p2pgan.daemon.network.circuits import switch as switch
-from p2pgan.daemon.network.circuits import sealing as sealing
 
 # Users' modules and single networks
-from p2pgan.gan.modules import layer as module_layer
-from p2pgan.gan.modules import network as module_network
 from p2pgan.gan.modules import state as module_state
 from p2pgan.run import single as single
 from p2pgan.run import own_step as own_step
 from p2pgan.run import _task_trial as task_trial
-from p2pgan.gan.modules import task_network as task_network
 from p2pgan.gan.modules import _local_state as local_state
 from p2pgan.data import streams as streams
 from p2pgan.gan.modules import game as module_game
 
 # Tapes and remote logs
-from p2pgan.node import tape as tape
-from p2pgan.daemon import remote_logs as remote_logs
 
 MODULES: dict[str, str]
 

@@ -62,7 +62,7 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
     "PIL": ("data/",),
     "prometheus_client": ("daemon/http.py",),
     "xxhash": ("protocol/frames.py",),
-    "Crypto": ("mixing/secure_keys.py", "daemon/network/circuits/sealing.py", "study/signing.py"),
+    "Crypto": ("mixing/secure_keys.py", "daemon/network/circuits/sealing.py"),
     "opacus": ("gan/privacy.py",),
     "submitit": ("comparison/cluster/engines.py",),
     "starlette": ("dashboard/",),
@@ -84,12 +84,7 @@ HEAVY = {"torch", "networkx", "matplotlib", "scipy", "sklearn", "zmq", "opacus"}
 
 PARAMETERS_MAX = 6
 
-FAMILIES = {
-    "joint": ("gan/sites/_joint/", "study/_families/joint.py"),
-    "parts": ("gan/sites/_parts/", "study/_families/parts.py", "study/_families/turns.py"),
-    "averaged": ("gan/sites/_averaged.py", "gan/sites/task.py"),
-    "mixture": ("gan/mixture/", "study/_families/mixture.py"),
-}
+FAMILIES = {"joint": ("gan/sites/_joint/",), "mixture": ("gan/mixture/",)}
 """Where each family of models is at home."""
 
 FAMILY_TESTS_MAX, FAMILY_TEST_FILES_MAX = 50, 20
@@ -352,11 +347,8 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
         ("novelty/new.py", "from p2pgan.errors import ConfigError"),
     ],
     families_are_apart: [
-        ("gan/sites/_joint/step.py", "from p2pgan.gan.sites._parts.layout import Parts"),
-        ("gan/sites/_parts/step.py", "from p2pgan.gan.sites import _joint"),
-        ("gan/sites/_shared/lanes.py", "from p2pgan.gan.sites.task import SiteTask"),
-        ("gan/mixture/task.py", "optional.joint_family.JointFamily"),
-        ("study/_families/joint.py", "from p2pgan.study._families.turns import Turn"),
+        ("gan/sites/_joint/step.py", "from p2pgan.gan.mixture import task"),
+        ("gan/sites/_shared/lanes.py", "from p2pgan.gan.sites import _joint"),
     ],
     protocol_is_pure: [
         ("protocol/peer.py", "import time"),
@@ -460,39 +452,36 @@ def family_tests(source: Source) -> int:
 
 def test_few_places_ask_which_family_a_model_is_of() -> None:
     """Others ask `Model.family` or the family's traits, so that a new family need not edit them."""
-    homes = ("config/_model_kind.py", "gan/sites/", "gan/mixture/", "study/_families/")
+    homes = ("config/_model_kind.py", "gan/sites/", "gan/mixture/")
     outside = [source for source in sources() if not source.inside.startswith(homes)]
     counts = {source.inside: count for source in outside if (count := family_tests(source))}
     assert 0 < sum(counts.values()) <= FAMILY_TESTS_MAX, counts
     assert len(counts) <= FAMILY_TEST_FILES_MAX, counts
 
 
-def compared_revisions(source: Source) -> Iterator[int]:
-    """Yields the lines that compare a revision with a number, in code or in a condition's text."""
-    for node in source.nodes:
-        if isinstance(node, ast.Compare):
-            text = ast.unparse(node)
-            if re.search(r"\brevision\b", text) and re.search(r"\b(\d+|LATEST)\b", text):
-                yield node.lineno
-        elif isinstance(node, ast.Constant) and re.search(
-            r"(^|& |or )revision[<>!=]+\d", str(node.value)
-        ):
-            yield node.lineno
+_OF_THE_PAST = re.compile(
+    r"\brevision \d|\brevisions\b|`revision|\b0\.[1-9]\.0\b|\b(legacy|deprecated)\b"
+    r"|\b(earlier|older|old|previous|former) (releases?|versions?|revisions?|peers?|runs?)\b",
+    re.IGNORECASE,
+)
+
+
+def mentions_of_the_past(source: Source) -> Iterator[int]:
+    """Yields the lines that speak of an earlier version of p2pgan."""
+    for number, line in enumerate(source.text.splitlines(), 1):
+        if _OF_THE_PAST.search(line.replace("earlier run", "")) and "__version__" not in line:
+            yield number
 
 
 @pytest.mark.always
-def test_only_the_table_of_behaviors_knows_the_numbers_of_revisions() -> None:
-    """Other code asks `config._has.NAME`, with a name from `config/_behaviors.py`."""
-    suspects = [source for source in sources() if "revision" in source.text]
-    assert [f"{one.inside}:{line}" for one in suspects for line in compared_revisions(one)] == []
+def test_only_one_folder_knows_of_earlier_versions() -> None:
+    others = [source for source in sources() if source.part != "stored"]
+    assert [f"{one.inside}:{line}" for one in others for line in mentions_of_the_past(one)] == []
 
 
-@pytest.mark.parametrize(
-    "text",
-    ["c.revision > 7", "3 <= revision", "c['revision'] in (1, 2)", "'minutes & revision=1|2'"],
-)
-def test_a_comparison_of_the_revision_is_seen(text: str) -> None:
-    assert list(compared_revisions(Source("run/plan.py", text))) == [1]
+@pytest.mark.parametrize("text", ["# as in 0.3.0", "# Up to revision 4", "# an older release"])
+def test_a_mention_of_an_earlier_version_is_seen(text: str) -> None:
+    assert list(mentions_of_the_past(Source("run/plan.py", text))) == [1]
 
 
 def test_every_part_has_its_place_in_the_layers() -> None:
@@ -547,20 +536,6 @@ def test_help_waits_for_nothing_slow() -> None:
     assert seen >= {"p2pgan.cli.app", "p2pgan.errors"}
 
 
-CORE = """
-    __init__ _devices _temporary errors files optional pixels seeds types user_code
-    _system.* stored.* text.* config.*
-    compression.codec compression.formats data.batches data.datasets data.partition data.sheets
-    data._places data.types gan.* gan.scoring.* gan.sites.* gan.sites.*.*
-    mixing.* node.* node.work.* overlay.*
-    overlay.formats.nodelink protocol.* protocol.gossip.* protocol.links.* protocol.membership.*
-    protocol.vectors.* record.* run.* run.results.* sim.* sim.lockstep.* sim.parallel.* daemon.*
-    daemon.network.*
-""".split()  # noqa: SIM905
-"""Where the modules lie that a daemon and the lockstep simulator import, even inside a function.
-None of them is in `p2pgan.optional`."""
-
-
 def core() -> list[Source]:
     by_module = {source.module: source for source in sources()}
     waiting, seen = ["p2pgan.sim.lockstep.run", "p2pgan.daemon.process"], set[str]()
@@ -569,16 +544,6 @@ def core() -> list[Source]:
             seen.add(name)
             waiting += [one.module for one in by_module[name].imports if not one.is_on_demand]
     return [by_module[name] for name in sorted(seen)]
-
-
-def test_the_core_imports_no_optional_feature() -> None:
-    strangers = [
-        source.inside
-        for source in core()
-        if source.module in optional.MODULES.values()
-        or not any(Path("/", source.inside).match(f"/{p.replace('.', '/')}.py") for p in CORE)
-    ]
-    assert strangers == []
 
 
 def test_every_optional_feature_loads() -> None:
