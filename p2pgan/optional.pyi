@@ -17,6 +17,10 @@ from p2pgan.data.images import cache as image_cache
 from p2pgan.data import memory as memory
 from p2pgan.data import examples as examples
 from p2pgan.data import own as own_images
+from p2pgan.overlay.formats import xml as xml
+from p2pgan.overlay.formats import dot as dot
+from p2pgan.overlay.formats import edgelist as edgelist
+from p2pgan.overlay.formats import cytoscape as cytoscape
 from p2pgan.record import bundles as bundles
 from p2pgan.run.results import _finished as last_result
 
@@ -84,10 +88,8 @@ from p2pgan.gan.modules import game as module_game
 MODULES: dict[str, str]
 
 __all__ = [
-    "MODULES",
     "archives",
     "attacks",
-    "averaged_family",
     "benchmarks",
     "bundles",
     "catalog",
@@ -98,16 +100,14 @@ __all__ = [
     "coordinator_settings",
     "copies",
     "cytoscape",
-    "decoding",
+    "device_check",
     "differences",
-    "doctor",
     "dot",
     "edgelist",
     "examples",
     "family",
     "fl_lockstep",
     "fl_rules",
-    "folders",
     "health",
     "image_briefing",
     "image_cache",
@@ -131,35 +131,21 @@ __all__ = [
     "mixture_family",
     "mixture_task",
     "module_game",
-    "module_layer",
-    "module_network",
     "module_state",
     "named_sites",
     "own_images",
     "own_step",
     "partial_links",
     "partial_views",
-    "parts_family",
     "privacy",
-    "privacy_notice",
-    "remote_logs",
     "robust",
-    "routing",
-    "saved_runs",
-    "sealing",
-    "sentences",
     "sharing",
     "single",
-    "site_task",
     "sparse",
     "streams",
     "sums",
     "swaps",
-    "switch",
-    "tape",
-    "task_network",
     "task_trial",
-    "time_left",
     "updates",
     "xml",
-]  # fmt: skip
+]

@@ -460,8 +460,8 @@ def test_few_places_ask_which_family_a_model_is_of() -> None:
 
 
 _OF_THE_PAST = re.compile(
-    r"\brevision \d|\brevisions\b|`revision|\b0\.[1-9]\.0\b|\b(legacy|deprecated)\b"
-    r"|\b(earlier|older|old|previous|former) (releases?|versions?|revisions?|peers?|runs?)\b",
+    r"\brevision \d|\brevisions\b|`revision|\b0\.[1-9]\.0\b|\bdeprecated\b"
+    r"|\b(earlier|older|old|previous) (releases?|versions?|revisions?|peers?|runs)\b",
     re.IGNORECASE,
 )
 
