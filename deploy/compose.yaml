@@ -11,7 +11,7 @@
 name: p2pgan
 
 x-node: &node
-  image: p2pgan:local
+  # No `image`: services that build one tag at once collide. Their images share all layers.
   build:
     context: ..
     dockerfile: deploy/Dockerfile

@@ -7,6 +7,8 @@
 #
 # With NODE_RESTARTS=N, it starts the node again up to N times, after a crash or an error that may
 # pass, such as a full disk or an absent coordinator. It ends with the node's last exit status.
+# With NODE_RETRY_STATUS=N, it ends with status N after such an error, and so leaves the restart to a
+# service manager, whose timeouts and watchdog then begin anew.
 #
 # Tested (tests/tools/test_deploy.py): the command lines that come of it, and its restarts.
 set -eu
@@ -41,21 +43,24 @@ may_pass() {
 }
 
 left=${NODE_RESTARTS:-0}
-if [ "$left" -eq 0 ]; then
+if [ "$left" -eq 0 ] && [ -z "${NODE_RETRY_STATUS:-}" ]; then
     start "$@"
 fi
 
 unset WATCHDOG_PID # it names this shell, but the node feeds systemd's watchdog
 node=
-trap 'left=0 is_stopped=1; kill -TERM "$node" 2>/dev/null || true' TERM INT HUP
+trap 'is_stopped=1; kill -TERM "$node" 2>/dev/null || true' TERM INT HUP
 while :; do
     before=$(outcome)
     start "$@" &
     node=$!
     # A signal to this shell ends `wait` before the node has saved.
     while status=0; wait "$node" || status=$?; kill -0 "$node" 2>/dev/null; do :; done
-    if [ "$left" -eq 0 ] || ! may_pass; then
+    if [ -n "${is_stopped:-}" ] || ! may_pass; then
         exit "$status"
+    fi
+    if [ "$left" -eq 0 ]; then
+        exit "${NODE_RETRY_STATUS:-$status}"
     fi
     left=$((left - 1))
     sleep "${NODE_RESTART_WAIT_S:-5}"

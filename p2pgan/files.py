@@ -1,4 +1,4 @@
-"""Atomic file writes, and the natural sort order of names.
+"""Atomic file writes, private run folders, and the natural sort order of names.
 
 A crash, a full disk or a power cut during a write leaves either the old file or the new one.
 """
@@ -7,9 +7,10 @@ import errno
 import os
 import re
 import shutil
+import stat
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
@@ -17,6 +18,7 @@ from typing import Final, TypeVar
 
 from p2pgan._system.folders import entries_of
 from p2pgan._system.replacing import replace_file
+from p2pgan._system.secret_files import is_ours, keep_secret
 from p2pgan.errors import P2PGanError
 
 Reached = Callable[[str], None]
@@ -104,6 +106,7 @@ def _write_atomic(
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         with part.open("wb") as file:
+            inherit_privacy(part)
             reached("begun")
             file.write(data)
             file.flush()
@@ -150,6 +153,7 @@ def made_whole(
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         yield part
+        inherit_privacy(part)
         if outlasts_power_cut:
             for written in (*part.rglob("*"), part):
                 _sync(written)
@@ -186,6 +190,44 @@ def _move_up(part: Path) -> None:
         raise OSError(errno.ENOTEMPTY, os.strerror(errno.ENOTEMPTY))
     for entry in [*part.iterdir()]:
         replace_file(entry, part.parent / entry.name)
+
+
+_OF_OTHERS: Final = 0o077
+"""The bits of a mode that let other users in."""
+
+
+def make_private(folder: Path) -> None:
+    """Closes a folder and all that it holds to other users, as far as its file system can.
+
+    Raises:
+        OSError: if it belongs to another user.
+    """
+    try:
+        keep_secret(folder)
+    except OSError:
+        if not is_ours(folder.stat()):  # otherwise the file system has no permissions
+            raise
+    _close(folder.rglob("*"))
+
+
+def inherit_privacy(path: Path) -> None:
+    """Closes a new file or folder, and the folders that lead to it, if it lies in a private run.
+
+    The run's folder keeps others out already. This protects what is later moved or copied from it.
+    """
+    folders = path.absolute().parents
+    for depth, folder in enumerate(folders):
+        if os.path.isfile(folder / "run.toml") and not folder.stat().st_mode & _OF_OTHERS:
+            _close([*folders[:depth], path, *path.rglob("*")])
+            return
+
+
+def _close(paths: Iterable[Path]) -> None:
+    for path in paths:
+        with suppress(OSError):  # another node may just have removed it
+            mode = path.lstat().st_mode
+            if mode & _OF_OTHERS and not stat.S_ISLNK(mode):
+                path.chmod(stat.S_IMODE(mode) & ~_OF_OTHERS)
 
 
 def remove_parts(folder: Path) -> None:

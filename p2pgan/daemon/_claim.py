@@ -15,14 +15,17 @@ def claim(directory: RunDirectory) -> None:
     try:
         RunDirectory.create(directory.path, name=directory.path.name)
     except RecordError:
-        if not _is_in_the_making(directory):
+        is_made = directory.run_toml.is_file() or (directory.path / EARLIER).is_dir()
+        if not (is_made or _holds_only_beginnings(directory)):
             raise
 
 
-def _is_in_the_making(directory: RunDirectory) -> bool:
-    """Returns whether another node has created the directory or is creating it right now."""
-    if directory.run_toml.is_file() or (directory.path / EARLIER).is_dir():
-        return True
+def is_half_made(directory: RunDirectory) -> bool:
+    """Returns whether a node was killed while it made the directory, or is making it right now."""
+    return _holds_only_beginnings(directory) and bool(entries_of(directory.path))
+
+
+def _holds_only_beginnings(directory: RunDirectory) -> bool:
     first = directory.overlay_json.name
     try:
         names = {path.name for path in entries_of(directory.path)}

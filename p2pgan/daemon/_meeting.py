@@ -214,11 +214,11 @@ class Attendance:
                 if is_long and not step.text:
                     self._say(f"warning: waiting no longer for {names_text(awaited)}")
                 break
-            if is_long and reminder.is_due(
-                (*awaited, *self.meeting.absent, *self.meeting.strangers), now
-            ):
+            meeting = self.meeting
+            state = *awaited, *meeting.absent, *meeting.strangers, *meeting.refusals
+            if is_long and reminder.is_due(state, now):
                 reasons = {peer: way.reason or "" for peer, way in transport.ways().items()}
-                lines = waiting_lines(self.meeting, awaited, left_s, reasons)
+                lines = waiting_lines(meeting, awaited, left_s, reasons)
                 for line in [step.text] if step.text else lines:
                     self._say(line)
             self._answer(transport)
@@ -279,7 +279,9 @@ def waiting_lines(
     limit = f", for up to {left_text(left_s)} more" if math.isfinite(left_s) else ""
     lines = [f"waiting for {who}{limit}"]
     for node in absent:
-        if node in meeting.strangers:
+        if node in meeting.refusals:
+            lines.append(f"  {meeting.refusals[node]}")
+        elif node in meeting.strangers:
             number, own = meeting.strangers[node], edition_number(meeting.findings.edition or "")
             what = f"edition {number}" if 0 < number < own else "other nodes, edges or settings"
             lines.append(f"  `{node}` has {what}; all need the same file and version")

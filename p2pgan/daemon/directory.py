@@ -22,7 +22,7 @@ from p2pgan.config.toml import (
     read_tables,
     to_toml,
 )
-from p2pgan.daemon._claim import claim
+from p2pgan.daemon._claim import claim, is_half_made
 from p2pgan.daemon._local import local_of, node_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.files import write_atomic
@@ -38,6 +38,7 @@ from p2pgan.record.reader import skimmed
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.record.schema import NodeStarted
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.private_folder import keep_private
 from p2pgan.run.results.saved import Run
 from p2pgan.run.resume import extend_daemons, extended, stored_config
 from p2pgan.run.start import commit, start_of, versions
@@ -123,15 +124,16 @@ def share_directory(
     start = start_of(experiment)
     if not directory.run_toml.is_file():
         _make_shared(experiment, directory, run)
-        if start is not None and not experiment.config.start_fingerprint:
-            save(directory.start, start, experiment.model)
     if resume:
         _check_same_overlay(whole_overlay(experiment), directory)
     if resume and name_of(directory) == run and is_there(directory.node_events(node)):
         extend_daemons(experiment, directory, node)
     _check_same_keys(whole_overlay(experiment), directory)
     _check_same_run(experiment.config, directory, run)
-    _check_log(directory, node, resume=resume)
+    _check_log(directory, node, resume=resume and not has_only_begun(directory, node))
+    is_first = not (directory.start.is_file() or directory.event_files())
+    if start is not None and is_first and not experiment.config.start_fingerprint:
+        save(directory.start, start, experiment.model)
     _keep_start(experiment.config, directory)
     _follow_addresses(whole_overlay(experiment), directory)
     return directory
@@ -219,9 +221,17 @@ def _check_log(directory: RunDirectory, node: str, *, resume: bool) -> None:
         )
 
 
+def has_only_begun(directory: RunDirectory, node: str) -> bool:
+    """Returns whether a node was killed before its first record, so that resuming starts it."""
+    log = directory.node_events(node)
+    has_come = log.parent.is_dir() or (directory.run_toml.is_file() and not directory.event_files())
+    return has_come and not is_there(log) and not any(log.parent.glob("*.safetensors"))
+
+
 def _make_shared(experiment: Experiment, directory: RunDirectory, run: str) -> None:
     """Creates the run directory, tolerating another node that creates it at the same time."""
     claim(directory)
+    keep_private(experiment.config, directory)
     overlay_files.write(whole_overlay(experiment), directory.overlay_json)
     if not directory.run_toml.is_file():
         _write_run_toml(experiment, directory, run)
@@ -304,6 +314,12 @@ def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirec
     return matches[0] if matches else None
 
 
+def is_unstored(runs: Path, out: Path | None) -> bool:
+    """Returns whether a node was killed before it had written `run.toml`, in `out` or in `runs`."""
+    paths = [out] if out else runs.glob("*/")
+    return any(is_half_made(RunDirectory(path)) for path in paths)
+
+
 def _length(config: RunConfig) -> float:
     return config.minutes or config.iterations
 
@@ -311,7 +327,9 @@ def _length(config: RunConfig) -> float:
 def _was_started(directory: RunDirectory, node: str | None) -> bool:
     if not directory.run_toml.is_file():
         return False
-    return is_there(directory.node_events(node)) if node else len(directory.event_files()) == 1
+    if not node:
+        return len(directory.event_files()) == 1
+    return is_there(directory.node_events(node)) or has_only_begun(directory, node)
 
 
 def _agrees_with(directory: RunDirectory, given: Mapping[str, Any]) -> bool:

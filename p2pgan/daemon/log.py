@@ -47,7 +47,9 @@ class Log:
         self._writer, self._directory, self._say = writer, directory, say
         self._teller = Teller()
         self._repeats = Repeats(say, time.monotonic)
-        self._saved = ""
+        self._saved: schema.CheckpointSaved | None = None
+        self._is_unsaved = False
+        """Whether a save has failed since that one."""
         self._progress: Progress | None = None
         self._slow: SlowLinks | None = None
         self._node, self._facts = "", Facts({})
@@ -67,6 +69,9 @@ class Log:
                 body, path=os.path.relpath(body.path, self._directory.path)
             )
             record = Record.of(body, record.clock)
+        if isinstance(body, schema.CheckpointSaved):
+            self._saved, self._is_unsaved = body, False
+        self._is_unsaved |= isinstance(body, schema.CheckpointFailed)
         self._write(body, record.clock)
         self._show(record)
         if self._slow is not None and (advice := self._slow.advice(body)):
@@ -134,11 +139,10 @@ class Log:
 
     def _show(self, record: Record) -> None:
         match record.body:
-            case schema.CheckpointSaved(path=path):  # a coordinator saves after every round
-                self._saved = f"saved {self._directory.path / path}"
+            case schema.CheckpointSaved():  # a coordinator saves after every round
                 self._repeats.record("", record.kind, record.fields, "")
             case schema.NodeStopped() if self._saved:
-                self._say(self._saved)
+                self._say(self._saved_line(self._saved, record.body))
             case schema.NodeStarted() | schema.NodeStopped():
                 pass  # the process prints its own lines for these
             case _ if self._progress and record.kind in OF_PROGRESS:
@@ -146,6 +150,14 @@ class Log:
             case _:
                 if line := self._teller.tell("", record.kind, record.fields):
                     self._repeats.record("", record.kind, record.fields, line)
+
+    def _saved_line(self, saved: schema.CheckpointSaved, stop: schema.NodeStopped) -> str:
+        """Returns what the node's file holds. It says "saved" only of the node's last state."""
+        path = self._directory.path / saved.path
+        is_cut_short = stop.reason in ("aborted", "failed")
+        if is_cut_short or self._is_unsaved or saved.iterations < stop.iterations:
+            return f"the last checkpoint, {path}, is from iteration {saved.iterations:,}"
+        return f"saved {path}"
 
     def _show_progress(self, progress: Progress, record: Record) -> None:
         """Prints every score, and a round now and then, with how far the run is."""

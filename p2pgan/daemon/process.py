@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from types import FrameType
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 
 import torch
 
@@ -21,6 +21,7 @@ from p2pgan._system.signals import stop_signals
 from p2pgan._temporary import exit_at_once
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon._local import keep_local
+from p2pgan.daemon.console import unblocked
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
 from p2pgan.daemon.log import Log
@@ -55,6 +56,7 @@ from p2pgan.run._start_file import StartFile
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.run.privacy_notice import notice
+from p2pgan.run.private_folder import keep_private
 from p2pgan.run.promise import recorded
 from p2pgan.run.results._finished import to_sample
 from p2pgan.text.escaping import printable, shell_word
@@ -77,7 +79,6 @@ TRAINER_CLOSE_S: Final = 1.0
 """Time that an ending node waits for its training thread, which is idle unless aborted."""
 
 
-Told = TypeVar("Told")
 Steering = Callable[[NodeLoop], AbstractContextManager[None]]
 """A context that is active while the node listens and its loop takes requests."""
 
@@ -92,20 +93,23 @@ def run_node(
     """Runs one node until it finishes or is stopped, and returns its exit status.
 
     Args:
-        say: prints messages for the user; its `OSError`s are ignored.
+        say: prints messages for the user, in another thread. It may block or raise `OSError`.
         experiment: the data and model prepared from `plan.config`; `None` prepares them here.
         reached: a test hook that the training thread calls at each step of writing a checkpoint.
         steering: given the event loop, returns a context manager that passes stop requests to it
             while the node runs. With `None`, signals such as SIGTERM stop the node.
     """
     torch.set_num_threads(plan.config.daemon.threads)
-    if experiment is None:
-        is_hub = plan.node == COORDINATOR
-        experiment = prepare(
-            plan.config, plan.data_dir, ignoring_os_errors(say), is_coordinator=is_hub, _training=1
-        )
-    with node_lock(RunDirectory(plan.directory), plan.node):
-        return _run_locked(plan, ignoring_os_errors(say), experiment, reached, steering or _signals)
+    directory = RunDirectory(plan.directory)
+    with unblocked(say) as tell:
+        if experiment is None:
+            is_hub = plan.node == COORDINATOR
+            experiment = prepare(
+                plan.config, plan.data_dir, tell, is_coordinator=is_hub, _training=1
+            )
+        with node_lock(directory, plan.node):
+            keep_private(plan.config, directory)
+            return _run_locked(plan, tell, experiment, reached, steering or _signals)
 
 
 def _run_locked(
@@ -235,16 +239,6 @@ def leave_process(status: int) -> NoReturn:
         with suppress(OSError):
             stream_out.flush()
     exit_at_once(status)
-
-
-def ignoring_os_errors(tell: Callable[[Told], None]) -> Callable[[Told], None]:
-    """Wraps a callback so that an `OSError`, as from a closed terminal, is ignored."""
-
-    def told(what: Told) -> None:
-        with suppress(OSError):
-            tell(what)
-
-    return told
 
 
 @contextmanager

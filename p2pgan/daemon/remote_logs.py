@@ -9,7 +9,7 @@ import queue
 import threading
 import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -21,10 +21,12 @@ from p2pgan.daemon import joining
 from p2pgan.daemon.network.client import conversation
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.errors import P2PGanError, RecordError, RemoteProtocolError
+from p2pgan.files import make_private
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Message, ReadLog, Refuse
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory, check_node_id, to_json, write_text_atomic
+from p2pgan.stored.settings import FORMAT
 
 # The client mirrors the logs of remote nodes into an ordinary run directory.
 #
@@ -150,10 +152,13 @@ class Mirror:
                 hint="choose another directory with `--out`",
             )
         write_text_atomic(path / MARK, "".join(f"{address}\n" for address in self._named))
+        with suppress(OSError):  # whoever owns the folder decides who may read it
+            make_private(path)
 
     def _surround(self, charter: Charter | None) -> None:
         """Writes `run.toml` and the overlay beside the logs."""
-        directory, about = self._directory, f"[{RUN_TABLE}]\nname = {to_json(self._run)}"
+        directory = self._directory
+        about = f"[{RUN_TABLE}]\nformat = {FORMAT}\nname = {to_json(self._run)}"
         settings = "" if charter is None else charter.config
         if not directory.run_toml.exists():
             write_text_atomic(directory.run_toml, f"{settings}\n{about}")

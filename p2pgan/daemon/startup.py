@@ -16,7 +16,8 @@ from p2pgan.daemon._listening import prepared_address
 from p2pgan.daemon._local import Local
 from p2pgan.daemon.joining import Newcomer
 from p2pgan.daemon.network.circuits.routing import Station
-from p2pgan.daemon.network.keys import Keyring, check_exposure, folder_of
+from p2pgan.daemon.network.keys import Keyring, check_exposure, is_local
+from p2pgan.daemon.network.local_keys import local_keys
 from p2pgan.daemon.network.names import is_wildcard, look_up
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, RecordError
@@ -31,6 +32,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, VectorReceived
 from p2pgan.record.schema import Record as LogRecord
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.private_folder import is_private
 from p2pgan.types import COORDINATOR
 
 CONTACTS: Final = 8
@@ -140,11 +142,46 @@ def keyring_of(plan: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
 
     A node that joins late trusts only local key files, not keys in the overlay that it was sent.
     """
-    folder = folder_of(plan.config.keys, RunDirectory(plan.directory).keys)
+    folder = key_folder(
+        plan.config,
+        plan.directory,
+        overlay,
+        plan.node,
+        address=plan.address,
+        is_insecure=plan.is_insecure,
+    )
     if folder is None:
         return None
     listed = overlay.public_keys if plan.newcomer is None else {}
     return Keyring(folder, plan.node, listed, say, _old=plan.local.old_keys if plan.local else {})
+
+
+def key_folder(
+    config: RunConfig,
+    out: Path | None,
+    overlay: Overlay,
+    node: str,
+    *,
+    address: str | None,
+    is_insecure: bool,
+) -> Path | None:
+    """Returns the folder with a node's keys, or `None` if it listens without any.
+
+    A node on private images that was given none, and that only this machine can reach, takes those
+    of its user. One that other machines can reach must be given keys.
+
+    Args:
+        out: the run directory, if it is known yet.
+        address: where the node listens, if not at the overlay's address.
+    """
+    if config.keys != "auto":
+        return None if config.keys == "none" else Path(config.keys)
+    if out is not None and RunDirectory(out).keys.is_dir():
+        return RunDirectory(out).keys
+    address = address or overlay.address(node)
+    if is_insecure or not (is_private(config) and address and is_local(address)):
+        return None
+    return local_keys([node, *overlay.neighbors(node)])
 
 
 def known_members(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> KnownMembers:

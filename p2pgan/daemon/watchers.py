@@ -2,12 +2,15 @@
 
 Notifications are datagrams to `NOTIFY_SOCKET`, if it is set. The loop feeds the watchdog only while
 the node is healthy, so systemd also restarts a node whose training hangs.
+
+A node never sends `STOPPING=1`. systemd would kill it `TimeoutStopSec` later, although it may still
+be relaying for others or waiting for room to save.
 """
 
 import os
 import socket
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Final
 
 from p2pgan.daemon.health import Health, Watcher
@@ -39,7 +42,7 @@ class Notifier:
         if is_ours and interval_us.isascii() and interval_us.isdigit() and int(interval_us):
             self._alive_every_s = int(interval_us) / 2e6
         self._alive_s = float("-inf")
-        self._is_ready = self._is_stopping = False
+        self._is_ready = False
         self._status = ""
 
     @property
@@ -51,7 +54,9 @@ class Notifier:
         """Sends systemd the node's state changes, and watchdog pings while it is healthy."""
         if not self._address:
             return
-        lines = [*self._life(health), *self._alive(health)]
+        # A node is ready as soon as it listens, since its peers may be started after it.
+        lines = [*([] if self._is_ready else ["READY=1"]), *self._alive(health)]
+        self._is_ready = True
         status = _status(health)
         if status != self._status:
             self._status = status
@@ -63,25 +68,6 @@ class Notifier:
         """Asks systemd to extend its startup timeout, since loading many images can exceed it."""
         if self._address:
             self._send(f"EXTEND_TIMEOUT_USEC={STARTING_US}")
-
-    def stopping(self) -> None:
-        """Tells systemd that the node is shutting down, unless it has already been told."""
-        if self._address and not self._is_stopping:
-            self._is_stopping = True
-            self._send("STOPPING=1")
-
-    def _life(self, health: Health) -> list[str]:
-        """Returns the `READY` or `STOPPING` notification, if one is due.
-
-        A node is ready as soon as it listens, since the peers it waits for may be started after it.
-        """
-        if not self._is_ready:
-            self._is_ready = True
-            return ["READY=1"]
-        if not self._is_stopping and health.standing == "ending":
-            self._is_stopping = True
-            return ["STOPPING=1"]
-        return []
 
     def _alive(self, health: Health) -> list[str]:
         is_due = (
@@ -122,24 +108,18 @@ def watchers(
 ) -> Iterator[list[Watcher]]:
     """Yields the callbacks that publish a node's health: to systemd and over HTTP, where enabled.
 
-    On exit, it stops the HTTP server and tells systemd that the node is stopping.
+    On exit, it stops the HTTP server.
 
     Args:
         http: the address of the HTTP server; if it is empty, no server is started.
     """
     notifier = Notifier(environment)
     systemd: list[Watcher] = [notifier.tell] if notifier.is_heard else []
-    try:
-        if not http:
-            yield systemd
-            return
-        from p2pgan.daemon.http import HealthServer  # Prometheus loads only if it is asked for
+    if not http:
+        yield systemd
+        return
+    from p2pgan.daemon.http import HealthServer  # Prometheus loads only if it is asked for
 
-        server = HealthServer(http)
+    with closing(HealthServer(http)) as server:
         say(f"health and metrics at {server.url}")
-        try:
-            yield [*systemd, server.tell]
-        finally:
-            server.close()
-    finally:
-        notifier.stopping()
+        yield [*systemd, server.tell]

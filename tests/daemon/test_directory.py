@@ -108,16 +108,18 @@ def test_a_run_goes_on_with_its_test_images(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("node", ["coordinator", "0"])
-def test_only_who_has_a_log_can_go_on(tmp_path: Path, node: str) -> None:
+def test_a_node_that_has_lost_its_log_cannot_go_on(tmp_path: Path, node: str) -> None:
     experiment = experiment_of(tmp_path, algorithm="fl-gan")
     path = tmp_path / "run"
     with pytest.raises(RecordError, match=r"not a run directory"):
         share_directory(experiment, path, "name", node, resume=True)
     directory = share_directory(experiment, path, "name", node)
-    with pytest.raises(RecordError, match=f"node `{node}`.*without `--resume`"):
-        share_directory(experiment, path, "name", node, resume=True)
+    share_directory(experiment, path, "name", node, resume=True)  # it was killed before its log
     log = directory.node_events(node)
     log.parent.mkdir(parents=True)
+    directory.checkpoint(node).touch()
+    with pytest.raises(RecordError, match=f"node `{node}`.*without `--resume`"):
+        share_directory(experiment, path, "name", node, resume=True)
     log.write_text("")
     share_directory(experiment, path, "name", node, resume=True)
     with pytest.raises(RecordError, match=r"already holds a log.*`--resume`"):

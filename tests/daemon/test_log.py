@@ -1,5 +1,6 @@
 """What a daemon writes to its log, and what it prints."""
 
+import random
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -77,6 +78,25 @@ def test_what_is_saved_in_every_round_is_told_once(log: Any) -> None:
     stopped = {"reason": "finished", "iterations": 4, "rounds": 2}
     write(Record(kind="node_stopped", fields=stopped, clock=5))
     assert [line.rpartition("/")[2] for line in said] == ["4"]
+
+
+@pytest.mark.parametrize("seed", range(50))
+def test_saved_is_said_only_of_the_node_s_last_state(log: Any, seed: int) -> None:
+    rng, (write, said) = random.Random(seed), log(Written())
+    iterations, on_disk = 0, None
+    for step in rng.choices(["train", "save", "fail"], k=rng.randrange(1, 6)):
+        iterations += step == "train"
+        if step == "save":
+            fields = {"path": "nodes/a/checkpoint", "iterations": iterations}
+            write(Record(kind="checkpoint_saved", fields=fields, clock=1))
+            on_disk = iterations
+        elif step == "fail":
+            write(Record(kind="checkpoint_failed", fields={"reason": "full"}, clock=1))
+    stopped = {"reason": "stopped", "iterations": iterations, "rounds": 2}
+    write(Record(kind="node_stopped", fields=stopped, clock=2))
+    assert any(line.startswith("saved ") for line in said) == (step == "save")
+    if on_disk is not None and step != "save":
+        assert said[-1].endswith(f"is from iteration {on_disk}")
 
 
 def test_scores_that_are_not_finite_can_be_shown(log: Any) -> None:

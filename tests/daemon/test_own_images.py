@@ -88,7 +88,8 @@ def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str
         words = ("--id", node, "--overlay", "two.json", "--data", "./private-scans", "-i", "60")
         place = f"tcp://127.0.0.1:{taps[node]._port}"
         common = ("--model", "mlp-digits", "--device", "cpu", "--set", "score.samples=20")
-        started.append(node_start(*words, *common, "--address", place, cwd=home))
+        in_clear = ("--address", place, "--keys", "none")
+        started.append(node_start(*words, *common, *in_clear, cwd=home))
     with started[0], started[1]:
         statuses = [process.wait() for process in started]
     told = [process.output for process in started]

@@ -126,7 +126,7 @@ def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path: Path) -> No
             while True:
                 told.append(systemd.recv(4096).decode())
     assert told[0].startswith("READY=1\n")
-    assert sum("STOPPING=1" in text for text in told) == 1
+    assert not any("STOPPING=1" in text for text in told)
     assert "p2pgan_iterations_wanted 60.0" in asked[0]
     with pytest.raises(urllib.error.URLError):
         urllib.request.urlopen(f"{urls[0]}/healthz", timeout=30)

@@ -49,7 +49,7 @@ def notifier(systemd: Systemd) -> Callable[..., Notifier]:
 
 
 def test_a_life(systemd: Systemd, notifier: Callable[..., Notifier]) -> None:
-    """Ready once, a status when there is news, stopping once."""
+    """Ready once, a status when there is news, and no `STOPPING`, which would set a deadline."""
     told = notifier()
     status = "round 3, 60 of 100 iterations, 1 of 2 peers"
     told.tell(health_of(phase="gathering"))
@@ -60,19 +60,7 @@ def test_a_life(systemd: Systemd, notifier: Callable[..., Notifier]) -> None:
     assert systemd.heard() == [[f"STATUS=training, degraded: {status}"]]
     told.tell(health_of(phase="saving"))
     told.tell(health_of(phase="leaving"))
-    told.stopping()
-    first, second = systemd.heard()
-    assert first == ["STOPPING=1", f"STATUS=saving: {status}"]
-    assert "STOPPING=1" not in second
-
-
-def test_who_ends_otherwise_says_so_too(
-    systemd: Systemd, notifier: Callable[..., Notifier]
-) -> None:
-    told = notifier()
-    told.stopping()
-    told.stopping()
-    assert systemd.heard() == [["STOPPING=1"]]
+    assert systemd.heard() == [[f"STATUS=saving: {status}"], [f"STATUS=leaving: {status}"]]
 
 
 @pytest.mark.parametrize("owner", ["", "7"])
@@ -107,7 +95,6 @@ def test_nobody_else_s_watchdog_is_fed(
 def test_without_systemd_nobody_is_told(systemd: Systemd) -> None:
     alone = Notifier({})
     alone.tell(health_of())
-    alone.stopping()
     gone = Notifier({"NOTIFY_SOCKET": "/nowhere/at/all"})
     gone.tell(health_of())
     assert systemd.heard() == []

@@ -146,14 +146,16 @@ def test_a_node_is_restarted_only_if_that_may_mend_its_end(tmp_path, shims, code
     log.write_text(line("diverged") + "\n")
     logs = f"echo '{line(code)}' $$ >>{log}; echo stopped >>{log}" if code else ":"
     restarts = {"NODE_RESTARTS": "2", "NODE_RESTART_WAIT_S": "0"}
-    done = subprocess.run(
-        [DEPLOY / STARTS, "0", directory.path],
-        env=shims(f"echo started; {logs}; exit {status}") | restarts,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+    environment = shims(f"echo started; {logs}; exit {status}") | restarts
+    command = [DEPLOY / STARTS, "0", directory.path]
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout.count("started")) == (status, starts)
+    del environment["NODE_RESTARTS"]
+    retry = unit()["Service"]["RestartForceExitStatus"]
+    assert f"Environment=NODE_RETRY_STATUS={retry}\n" in (DEPLOY / "p2pgan@.service").read_text()
+    environment["NODE_RETRY_STATUS"] = retry
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (int(retry) if starts > 1 else status, "started\n")
 
 
 def test_a_stop_reaches_the_node_and_waits_for_it(tmp_path, shims):
@@ -285,6 +287,7 @@ def test_compose_and_its_overlay_agree() -> None:
         assert state.split(":")[0] == name, "each has a disk of its own"
         assert service["command"][1].startswith(state.split(":")[1])
         assert service["build"]["dockerfile"] == "deploy/Dockerfile"
+        assert "image" not in service, "services that build one tag at once collide"
     assert set(compose()["volumes"]) == {*services, "keys"}
 
 

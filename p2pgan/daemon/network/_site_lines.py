@@ -44,6 +44,9 @@ _CLOSING: Final = "`*_~:,;\"'“”‘’«» "
 _LINK: Final = re.compile(r"\[(?P<text>[^\[\] ]+)\]\(https?://[^ ()]+\)|<https?://[^ <>]+>")
 """These match what a mail or a chat puts around a line, around a word, and beside an address."""
 
+_SPLIT_ADDRESS: Final = re.compile(r" (?:[a-z0-9\[-]*[.:][a-z0-9.:\]-]* \S+|[.:]\S*|\d+)$")
+"""Matches a name and a host if the name's last word is a part of an address, or the host is one."""
+
 _INVISIBLE: Final = dict.fromkeys(map(ord, "\u00ad\u200b\u200e\u200f\u2060\ufeff"))
 
 _REMARKS: Final = ("#", "send this line to", "the old key is now")
@@ -80,6 +83,12 @@ def place_text(address: str) -> str:
 
 def check_site_name(node: str) -> None:
     """Raises `OverlayError` if a list of sites would skip or change a line with this name."""
+    if _SPLIT_ADDRESS.search(f"{node} host"):
+        raise OverlayError(
+            message=f"a list of sites would take the end of `{node}` for a part of its address",
+            at="the site's name",
+            hint="leave out the space before its last word, or that word's dots and colons",
+        )
     if _name_in(_bare(f"{node} host").removesuffix(" host")) != node or node.startswith(_REMARKS):
         raise OverlayError(
             message=f"a list of sites would take a part of `{node}` for a comment or for markup",
@@ -148,6 +157,9 @@ def _site(line: str, at: str) -> RawNode:
         raise OverlayError(message=message, at=at, hint=_AGAIN)
     node, host, word = words
     key = _key_in(word, at)
+    if _SPLIT_ADDRESS.search(f"{_name_in(node)} {host}"):
+        message = "the address seems to have a space in it"
+        raise OverlayError(message=message, at=at, hint=f"write it as HOST:PORT; {_AGAIN}")
     address = caller_address(key) if host == _DIALS_OUT else site_address(host, at)
     return RawNode(composed(_name_in(node)), {"address": address, "public_key": key}, at)
 

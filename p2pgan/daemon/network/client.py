@@ -11,6 +11,7 @@ import zmq
 from zmq.utils.monitor import recv_monitor_message
 
 from p2pgan.daemon.network.keys import Keyring
+from p2pgan.daemon.network.local_keys import visitor_keys
 from p2pgan.daemon.network.names import look_up
 from p2pgan.daemon.network.sockets import Connection, Context, CurveKeys, call, hear
 from p2pgan.errors import TransportError
@@ -44,11 +45,14 @@ def conversation(
 
     Args:
         timeout_s: the timeout for the handshake and for each answer.
-        keys: our key pair and the known public keys; `None` connects without encryption.
+        keys: our key pair and the known public keys. `None` connects without encryption, or to
+            one of this user's own daemons with the keys that it has made unasked.
         node: the id of the node at `address`; with `None`, all known public keys are tried in turn.
     """
     with zmq.Context() as context:
         welcome, connection = knock(context, address, timeout_s, _pairs(keys, node))
+        if welcome == "unlike" and keys is None and (own := visitor_keys(address)):
+            _, connection = knock(context, address, timeout_s, _pairs(own, None))
         if connection is None:
             raise _shut(welcome, address, timeout_s, keys)
 

@@ -1,8 +1,8 @@
 """Bounds the memory that incoming data may hold, and cuts connections that exceed it.
 
-ZeroMQ buffers all parts of a message until the last one arrives. Its limits cover single parts and
-whole messages, so an endless message fills the memory unnoticed. The kernel counts the bytes of
-each connection, and this module counts those that were read: the difference is buffered. Flow
+ZeroMQ buffers all parts of a message until the last one arrives, and its limit on unread messages
+is unsafe beside heartbeats. Unchecked, a flood would fill the memory. The kernel counts the bytes
+of each connection, and this module counts those that were read: the difference is buffered. Flow
 control bounds it for honest peers. A connection above the bound is cut, which frees its buffers.
 `RLIMIT_AS` is no substitute: it counts address space, of which PyTorch reserves far more than it
 uses.
@@ -36,8 +36,7 @@ has given up on.
 TRUNK_SHARES: Final = 3
 """Multiple of `HELD_BYTES` allowed for a connection with several circuits.
 
-Their windows together can fill ZeroMQ's queue with the largest chunks, and then the kernel's
-buffer.
+It holds more than a relay ever queues for one connection (`switch.TRUNK_BYTES`).
 """
 
 LEAST_PEERS: Final = 4

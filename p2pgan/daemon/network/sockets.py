@@ -236,7 +236,9 @@ def _configure(made: Socket) -> None:
     made.setsockopt(zmq.LINGER, LINGER_MS)
     made.setsockopt(zmq.MAXMSGSIZE, MAX_FRAME_BYTES)
     made.setsockopt(zmq.SNDHWM, HIGH_WATER_MARK)
-    made.setsockopt(zmq.RCVHWM, HIGH_WATER_MARK)
+    # libzmq aborts the process if a connection with heartbeats breaks while its receive queue is
+    # full (zeromq/libzmq 3937 and 4767). `intake` bounds what is unread instead.
+    made.setsockopt(zmq.RCVHWM, 0)
     made.setsockopt(zmq.HANDSHAKE_IVL, HANDSHAKE_MS)
     made.setsockopt(zmq.HEARTBEAT_IVL, HEARTBEAT_MS)
     made.setsockopt(zmq.HEARTBEAT_TIMEOUT, HEARTBEAT_TIMEOUT_MS)

@@ -10,8 +10,10 @@ Only `wake` is thread-safe.
 import contextlib
 import math
 import socket
+import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from concurrent.futures import Future, wait
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -48,6 +50,9 @@ from p2pgan.record.schema import LinkChanged, Way
 
 KEYS_S: Final = 0.5
 """Interval between checks of the key files; most rounds take longer."""
+
+KEYS_WAIT_S: Final = 0.1
+"""The longest that a poll waits for the key files; a healthy disk takes under a millisecond."""
 
 EARLY_CHECKS: Final = 4
 """Maximum extra checks of the key files per interval, triggered by callers with unknown keys."""
@@ -101,6 +106,7 @@ class Transport:
         self.tallies = Tallies()
         self._intake = Intake()
         self._keys, self._look_s, self._early_checks = keys, -math.inf, 0
+        self._looking: Future[Collection[str]] | None = None
         self._authenticator: Authenticator | None = None
         self._dialer = Dialer(self._context, self._poller, self._intake, keys, clock, say)
         self._has_circuits = station is not None
@@ -479,15 +485,38 @@ class Transport:
             self._check_keys()
 
     def _check_keys(self) -> None:
-        """Rereads the key files, then disconnects revoked peers and connects to new ones."""
+        """Rereads the key files, then disconnects revoked peers and connects to new ones.
+
+        A thread reads them. If the disk keeps it longer than `KEYS_WAIT_S`, a later call acts on
+        what it has found.
+        """
         assert self._keys is not None
         assert self._authenticator is not None
-        changed = self._keys.look()
+        if self._looking is None:
+            self._looking = _in_thread(self._keys.look)
+            wait([self._looking], KEYS_WAIT_S)
+        if not self._looking.done():
+            return
+        changed, self._looking = self._looking.result(), None
         if changed:
             self._authenticator.cut_strangers()
             self._switch.rekey(changed)
             for change in self._dialer.rekey(changed):
                 self._changed(change)
+
+
+def _in_thread(look: Callable[[], Collection[str]]) -> Future[Collection[str]]:
+    """Calls `look` in a thread. An executor's would keep the process from ending if it hangs."""
+    found = Future[Collection[str]]()
+
+    def run() -> None:
+        try:
+            found.set_result(look())
+        except Exception as error:  # noqa: BLE001 - the loop raises it
+            found.set_exception(error)
+
+    threading.Thread(target=run, name="keys", daemon=True).start()
+    return found
 
 
 def _way(end: End | None, *, is_direct: bool) -> Way:

@@ -27,7 +27,8 @@ from p2pgan.inspect.progress import time_left_s
 from p2pgan.inspect.terminal.sentences import MergedView, node_name
 from p2pgan.node.roles import whole_overlay
 from p2pgan.record._problems import is_lasting
-from p2pgan.record.reader import Follower, in_time
+from p2pgan.record.order import in_time
+from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, RunOutcome, Scores
 from p2pgan.record.scores import mean_fid, moment_of

@@ -11,18 +11,17 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import FrameType
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import name_of, node_lock, resumed_config
 from p2pgan.daemon.network.keys import provide
-from p2pgan.daemon.process import ignoring_os_errors
 from p2pgan.daemon.up._one_machine import among_neighbors
 from p2pgan.daemon.up.forks import UNHEARD, warm_up
 from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy
@@ -38,6 +37,8 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.run.resume import extend_daemons
 from p2pgan.run.start import begin
+
+Told = TypeVar("Told")
 
 # -- ports -----------------------------------------------------------------------------------------
 
@@ -175,7 +176,7 @@ def up(
     """
     start_s = time.monotonic()
     warm_up()
-    on_progress, say = ignoring_os_errors(on_progress), ignoring_os_errors(say)
+    on_progress, say = _ignoring_os_errors(on_progress), _ignoring_os_errors(say)
     with gathered(config, data_dir, out, options) as family, _signals(family):
         for line in spread_lines(family._placements):
             say(line)
@@ -264,6 +265,16 @@ def _begun(
         held.append(hold_port(0, at="up"))
         addresses[node] = f"tcp://127.0.0.1:{held[-1].getsockname()[1]}"
     return experiment, begin(experiment, out, overlay.with_addresses(addresses))
+
+
+def _ignoring_os_errors(tell: Callable[[Told], None]) -> Callable[[Told], None]:
+    """Wraps a callback so that an `OSError`, as from a closed terminal, is ignored."""
+
+    def told(what: Told) -> None:
+        with suppress(OSError):
+            tell(what)
+
+    return told
 
 
 def _nothing_logged(family: NodeProcesses, directory: RunDirectory) -> BaseException:
