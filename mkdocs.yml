@@ -73,7 +73,7 @@ nav:
       - reference/defaults.md
       - reference/compatibility.md
       - reference/models.md
-      - reference/older.md
+      - reference/stored.md
       - reference/scores.md
       - reference/comparisons.md
       - reference/overlays.md

@@ -14,7 +14,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
-from itertools import groupby, pairwise
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -26,7 +26,6 @@ from p2pgan.cli.completion import BUILT_IN, built_in
 from p2pgan.cli.config import described_settings
 from p2pgan.cli.options import RUN_OPTIONS
 from p2pgan.comparison.recipes import names, recipe
-from p2pgan.config._behaviors import Behaviors, last_without
 from p2pgan.config.reference import Setting, table_meanings
 from p2pgan.config.robust import FORMS, SAME
 from p2pgan.config.run import RunConfig
@@ -80,7 +79,7 @@ COMMANDS_HEAD = """\
 Every command has `--help` with an example, and `p2pgan --version` prints the version.
 `--install-completion` makes your shell complete commands, options and values. If you leave out
 `RUN` or write `latest`, a command takes the last run that `p2pgan runs` lists. Results go to
-stdout, while progress and warnings go to stderr. `topology` is an older name for `overlay`.
+stdout, while progress and warnings go to stderr.
 
 A command exits with one of these statuses. For the commands that train, a table gives
 [the status in each situation](outcome.md#statuses-by-command).
@@ -91,7 +90,7 @@ A command exits with one of these statuses. For the commands that train, a table
 - 2: A command, option or argument is unknown or missing.
 - 3: A run is `incomplete`: a node never met a neighbor, or the result lacks a site's own images.
   `audit --fail-on` exits with 3 on that verdict.
-- 130: `train`, `simulate`, `compare`, `up` or a study saved and stopped after SIGTERM or Ctrl-C,
+- 130: `train`, `simulate`, `compare` or `up` saved and stopped after SIGTERM or Ctrl-C,
   or a second Ctrl-C ended `node start` without saving.
 """
 
@@ -107,8 +106,8 @@ A key without a value stands for any value but its default. `table.{a,b}` stands
 ## Features by algorithm
 
 In lockstep, **yes** means that the feature works, **no** that it is refused, and **idle** that it
-is accepted but has no effect. On your own images, `gossip-swap` takes
-[a `parts-` model](older.md#the-rotation).
+is accepted but has no effect. On your own images, a feature that the `joint-` model lacks needs a
+plain model, such as `--model res-64`.
 """
 
 PROPERTIES_HEAD = """
@@ -145,7 +144,6 @@ FEATURES = {
     "augment": {"train.augment": True},
     "last average": {"final": "average"},
     "`joint-` model": {"model": "joint-64"},
-    "`projected-` model": {"model": "projected-64"},
 }
 """The columns of the first table."""
 
@@ -413,25 +411,20 @@ and so does asynchronous MD-GAN, unless that is a `joint-` model.
 
 The rows apply from top to bottom, and the first row that sets a key wins. A row is skipped if it
 names a different loss from the run's, or if it [conflicts](compatibility.md) with your settings.
-A run that thus gets a weaker model says so, and why.
+A run that cannot have the `joint-` model stops, and says why and which plain model to name.
 """
 
 DEFAULTS_FOOT = """
 - *Own images* are all data other than `digits`, `mnist` and `cifar10`.
-- A *site model* is a [`joint-` model](../methods/generator.md) or an [older one](older.md).
-- *Joint* and *parts* mean a model of that family, and *named model* that the run's `model` is set.
-  With a `parts-` model, alike sites may [rotate](older.md#the-rotation) if you name no algorithm.
-- Names such as *joint_by_default* are [behaviors](older.md#revisions-and-versions) of all new runs.
+- *Joint* means [a `joint-` model](../methods/generator.md), and *named model* that `model` is set.
 - *Peers* means an algorithm that averages without a coordinator, and *alone* one that sends no
-  networks. *Partners for all* means that each node can send to one neighbor and receive from one.
+  networks. *Partners for all* means a complete overlay of at least two nodes.
 - *Class folders* means that every site has classes, and that there are 2 to 50 classes with 20
   images each on average.
 - *All classes seen* means `iid` shards, `centralised` or `gossip-swap`.
 - *No plain averaging* means `gossip-swap`, `gossip-feedback`, `gossip-samples` or `md-gan`.
 - *Long run* means at least 640 iterations, or a time limit.
-- *GPU* means a run on one, except a study and a coordinator's daemons, which share their settings.
-- *Slow mixing* means that peers send both networks on an overlay whose spectral gap is below 0.15,
-  such as a ring of ten nodes.
+- *GPU* means a run on one, except a coordinator's daemons, which share their settings.
 - *Many nodes* means more than 20.
 - *May pair* means that nodes need not [push](../methods/pairs.md#when-nodes-push-instead), and
   *pairs* that they meet in pairs.
@@ -440,8 +433,7 @@ DEFAULTS_FOOT = """
   `[samples]`, and *score gate* that you set `robust.score_gate` and name no algorithm.
 - *Other draw* means a permutation or a schedule.
 - *Joins* means that you set `membership.joins=true`.
-- *All nodes* means `train`, `simulate`, `up` or `compare`, *daemon* means `node start`, and *study*
-  means `study new`.
+- *All nodes* means `train`, `simulate`, `up` or `compare`, and *daemon* means `node start`.
 
 ## Losses and optimizers
 
@@ -563,26 +555,7 @@ def _summary(node: Any) -> str:
     return " ".join((ast.get_docstring(node) or "").partition("\n\n")[0].split())
 
 
-def older_page() -> str:
-    """The page as it is, with the lists between its two marks made from the table of behaviors."""
-    begin, end = "<!-- generated from p2pgan/config/_behaviors.py -->", "<!-- end of generated -->"
-    head, rest = (FOLDER / "older.md").read_text(encoding="utf-8").split(begin)
-    _, tail = rest.split(end)
-    table: Any = ast.parse(inspect.getsource(Behaviors)).body[0]
-    rows = defaultdict(list)
-    for row, text in pairwise(table.body):
-        if isinstance(row, ast.Assign):
-            name = ast.unparse(row.targets[0])
-            rows[last_without(name)].append(f"| `{name}` | {' '.join(text.value.value.split())} |")
-    lines = [head + begin, ""]
-    for revision in sorted(rows, reverse=True):
-        title = f"### Revision {revision}" + (" and earlier" if revision > 1 else "")
-        lines += [title, "", "| behavior | without it |", "| --- | --- |", *rows[revision], ""]
-    return "\n".join([*lines, end + tail])
-
-
 PAGES = {
-    "older.md": older_page,
     "python.md": python_page,
     "states.md": states_page,
     "defaults.md": defaults_page,

@@ -6,7 +6,7 @@ Each side is a commit or the folder of a checkout, and NEW defaults to this chec
 Every algorithm runs for a few iterations in both simulators, as do variants with other features.
 So does every family of models with the tuned defaults, on small sites that the tool draws. Those
 cases need the pretrained network, and also export their generator and withdraw a site.
-Each revision then runs the main algorithms and its default model, with its own tuned defaults.
+The main algorithms also run with the tuned defaults.
 
 The tool compares hashes of the saved tensors and of the log records, and exits with status 1 if a
 case differs or fails. Rounding depends on the processor and on PyTorch, so no hashes are stored:
@@ -116,11 +116,6 @@ FAMILIES: dict[str, dict[str, Any]] = {
     "joint, md-gan": MD_GAN,
     "joint, clipped-gossip": {"robust.generator": "clipped-gossip"},
     "joint, masks": {"masks": True},
-    "parts": {"model": "parts-17-gray-x3", "algorithm": "gossip-sites"},
-    "parts, deep rotation": {"model": "parts-17-gray-deep-x3", "algorithm": "gossip-swap"},
-    "projected": {"model": "projected-17-gray"},
-    "pixel": {"model": "pixel-17-gray"},
-    "pixel, fl-gan": {**FL_GAN, "model": "pixel-17-gray"},
     # Only on a public data set does the seed draw the noise.
     "mixture": {
         "model": "mixture-8-gray-x3",
@@ -132,26 +127,22 @@ FAMILIES: dict[str, dict[str, Any]] = {
 }
 """Settings that are laid over `ON_SITES`. `None` takes one away."""
 
-FAMILIES_RESUMED = ("joint", "joint, fl-gan", "joint, md-gan", "parts")
-FAMILIES_RESTARTED = ("joint", "parts", "pixel")
+FAMILIES_RESUMED = ("joint", "joint, fl-gan", "joint, md-gan")
+FAMILIES_RESTARTED = ("joint",)
 
-OF_EACH_REVISION: dict[str, dict[str, Any]] = {
+TUNED: dict[str, dict[str, Any]] = {
     "gossip": {},
     "gossip-ind": {"algorithm": "gossip-ind", "final": "average"},
     "fl-gan": FL_GAN,
     "md-gan": MD_GAN,
     "privacy": {"privacy.noise": 1.0, "privacy.clip": 2.0},
 }
-"""Settings that are laid over `BASE` in every revision."""
+"""Settings that are laid over `BASE` with the tuned defaults."""
 
 SHORTENED = {
     "WARM_UP": 2,
-    "_WARM_UP": 2,
-    "PAIRED_MAX": 4,
-    "DEEP_PAIRED_MAX": 4,
     "_UNPAIRED_FROM": 4,
     "_UNPAIRED_BY": 8,
-    "_WHITENING_BATCHES": 1,
 }
 """Constants of the site models, with values at which six iterations reach every loss."""
 
@@ -173,8 +164,7 @@ class Case(NamedTuple):
 
 
 def cases() -> dict[str, Case]:
-    """Returns all cases by name, for the algorithms and revisions of the imported package."""
-    from p2pgan.config.run import RunConfig
+    """Returns all cases by name, for the algorithms of the imported package."""
     from p2pgan.mixing.algorithms import ALGORITHMS
 
     settings = {name: {"algorithm": name} for name in ALGORITHMS} | VARIANTS
@@ -184,22 +174,13 @@ def cases() -> dict[str, Case]:
     for clock in CLOCKS:
         for name, own in FAMILIES.items():
             every[f"{clock}: family {name}"] = Case(clock, own, is_on_sites=True)
-        for revision in range(1, RunConfig().revision + 1):
-            title, tuned = (
-                f"{clock}: revision {revision}",
-                {"revision": revision, "defaults": "best"},
-            )
-            for name, own in OF_EACH_REVISION.items():
-                every[f"{title}, {name}"] = Case(clock, tuned | own)
-            if revision < RunConfig().revision:  # the latest is among the families
-                every[f"{title}, sites"] = Case(clock, tuned, is_on_sites=True)
+        for name, own in TUNED.items():
+            every[f"{clock}: tuned {name}"] = Case(clock, {"defaults": "best"} | own)
     resumed = (*RESUMED, *(f"family {each}" for each in FAMILIES_RESUMED))
     for name in (*(f"lockstep: {each}" for each in resumed), "virtual: gossip"):
         every[f"{name}, resumed"] = every[name]._replace(is_resumed=True)
     for name in (f"lockstep: family {each}" for each in FAMILIES_RESTARTED):
-        every[f"{name}, from a checkpoint"] = case = every[name]._replace(is_restarted=True)
-        older = case._replace(settings=case.settings | {"revision": 8})
-        every[f"{name}, from a checkpoint in revision 8"] = older
+        every[f"{name}, from a checkpoint"] = every[name]._replace(is_restarted=True)
     return every
 
 

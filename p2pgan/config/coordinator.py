@@ -97,8 +97,8 @@ class SplitConfig(Table, frozen=True, kw_only=True):
     batches: Annotated[int | str, _BATCHES] = "log"
     """Number of batches generated per iteration (k), at most n; `log`: ⌊log n⌋, at least 1."""
     logarithm: Literal["binary", "natural"] = "binary"
-    """Base of the logarithm in `md.batches=log`: `binary`, as in the thesis, or `natural`, which
-    runs stored by 0.1.0 keep. Only the coordinator's value is used."""
+    """Base of the logarithm in `md.batches=log`: `binary`, as in the thesis, or `natural`. Only
+    the coordinator's value is used."""
     moves: bool = True
     """Move discriminators to random workers after every round."""
     moments: Literal["travel", "reset"] = "travel"
