@@ -17,10 +17,10 @@ from p2pgan.config.scorers import (
     titles_of,
 )
 from p2pgan.gan.scoring.quality import TOO_MANY
-from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import quality_head
 from p2pgan.library.generators import COPIES_WARNING
 from p2pgan.record._comparable import mean_margin
+from p2pgan.record.scores import QUALITY_FIGURES
 from p2pgan.text.wording import count_text, printable
 
 

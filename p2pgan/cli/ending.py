@@ -48,9 +48,9 @@ def print_ending(
         return
     from p2pgan.config.scorers import OF_SINGLE
     from p2pgan.inspect._named import site_names
-    from p2pgan.inspect._stored_outcome import outcome_in
     from p2pgan.record._closing import next_command, outcome_lines, with_names
     from p2pgan.record.rundir import RunDirectory
+    from p2pgan.stored.summaries import outcome_in
 
     outcome = outcome_in(summary)
     lines = ["", *outcome_lines(with_names(outcome, site_names(RunDirectory(run))))]
@@ -72,7 +72,7 @@ def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_
         run: the run directory.
         is_told: whether to print how to resume an interrupted run.
     """
-    from p2pgan.inspect._stored_outcome import outcome_in
+    from p2pgan.stored.summaries import outcome_in
 
     outcome = outcome_in(summary)
     if outcome.state == "interrupted" and is_told:

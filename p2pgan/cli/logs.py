@@ -1,8 +1,9 @@
 """`p2pgan logs`: inspect the log of a run."""
 
 import time
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
@@ -15,18 +16,18 @@ from p2pgan.cli.results import ModelOption, RunArgument
 from p2pgan.cli.runs import RunAndId, latest_run, run_argument
 from p2pgan.cli.terminal import RecordPrinter, print_json, print_lines, print_text, say
 from p2pgan.config.toml import keys_without_code
-from p2pgan.errors import ConfigError, RecordError
+from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.types import Net
 
 if TYPE_CHECKING:
     from p2pgan.record.rundir import Log
+    from p2pgan.record.traffic import MeasuredTraffic, Prediction
 
 app = group("Inspect, export and fetch the log of a run.")
 
 OVERVIEW, DETAILS, ELSEWHERE = "Overview", "Details", "Other tools and machines"
 
 Run = Annotated[Path, run_argument("A run directory, its zip or tar, or a single log.")]
-AsJson = JsonOption
 
 
 def _opened(run: Path, *, is_raw: bool) -> "Log":
@@ -37,23 +38,13 @@ def _opened(run: Path, *, is_raw: bool) -> "Log":
     return open_log(run) if is_raw else named(open_log(run))
 
 
-def _note_study(log: "Log") -> bool:
-    """Returns whether `log` is of a study, and if so tells the user what it cannot show."""
-    from p2pgan.inspect._study import is_study, scope_note
-
-    if not is_study(log):
-        return False
-    say(f"note: {scope_note(log)}")
-    return True
-
-
 @app.command(rich_help_panel=OVERVIEW)
 def summary(
     run: Run,
     every_node: Annotated[
         bool, typer.Option("--nodes", help="List every node, however many.")
     ] = False,
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Show what holds a run back, its scores, traffic and nodes.
 
@@ -175,7 +166,7 @@ def exchanges(
         str | None,
         typer.Option(metavar="FROM:TO", help="Only vectors sent in these rounds: 10:20, 10: or 7."),
     ] = None,
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Count the transfers of model weights between nodes.
 
@@ -188,7 +179,6 @@ def exchanges(
 
     log = _opened(run, is_raw=as_json)
     counted = tally(log, nets, None if rounds is None else rounds_of(rounds))
-    _note_study(log)
     if not as_json:
         typer.echo(exchanges_text(counted, what, by))
         return
@@ -210,29 +200,38 @@ def exchanges(
 
 
 @app.command(rich_help_panel=DETAILS)
-def traffic(run: Run, as_json: AsJson = False) -> None:
+def traffic(run: Run, as_json: JsonOption = False) -> None:
     """Show measured and predicted traffic by kind of message.
 
     Example: p2pgan logs traffic runs/demo
     """
+    from p2pgan.inspect.terminal.tables import traffic_text
+    from p2pgan.record.traffic import compared, measure
+
+    measured = measure(_opened(run, is_raw=as_json))
+    try:
+        predicted, each = _predicted(measured, str(run))
+    except P2PGanError:  # as for stand-ins of networks, or a model whose code is not at hand
+        predicted, each = {}, {}
+    rows = compared(measured.kinds, predicted)
+    if as_json:
+        kinds = {row.kind: row.to_dict() for row in rows}
+        print_json({"kinds": kinds, "communication": each, "cut_off": sorted(measured.cut_off)})
+    else:
+        typer.echo(traffic_text(rows, each, measured.cut_off))
+
+
+def _predicted(
+    measured: "MeasuredTraffic", at: str
+) -> tuple[Mapping[str, "Prediction"], dict[str, Any]]:
+    """Returns the traffic that a run's settings predict: by kind, and of one communication."""
     from msgspec.structs import replace
 
     from p2pgan.config.toml import RUN_TABLE, config_from
-    from p2pgan.inspect.terminal.tables import traffic_text
-    from p2pgan.record.traffic import compared, measure
     from p2pgan.run.traffic_formulas import RunExtent, communication, predict
 
-    measured = measure(log := _opened(run, is_raw=as_json))
-    if _note_study(log):  # the formulas are those of gossip
-        rows = compared(measured.kinds, {})
-        if as_json:
-            kinds = {row.kind: row.to_dict() for row in rows}
-            print_json({"kinds": kinds, "communication": {}, "cut_off": sorted(measured.cut_off)})
-        else:
-            typer.echo(traffic_text(rows, {}, measured.cut_off))
-        return
     tables = {key: value for key, value in measured.config.items() if key != RUN_TABLE}
-    config = config_from(tables, at=str(run))
+    config = config_from(tables, at=at)
     extent = RunExtent(
         iterations=measured.iterations,
         rounds=measured.rounds,
@@ -241,13 +240,7 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
     rounds = extent.most_rounds if config.minutes else None
     if config.minutes:  # its length is known only from the log
         config = replace(config, minutes=None, iterations=max(1, measured.iterations))
-    rows, each = compared(measured.kinds, predict(config, extent)), communication(config, rounds)
-    if as_json:
-        kinds = {row.kind: row.to_dict() for row in rows}
-        cut_off = sorted(measured.cut_off)
-        print_json({"kinds": kinds, "communication": each.to_dict(), "cut_off": cut_off})
-    else:
-        typer.echo(traffic_text(rows, each.to_dict(), measured.cut_off))
+    return predict(config, extent), communication(config, rounds).to_dict()
 
 
 @app.command(rich_help_panel=DETAILS)
@@ -260,38 +253,18 @@ def mixing(
     nets: Annotated[
         Net | None, typer.Option(help="Only this network, if the two are exchanged separately.")
     ] = None,
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Show how each node's updates spread and how nodes converge.
 
     Example: p2pgan logs mixing runs/demo --rounds 1:10
     """
-    import msgspec
-
-    from p2pgan.inspect._named import beginning_of, keeps_newest
-    from p2pgan.inspect.vectors._parts import spread_of, spread_text
     from p2pgan.inspect.vectors.exchanges import rounds_of
     from p2pgan.inspect.vectors.mixing import TRAINING, mixing_of, mixing_text
     from p2pgan.types import NETS
 
     window = TRAINING if rounds is None else rounds_of(rounds)
-    if _note_study(log := _opened(run, is_raw=as_json)):
-        from p2pgan.inspect._study import NO_MIXING, arrivals_text
-
-        if as_json:
-            say(f"note: {NO_MIXING}")
-            print_json([])
-        else:
-            typer.echo(f"{NO_MIXING}\n\n{arrivals_text(log, window)}")
-        return
-    if nets != "D" and keeps_newest(beginning_of(log).config):
-        spread = spread_of(log, window)
-        if as_json:
-            print_json([msgspec.to_builtins(spread)])
-        else:
-            typer.echo(spread_text(spread))
-        return
-    groups = mixing_of(log, window, NETS if nets is None else (nets,))
+    groups = mixing_of(_opened(run, is_raw=as_json), window, NETS if nets is None else (nets,))
     if as_json:
         print_json([group.to_dict() for group in groups])
     else:
@@ -299,7 +272,7 @@ def mixing(
 
 
 @app.command(rich_help_panel=DETAILS)
-def discriminators(run: Run, as_json: AsJson = False) -> None:
+def discriminators(run: Run, as_json: JsonOption = False) -> None:
     """Show how well each discriminator recognizes each class.
 
     Needs a run with `--set score.discriminators=true`.
@@ -328,7 +301,7 @@ def graph(
         typer.Option(help="What to write.  [default: by the suffix]"),
     ] = None,
     force: ForceOption = False,
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Export the graph of nodes for graph tools or a simulation.
 
@@ -344,8 +317,7 @@ def graph(
 
     check_free(out, RecordError, force=force)
     chosen = format or format_of(out)
-    overlay = graph_of(log := open_log(run), chosen)
-    _note_study(log)
+    overlay = graph_of(open_log(run), chosen)
     write(overlay, out, chosen)
     nodes, edges = len(overlay.nodes), overlay.graph.number_of_edges()
     if as_json:
@@ -367,7 +339,7 @@ def export(
             help="A new file for chrome-trace; a new folder for the others.", show_default=False
         ),
     ],
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Export a log as tables, a Perfetto trace or TensorBoard files.
 
@@ -431,7 +403,7 @@ def track(
 def node(
     run: Run,
     node: Annotated[str, typer.Argument(metavar="ID", help="The node, or its site's name.")],
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Show what one node did, and what its peers logged about it.
 
@@ -456,7 +428,7 @@ def path(
     exchange: Annotated[
         str, typer.Argument(metavar="EXCHANGE", help="Id of a vector, as `logs tail` shows it.")
     ],
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Trace one transfer of model weights from sender to receiver.
 
@@ -484,7 +456,7 @@ def diff(
     other: Annotated[
         Path | None, run_argument("The second run.  [default: the latest other]", is_filled=False)
     ],
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Compare the settings and results of two runs.
 
@@ -516,7 +488,7 @@ def replay(
         str | None,
         typer.Option(metavar="ID", help="Only this node.  [default: all recorded nodes]"),
     ] = None,
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
     model: ModelOption = None,
     algorithm: Annotated[
         str | None,
@@ -541,10 +513,6 @@ def replay(
     from p2pgan.record.rundir import RunDirectory
 
     directory = RunDirectory.open(run)
-    if directory.study_status.is_file():
-        message = "a study cannot be replayed, because its sites do not record their inputs"
-        hint = "read what this site did with `p2pgan logs tail` or `p2pgan logs node`"
-        raise RecordError(message=message, at=str(run), hint=hint)
     given = Sources({"model": model, "algorithm": algorithm}, assignments=code or ()).given()
     if settings := keys_without_code(given):
         raise ConfigError(
@@ -582,7 +550,7 @@ def report(
             metavar="FILE.html", help="File to write or replace.  [default: in the run directory]"
         ),
     ] = None,
-    as_json: AsJson = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Write a run as one self-contained HTML page.
 

@@ -70,7 +70,8 @@ def _row(run: "RunDirectory") -> _Row:
 
     If the run's files cannot be read, the row has the state `damaged`.
     """
-    from p2pgan.inspect._stored_outcome import outcome_in, outcome_of
+    from p2pgan.inspect._stored_outcome import outcome_of
+    from p2pgan.stored.summaries import outcome_in
 
     path = str(run)
     written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()

@@ -25,10 +25,10 @@ from p2pgan.dashboard.cards.glance import Glance, glance
 from p2pgan.dashboard.cards.samples import thumbnail_of
 from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
 from p2pgan.dashboard.state.timeline import Timeline
-from p2pgan.dashboard.state.watched import WatchedRun, is_live, is_summed_up
+from p2pgan.dashboard.state.watched import WatchedRun, is_live
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.inspect._stored_outcome import outcome_of
-from p2pgan.inspect._study import as_trained, has_rotated
+from p2pgan.record._recency import is_summed_up
 from p2pgan.record.rundir import Log, RunDirectory, event_files
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import RunVerdict
@@ -103,8 +103,6 @@ class _Entry:
     stamp: Stamp | None = None
     has_summary: bool = False
     is_read: bool = False
-    rotates: bool = False
-    """Whether it is a study whose sites have trained each other's parts."""
     run: WatchedRun | None = None
     """Kept while there is more to read."""
     scores: Scores = field(default_factory=dict)
@@ -122,8 +120,6 @@ class _Entry:
             row.state = "running" if is_live(log, time.time()) else "unread"
             if isinstance(log, RunDirectory):
                 stored, is_over = log.read_run_toml(), is_summed_up(log)
-                # The log of a run with a summary is not read otherwise.
-                self.rotates = self.rotates or (is_over and has_rotated(log, stored))
                 self._take_settings(stored, log.run_toml)
                 row.picture = file.name if (file := thumbnail_of(log)) else ""
                 if is_over:
@@ -152,7 +148,7 @@ class _Entry:
             self._fail(error)
 
     def _take_settings(self, settings: Mapping[str, Any], at: Path) -> None:
-        row, told = self.row, _as(_Settings, as_trained(settings, rotates=self.rotates), at)
+        row, told = self.row, _as(_Settings, settings, at)
         spread = partition_of(told.dataset, told.partition)
         row.about = " · ".join(filter(None, (told.algorithm, dataset_text(told.dataset), spread)))
         row.nodes, row.total = told.nodes, told.iterations
@@ -171,8 +167,8 @@ class _Entry:
         self.has_summary, self.run = True, None
 
     def _take_log(self, run: WatchedRun, seen: Glance) -> None:
-        row, self.rotates = self.row, run.timeline.rotates
-        if self.rotates or not isinstance(self.log, RunDirectory):
+        row = self.row
+        if not isinstance(self.log, RunDirectory):
             self._take_settings(run.timeline.settings, Path(str(self.log)))
         row.state, row.iterations, row.fid = seen.standing, seen.iterations, seen.fid
         if seen.trend == "diverged" and seen.standing != "running":
@@ -198,7 +194,7 @@ class Overview:
         self._entries: dict[str, _Entry] = {}
 
     def rows(self) -> list[RunRow]:
-        """Returns all runs, the newest first. Only a finished study's log may be skimmed."""
+        """Returns all runs, the newest first."""
         entries = []
         for name, log in self._catalog.logs.items():
             entry, edition = self._entries.get(name), edition_of(log)

@@ -6,6 +6,7 @@ names instead. Output for programs, such as JSON, keeps the ids.
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -13,11 +14,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from msgspec import Struct, ValidationError, convert
 from msgspec.structs import replace
 
-from p2pgan.config._model_kind import model_kind
-from p2pgan.config._sites import listed_names, names_by_node, node_of, unlike_ids
+from p2pgan.config._sites import names_by_node, node_of, unlike_ids
 from p2pgan.errors import P2PGanError
 from p2pgan.record.rundir import Log, RunDirectory, skimmed
-from p2pgan.record.schema import OverlayChanged, Record, RunStarted, VectorMixed
+from p2pgan.record.schema import Record, RunStarted
+from p2pgan.stored.summaries import unlisted_sites
 
 if TYPE_CHECKING:
     from p2pgan.overlay.graph import Overlay
@@ -31,7 +32,7 @@ _HEAD_RECORDS: Final = 100
 """The number of records at the head of a log among which the run's settings are looked for."""
 
 _OF_ONE_NODE: Final = frozenset({"node", "about", "peer", "origin", "relay", "by", "site"})
-_BY_NODE: Final = frozenset({"shards", "distances", "parts"})
+_BY_NODE: Final = frozenset({"shards", "distances"})
 """The fields of records that hold a node's id, and those whose keys are ids."""
 
 
@@ -62,21 +63,14 @@ class _RetoldFile(_Retold, type(Path())):  # type: ignore[misc]
 
 
 def named(log: Log) -> Log:
-    """Returns `log` with site names in place of node ids.
-
-    Older logs of a `parts-` model also lose the weights of means that were never taken.
-    """
+    """Returns `log` with site names in place of node ids."""
     if isinstance(log, _Retold):
         return log
-    names, has_parts = site_names(log), keeps_newest(beginning_of(log).config)
-    if not (names or has_parts):
+    if not (names := site_names(log)):
         return log
 
-    def retell(record: Record) -> Record:
-        return renamed(_without_means(record) if has_parts else record, names)
-
     retold = _RetoldRun(log.path) if isinstance(log, RunDirectory) else _RetoldFile(log)
-    retold.names, retold.retell = names, retell
+    retold.names, retold.retell = names, partial(renamed, names=names)
     return retold
 
 
@@ -89,13 +83,6 @@ def beginning_of(log: Log) -> RunStarted:
     return RunStarted(config={}, versions={})
 
 
-def keeps_newest(config: Mapping[str, Any]) -> bool:
-    """Returns whether the run with these logged settings merges parts instead of averaging."""
-    virtual = config.get("virtual")
-    is_real = not isinstance(virtual, Mapping) or virtual.get("train", "networks") == "networks"
-    return is_real and model_kind(str(config.get("model"))).merging == "newest"
-
-
 def site_names(log: Log) -> Names:
     """Returns the names of a run's sites; nothing if its nodes' ids are their names already."""
     if isinstance(log, _Retold):
@@ -105,10 +92,8 @@ def site_names(log: Log) -> Names:
             stored = convert(log.read_run_toml(), _Stored)
             if stored.run.sites:
                 return unlike_ids(stored.run.sites)
-            if listed_names(stored.dataset):  # older runs store only the paths
-                from p2pgan.overlay.files import read
-
-                return names_by_node(stored.dataset, read(log.overlay_json).nodes)
+            if names := unlisted_sites(log, stored.dataset):
+                return names
     begun = beginning_of(log)
     return names_by_node(begun.config.get("dataset"), begun.shards or ())
 
@@ -160,21 +145,8 @@ def _with_names(struct: S, names: Names) -> S:
             changes[field] = names.get(value, value)
         elif field in _BY_NODE:
             changes[field] = {names.get(node, node): each for node, each in value.items()}
-        elif field in ("groups", "others"):
+        elif field == "others":
             changes[field] = [names.get(node, node) for node in value]
         elif field == "disagreements":
             changes[field] = [_with_names(one, names) for one in value]
     return replace(struct, **changes)
-
-
-def _without_means(record: Record) -> Record:
-    """Returns a record without the figures that hold only if generators are averaged."""
-    body: Any = record.body
-    if isinstance(body, VectorMixed) and "G" in body.nets:
-        body = replace(body, weight=None)
-    elif isinstance(body, OverlayChanged):
-        body = replace(body, spectral_gap=None)
-    else:
-        return record
-    is_flat = record.body is record  # type: ignore[comparison-overlap]
-    return body if is_flat else replace(record, body=body)

@@ -1,4 +1,4 @@
-"""Finds the outcome of a stored run. One of an earlier version is assessed from what it has."""
+"""Finds the outcome of a stored run, in its summary or else from its log."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -16,7 +16,8 @@ from p2pgan.record._recency import is_summed_up
 from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import Log, RunDirectory, skimmed
-from p2pgan.record.schema import NodeStopped, Problem, RunOutcome
+from p2pgan.record.schema import Problem, RunOutcome
+from p2pgan.stored.summaries import add_summary, outcome_in, tells_outcome
 from p2pgan.types import COORDINATOR
 
 
@@ -40,8 +41,7 @@ def _outcome_of(log: Log, history: RunHistory | None) -> RunOutcome | None:
     summary: Mapping[str, Any] = {}
     with suppress(P2PGanError):
         summary = log.read_summary() if isinstance(log, RunDirectory) and is_summed_up(log) else {}
-    # In lockstep, all nodes end alike, so the log adds nothing to a summary.
-    if summary and ("outcome" in summary or "node_iterations" not in summary):
+    if summary and tells_outcome(summary):
         with suppress(msgspec.ValidationError):
             return outcome_in(summary)
     history = history or RunHistory.of(log)
@@ -55,49 +55,8 @@ def _outcome_of(log: Log, history: RunHistory | None) -> RunOutcome | None:
     diverged = history.diverged - history.hostile
     facts.problems += (Problem(code="diverged", nodes=[node]) for node in diverged)
     with suppress(msgspec.ValidationError):
-        _add_summary(facts, msgspec.convert(summary, _Summary))
+        add_summary(facts, summary)
     return assess(facts)
-
-
-def outcome_in(summary: Mapping[str, Any]) -> RunOutcome:
-    """Returns the outcome that a `summary.json` holds, or that its other entries imply.
-
-    Raises:
-        msgspec.ValidationError: if an entry has the wrong type.
-    """
-    if "outcome" in summary:
-        return msgspec.convert(summary["outcome"], RunOutcome)
-    stored = msgspec.convert(summary, _Summary)
-    facts = Facts({"dataset": stored.dataset, "minutes": stored.minutes})
-    reason = "interrupted" if stored.interrupted else "finished"
-    for node in range(stored.nodes):
-        facts.tell(str(node), NodeStopped(reason=reason, iterations=stored.iterations, rounds=0))
-    _add_summary(facts, stored)
-    return assess(facts)
-
-
-class _Final(msgspec.Struct):
-    apart: list[str] = []
-
-
-class _Summary(msgspec.Struct):
-    """The entries by which earlier versions have decided their exit status."""
-
-    dataset: str = ""
-    nodes: int = 1
-    iterations: int = 0
-    minutes: float | None = None
-    interrupted: bool = False
-    unusable: dict[str, str] = {}
-    failed: dict[str, str] = {}
-    final: _Final | None = None
-
-
-def _add_summary(facts: Facts, stored: _Summary) -> None:
-    facts.is_interrupted = stored.interrupted
-    codes = dict.fromkeys(stored.final.apart if stored.final else (), "apart")
-    codes |= dict.fromkeys(stored.failed, "process_failed") | stored.unusable
-    facts.problems += (Problem(code=code, nodes=[node]) for node, code in codes.items())
 
 
 def _facts_of(log: Log, settings: Mapping[str, Any]) -> Facts:

@@ -19,10 +19,9 @@ from p2pgan.record.schema import (
     PeerRecovered,
     PeerSuspected,
     Record,
-    RunStarted,
 )
 
-Status = Literal["waiting", "up", "degraded", "suspect", "dead", "stopped", "unknown"]
+Status = Literal["waiting", "up", "degraded", "suspect", "dead", "stopped"]
 
 STATUSES: Final[tuple[Status, ...]] = (
     "waiting",
@@ -31,7 +30,6 @@ STATUSES: Final[tuple[Status, ...]] = (
     "suspect",
     "dead",
     "stopped",
-    "unknown",
 )
 """The statuses by numeric code."""
 
@@ -49,7 +47,6 @@ class Liveness:
         """Doubted nodes that have written since."""
         self._speaks: set[str] = set()
         """Nodes whose own records say whether they are there."""
-        self._is_study = False
 
     def status(self, node: str) -> Status:
         """Returns the node's current status."""
@@ -71,10 +68,6 @@ class Liveness:
             self._write_on(node)
             changed = (node,)
         match body:
-            case RunStarted(study=str()):
-                self._is_study = True
-            case NodeStopped() if self._is_study:
-                return [*self._lose_sight(), *self._is(node, "stopped")]
             case NodeStarted():
                 self.doubts.pop(node, None)
                 self._speaks.add(node)
@@ -104,12 +97,6 @@ class Liveness:
     def _is(self, node: str, status: Status) -> Iterable[str]:
         self._own[node] = status
         return (node,)
-
-    def _lose_sight(self) -> list[str]:
-        """Marks a study's running sites as unknown, because only this site reported on them."""
-        running = [node for node in self._own.keys() - self._speaks if self.status(node) == "up"]
-        self._own.update(dict.fromkeys(running, "unknown"))
-        return sorted(running)
 
     def _doubt(self, by: str, peer: str, status: Status) -> Iterable[str]:
         if peer not in self.doubts:

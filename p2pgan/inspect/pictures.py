@@ -35,7 +35,6 @@ from p2pgan.paper import (
 )
 from p2pgan.record.recognition import Recognitions
 from p2pgan.text.escaping import without_mathtext
-from p2pgan.text.wording import natural
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -65,24 +64,6 @@ _IMAGE_PX = 48
 """Images are enlarged by a whole factor to about this size."""
 _SHEET_MAX = 1024
 """The most images that a saved sheet may have and still be enlarged."""
-
-
-@styled()
-def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> None:
-    """Writes a PNG that plots FID, Inception score (MS) and consensus distance against iterations.
-
-    `curves` maps a legend label to each run's curves. A line is the mean over nodes, and the band
-    around it spans their minimum to maximum.
-
-    Raises:
-        RecordError: if the file cannot be written.
-    """
-    from matplotlib.figure import Figure
-
-    panels = 2 + any(curve.consensus for curve in curves.values())
-    figure = Figure(figsize=(3.2 * panels, 3.1), dpi=1.25 * DPI, layout="constrained")
-    draw_curves(figure, curves, title)
-    save(figure, path)
 
 
 @styled()
@@ -200,21 +181,6 @@ def samples_figure(images_by_label: Mapping[str, npt.NDArray[Any]], caption: str
 
 
 @styled()
-def draw_recognition(recognitions: Recognitions, path: Path, title: str = "") -> None:
-    """Writes a PNG of how well each node's discriminator recognizes each class over time.
-
-    It has one heat map for each of the first `PICTURED_NODES` nodes, in which dark means that a
-    class was forgotten. `recognitions` must hold at least one measurement.
-
-    Raises:
-        RecordError: if the file cannot be written.
-    """
-    figure = recognition_figure(recognitions)
-    figure.suptitle(title, fontsize=9)
-    save(figure, path)
-
-
-@styled()
 def recognition_figure(recognitions: Recognitions) -> "Figure":
     """Returns heat maps of how well each node's discriminator recognizes each class over time."""
     looks = recognitions.looks
@@ -272,18 +238,6 @@ def draw_sheets(
         axes.text(x + 0.02, y - 0.025, short(label, 64 // columns))
     axes.set(xlim=(0, COLUMN_INCHES), ylim=(sheets_inches(sheets, columns), 0))
     axes.set_axis_off()
-
-
-def sample_grid(
-    images_by_node: Mapping[str, npt.NDArray[Any]], path: Path, title: str = ""
-) -> None:
-    """Writes a PNG with one row of images per node, in natural order (see `image_rows`).
-
-    Raises:
-        RecordError: if the file cannot be written.
-    """
-    in_order = sorted(images_by_node, key=natural)
-    image_rows({node: images_by_node[node] for node in in_order}, path, title)
 
 
 def image_rows(

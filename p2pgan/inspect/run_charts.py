@@ -6,7 +6,8 @@ from typing import NamedTuple
 
 from p2pgan.config.scorers import metrics_of, networks_of
 from p2pgan.inspect.drawing.charts import Line, Point
-from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint
+from p2pgan.inspect.summary import ConsensusPoint, Curves
+from p2pgan.record.scores import ScorePoint
 
 
 class CurveChart(NamedTuple):

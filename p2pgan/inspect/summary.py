@@ -19,7 +19,6 @@ from p2pgan.inspect._diagnosis.flow import TOO_LARGE_REMEDY
 from p2pgan.inspect._diagnosis.timings import Timings
 from p2pgan.inspect._named import ids_in
 from p2pgan.inspect._stored_outcome import outcome_of
-from p2pgan.inspect._study import has_rotated
 from p2pgan.inspect.troubles import NodeTroubles, Troubles
 from p2pgan.inspect.vectors.accounts import OpenVector, OpenVectors
 from p2pgan.inspect.vectors.exchanges import NodeTraffic, VectorTally, tally
@@ -28,6 +27,7 @@ from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.recognition import Recognitions
 from p2pgan.record.rundir import Log, RunDirectory, skimmed_gulps
 from p2pgan.record.schema import (
+    UNRECORDED,
     VECTORS,
     Agreed,
     Consensus,
@@ -45,20 +45,15 @@ from p2pgan.record.schema import (
     Tally,
 )
 from p2pgan.record.scores import (
-    QUALITY_FIGURES as QUALITY_FIGURES,
-)
-from p2pgan.record.scores import (
     OfAll,
     Score,
+    ScorePoint,
     quality_statistics,
     score_statistics,
 )
-from p2pgan.record.scores import ScorePoint as ScorePoint
-from p2pgan.record.scores import Spread as Spread
-from p2pgan.record.scores import spread as spread
-from p2pgan.record.traffic import UNRECORDED, count_sent
-from p2pgan.record.traffic import traffic as traffic
+from p2pgan.record.traffic import count_sent
 from p2pgan.record.verdict import RunVerdict
+from p2pgan.stored.summaries import unlogged_warnings
 from p2pgan.text.wording import count_text, names_text, natural, printable
 from p2pgan.types import COORDINATOR
 
@@ -133,15 +128,6 @@ class PeerEvent(msgspec.Struct, frozen=True, kw_only=True):
     reason: str
 
 
-class StudySite(msgspec.Struct, frozen=True):
-    """The status of a study (a run across institutions), as one participant last saw it."""
-
-    site: str
-    fingerprint: str
-    digest: str | None
-    members: list[dict[str, Any]]
-
-
 class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """Totals, scores and warnings of a run."""
 
@@ -203,11 +189,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     verdict: RunVerdict = RunVerdict()
     outcome: RunOutcome | None = None
     """How the run has ended; `None` while it runs, or if its log breaks off."""
-    study: StudySite | None = None
     metrics: dict[str, dict[str, float]] = {}
     """The mean, deviation and range over the nodes of each metric of a user's task."""
-    rotates: bool = False
-    """Whether the sites of a study have trained each other's parts, which no setting says."""
     diagnosis: Diagnosis = Diagnosis()
     ranks_by_all: bool = True
     """Whether the scores against the pooled test images can be ranked."""
@@ -279,20 +262,10 @@ def read_summary(
         collected.config = log.read_run_toml()
     result = result_of(log)
     summary = collected.summary(result)
-    summary = msgspec.structs.replace(
-        summary,
-        rotates=has_rotated(log, collected.config),
-        diagnosis=diagnose(Evidence(log, timings, collected.history, vectors)),
-    )
-    # The warnings of an older summary hold unless the run has advanced since.
-    is_current = result.get("iterations") == summary.iterations
-    lines = result.get("warnings") if is_current and "outcome" not in result else None
-    lines = [printable(str(line)) for line in lines] if isinstance(lines, list) else []
+    diagnosis = diagnose(Evidence(log, timings, collected.history, vectors))
+    summary = msgspec.structs.replace(summary, diagnosis=diagnosis)
+    lines = map(printable, unlogged_warnings(result, summary.iterations))
     summary.warnings.extend(line for line in lines if line not in summary.warnings)
-    with suppress(OSError, ValueError):
-        if isinstance(log, RunDirectory):
-            site = msgspec.json.decode(log.study_status.read_bytes(), type=StudySite)
-            summary = msgspec.structs.replace(summary, study=site)
     return summary, collected.history
 
 
@@ -426,8 +399,6 @@ class _Collected:
         every = {node: Score.of(one) for node, one in history.latest.without(gone).items()}
         last_scores = {node: every[node] for node in history.counted()}
         rows = self._tally.node_traffic()
-        if self._tally.is_study:  # the other sites' training is not in this log
-            rows = [row for row in rows if row.node in self._tally.writers]
         nodes = [self._node(row, every) for row in rows]
         for node in nodes:
             if node.node in gone:
@@ -528,7 +499,7 @@ class _Collected:
         yield from self._troubles.warnings()
         yield from self._warnings_of_scores(last)
         yield from gate_warnings(self._too_large)
-        if any(node.traffic.sent for node in nodes) and not self._tally.is_study:
+        if any(node.traffic.sent for node in nodes):
             # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
             writers = self._tally.writers - {COORDINATOR}
             listening = [

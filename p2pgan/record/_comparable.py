@@ -61,7 +61,7 @@ class Comparability:
 def stand_apart(scores: Mapping[str, Scores], *, of_all: bool = False) -> tuple[bool, bool]:
     """Returns whether the lowest FID, and the highest, differ from all others beyond chance.
 
-    Scores without an uncertainty, such as losses and those of older runs, are taken as they are.
+    Scores without an uncertainty, such as losses, are taken as they are.
     """
     rated = []
     for one in scores.values():

@@ -159,7 +159,6 @@ class Facts:
         """What was found in other ways, as in the saved generators."""
         self.fingerprints: dict[str, str] = {}
         self.hostile: set[str] = set()
-        self.is_study = False
         membership = settings.get("membership")
         views = membership.get("views") if isinstance(membership, Mapping) else None
         self.has_partial_views = views == "partial"
@@ -174,8 +173,6 @@ class Facts:
     def add(self, record: Record) -> None:
         """Takes the next record of the run."""
         match body := record.body:
-            case schema.RunStarted():
-                self.is_study |= body.study is not None
             case schema.FaultInjected():
                 self.hostile.update([record.node] * (body.fault == "attack"))
             case schema.NodeStopped(reason="stopped"):
@@ -188,7 +185,7 @@ class Facts:
         if node not in self.nodes and isinstance(body, schema.NodeStarted | schema.NodeStopped):
             neighbors = self._neighbors.get(node, ())
             awaited = () if self.has_partial_views else neighbors
-            absences = Absences(awaited, _are_workers=node == COORDINATOR)
+            absences = Absences(awaited, are_workers=node == COORDINATOR)
             self.nodes[node] = NodeFacts(absences, has_neighbors=bool(neighbors))
         if isinstance(body, schema.PeerJoined):  # it may have joined the run
             self.members.add(body.peer)
@@ -200,7 +197,7 @@ class Facts:
     def _interrupts_nothing(self, node: str, stop: schema.NodeStopped) -> bool:
         """Returns whether a signal has stopped a node that had no training left since its start."""
         one = self.nodes[node]
-        if self.is_study or not one.has_ended_before or stop.reason in ("aborted", *_ERRORS):
+        if not one.has_ended_before or stop.reason in ("aborted", *_ERRORS):
             return False
         if one.stored:
             return one.stored.state != "interrupted"
@@ -215,7 +212,7 @@ class Facts:
 
     @property
     def has_own_images(self) -> bool:
-        return self.is_study or str(self.settings.get("dataset")).split(":")[0] in ("own", "sites")
+        return str(self.settings.get("dataset")).split(":")[0] in ("own", "sites")
 
     @property
     def finished(self) -> list[str]:
@@ -236,7 +233,7 @@ def assess(facts: Facts) -> RunOutcome:
     finished = facts.finished
     has_result = COORDINATOR in finished if COORDINATOR in nodes else bool(finished)
     problems = worded(_problems(facts, nodes, has_result=has_result))
-    status = status_of(problems, has_own_images=facts.has_own_images, is_study=facts.is_study)
+    status = status_of(problems, has_own_images=facts.has_own_images)
     state = _STATES[status]
     if facts.is_interrupted or (_was_stopped(facts) and not has_result):
         is_normal = facts.is_daemon and not facts.ended("aborted")
@@ -367,8 +364,6 @@ def _holds_training(facts: NodeFacts) -> bool:
 def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:
     if (stop := facts.stop) is None:
         return
-    if stop.problems is None:  # an earlier version has logged only sentences
-        yield from (Problem(code="note", text=line) for line in stop.warnings or ())
     yield from stop.problems or ()
     code = _ERRORS.get(stop.reason)
     if code and not any(one.code == code for one in stop.problems or ()):
@@ -376,8 +371,6 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
     if stop.reason != "finished":
         return
     yield from _problems_of_shares(node, facts, run)
-    if run.is_study:  # its sites come and go, and its result is agreed by votes
-        return
     if facts.confirmed and facts.confirmed.is_fetched:  # it was cut off, and not its neighbors
         yield from [Problem(code="absent", nodes=[node])] * facts.is_alone
     else:

@@ -23,7 +23,7 @@ class Kind(NamedTuple):
 
 
 _LINKS: Final = "check the addresses, keys and settings, and begin a new run"
-_STUDY: Final = "`p2pgan study` lets an absent site make up its iterations later"
+_TOGETHER: Final = "resume all sites together, with a longer training"
 
 # fmt: off
 KINDS: Final = {
@@ -42,8 +42,9 @@ KINDS: Final = {
     "collapsed": Kind(0, 1, "collapsed, making nearly one image only: {}"),
     "alone": Kind(3, 3, "no neighbor ever connected to {}, so the generator there has learned "
         "only its own node's images", _LINKS),
-    "absent": Kind(0, 3, "{} never took part, and the generator lacks those images", _STUDY, True),
-    "left_early": Kind(0, 3, "{} left in the first two thirds of the training", _STUDY, True),
+    "absent": Kind(0, 3, "{} never took part, and the generator lacks those images", _TOGETHER,
+        True),
+    "left_early": Kind(0, 3, "{} left in the first two thirds of the training", _TOGETHER, True),
     "apart": Kind(1, 1, "the last step has failed: {} may not hold the group's generator",
         "start such a node with `--resume`, together with a neighbor that has finished; or else "
         "resume all nodes with the same, slightly longer training"),
@@ -60,7 +61,7 @@ KINDS: Final = {
     "unconfirmed": Kind(0, 0,
         "{} lost the coordinator after the time limit, and cannot tell whether it has finished",
         "check the outcome at the coordinator, which holds the result"),
-    "counts_little": Kind(0, 0, "the training of {} counts little in the result"),
+    "counts_little": Kind(0, 0, "the training of {} counts little in the result", _TOGETHER),
     "small_share": Kind(0, 0, "{} had less than half an equal share in the last mean",
         "`p2pgan logs summary` shows absences, slow links and slow machines"),
     "fell_behind": Kind(0, 0,
@@ -87,16 +88,12 @@ def kind_of(code: str) -> Kind:
     return KINDS.get(code, KINDS["note"])
 
 
-def status_of(problems: Iterable[Problem], *, has_own_images: bool, is_study: bool = False) -> int:
-    """Returns the exit status of a run that has come to its end with these problems.
-
-    A study is never incomplete, because its members have agreed to end without a missing site.
-    """
+def status_of(problems: Iterable[Problem], *, has_own_images: bool) -> int:
+    """Returns the exit status of a run that has come to its end with these problems."""
     codes = {problem.code for problem in problems}
     kinds = (kind for code, kind in KINDS.items() if code in codes)
     statuses = (kind.own_status if has_own_images else kind.status for kind in kinds)
-    harmless = (SUCCEEDED, INCOMPLETE) if is_study else (SUCCEEDED,)
-    return next((status for status in statuses if status not in harmless), SUCCEEDED)
+    return next((status for status in statuses if status != SUCCEEDED), SUCCEEDED)
 
 
 def is_lasting(outcome: RunOutcome) -> bool:

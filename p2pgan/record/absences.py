@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from typing import Final
 
 from p2pgan.record import schema
-from p2pgan.record._problems import warnings_of
 from p2pgan.record.schema import Problem
 
 _WARNED, _WRONG = 0.2, 1 / 3
@@ -25,8 +24,8 @@ class Absences:
     The counts come from the node's log records, so they can be rebuilt after a restart.
     """
 
-    def __init__(self, neighbors: Iterable[str], *, _are_workers: bool = False) -> None:
-        self._are_workers = _are_workers
+    def __init__(self, neighbors: Iterable[str], *, are_workers: bool = False) -> None:
+        self._are_workers = are_workers
         """Whether the node is a coordinator, which counts the work of its neighbors itself."""
         self._neighbors = frozenset(neighbors)
         self._unmet, self._round = set(self._neighbors), 0
@@ -109,15 +108,6 @@ class Absences:
             peer for peer in self._missed.keys() - self._unheard if self._missed[peer] > least
         )
 
-    @property
-    def spoil_result(self) -> bool:
-        """Whether the generator lacks too much of a neighbor's data to count as a success.
-
-        This is the case if a neighbor never connected, or left for good during the first two thirds
-        of the rounds.
-        """
-        return any(one.code in ("absent", "left_early") for one in self.problems())
-
     def problems(self) -> list[Problem]:
         """Returns the neighbors that never connected, were lost, or missed many rounds."""
         short, left = (1 - _WRONG) * self._round, self._absent.intersection(self._gone(_WRONG))
@@ -135,7 +125,6 @@ class Absences:
                     nodes=[peer],
                     text=f"`{peer}` was absent in {self._missed[peer]} of {self._trained} rounds, "
                     "in which the generator did not learn its images",
-                    remedy="`p2pgan study` lets an absent site make up its iterations later",
                 )
             )
         return problems
@@ -150,7 +139,3 @@ class Absences:
             f"{total - since:,} of {total:,} iterations",
             remedy="resume all sites together, with a longer training",
         )
-
-    def warnings(self) -> list[str]:
-        """Returns warnings about neighbors that never connected or missed many rounds."""
-        return warnings_of(one for one in self.problems() if one.code != "died")

@@ -246,7 +246,7 @@ class RunHistory:
             is_over=standing != "running",
             initial=initial,
             margin=margin or 0.0,
-            _is_young=is_early,
+            is_young=is_early,
         )
         fids = [initial, *fids] if fids and initial is not None else fids
         if (
@@ -279,7 +279,7 @@ class RunHistory:
                 self.settings,
                 shards,
                 bool(self.hostile),
-                _is_young=is_early,
+                is_young=is_early,
             )
         return RunVerdict(
             standing=standing,

@@ -11,15 +11,12 @@ from unicodedata import normalize
 import msgspec
 
 from p2pgan.errors import RecordError
-from p2pgan.record.order import Gulps, LogMerger, in_time
+from p2pgan.record.order import Gulps, LogMerger
 from p2pgan.record.parts import SEAM, LineBlock, Lines, is_there, old_parts
 from p2pgan.record.schema import KINDS, LINES, SCHEMA, AnyBody, Envelope, Record, Unknown
+from p2pgan.stored.logs import Conversion, is_readable, version_error
 from p2pgan.text import decoding
 from p2pgan.text.notes import note
-
-__all__ = ["Follower", "in_time", "merged", "read", "skimmed", "skimmed_gulps", "skimmed_on"]
-
-_MAJOR = SCHEMA.partition(".")[0]
 
 
 class _Version(msgspec.Struct):
@@ -89,7 +86,7 @@ def skimmed_gulps(paths: Iterable[Path]) -> Gulps:
 def skimmed_on(lines: Lines) -> Gulps:
     """Yields batches of the records that the line reader `lines` has not returned yet.
 
-    It yields nothing if the log does not exist.
+    They are neither checked nor converted. It yields nothing if the log does not exist.
     """
     return _gulps(lines, _in_one)
 
@@ -136,6 +133,7 @@ class _OneRun:
         self._names = names
         self._name: str | None = None
         self._seq: dict[str, int] = {}
+        self.conversion = Conversion()
 
     def check(self, records: Iterable[Record], path: Path, first: int) -> None:
         """Raises `RecordError` if a record belongs to another run or is out of sequence.
@@ -215,9 +213,10 @@ def _decoded(chunk: LineBlock, decode: Decode, run: _OneRun | None) -> Iterable[
     except (msgspec.DecodeError, UnicodeDecodeError):
         records = []
     versions = {record.schema for record in records}
-    if len(records) == chunk.number and all(map(_is_known, versions)):
+    if len(records) == chunk.number and all(map(is_readable, versions)):
         if run is not None:
             run.check(records, chunk.path, chunk.first)
+            return run.conversion.current(records)
         return records
     return _line_by_line(chunk, run)
 
@@ -230,6 +229,7 @@ def _line_by_line(chunk: LineBlock, run: _OneRun | None) -> Iterator[Record]:
                 _check_numbers(record, f"{chunk.path}: line {number}")
             if run is not None:
                 run.check([record], chunk.path, number)
+                (record,) = run.conversion.current([record])
             yield record
 
 
@@ -291,16 +291,12 @@ def _joined(head: Envelope, body: AnyBody | Unknown) -> Record:
 def _record(line: bytes, path: Path, number: int) -> Record:
     try:
         head = _envelopes.decode(line)
-        if _is_known(head.schema):
+        if is_readable(head.schema):
             known = head.kind in KINDS
             return _joined(head, _bodies.decode(line) if known else Unknown(raw=_decode_raw(line)))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise _refusal(line, f"{path}: line {number}", str(error)) from None
     raise _refusal(line, f"{path}: line {number}", "another version")
-
-
-def _is_known(schema: str) -> bool:
-    return schema.partition(".")[0] == _MAJOR
 
 
 def _refusal(line: bytes, at: str, what: str) -> RecordError:
@@ -309,13 +305,8 @@ def _refusal(line: bytes, at: str, what: str) -> RecordError:
         schema = _decode_version(line).schema
     except (msgspec.DecodeError, UnicodeDecodeError):
         schema = SCHEMA
-    if not _is_known(schema):
-        return RecordError(
-            expected=f"version {_MAJOR}.x of the log format",
-            got=f"`{schema}`",
-            at=at,
-            hint="read it with the version of p2pgan that wrote it",
-        )
+    if not is_readable(schema):
+        return version_error(schema, at)
     is_reshaped = line.strip() == b"{" or line.lstrip().startswith(b"[")
     what, _, place = what.partition(" - at ")
     return RecordError(

@@ -84,8 +84,6 @@ class RunStarted(Body, frozen=True, kw_only=True):
     """Class names, in the order of each shard's `classes`."""
     real_fid: float | None = None
     """FID of real training images, which is the score that a perfect generator would get."""
-    study: str | None = None
-    """Fingerprint of the study, if the node is one of its sites."""
 
 
 class NodeStarted(Body, frozen=True, kw_only=True):
@@ -281,7 +279,7 @@ UNRECORDED: Final = ("batches", "feedback", "relay", "shares", "sums")
 its own only if it is refused."""
 
 
-class _Vector(Body, frozen=True, kw_only=True):
+class VectorBody(Body, frozen=True, kw_only=True):
     """The fields common to all records about a transfer of network weights (a "vector")."""
 
     peer: str
@@ -296,33 +294,28 @@ class _Vector(Body, frozen=True, kw_only=True):
     """Purpose of a vector that is not plain gossip: `mass`, `pair`, `answer`, `model`, `update`,
     `move`, …"""
     origin: str | None = None
-    """Identity of a network that moves between nodes: its first node, and that node's boot. In a
-    study, the site whose changes the vector carries."""
+    """Identity of a network that moves between nodes: its first node, and that node's boot."""
     staleness_rounds: int | None = None
     """Receiver's round minus `round`; negative if the sender is ahead."""
     weight: float | None = None
     """Weight of the vector in the receiver's mix, in [0, 1]; left out if no mean was taken."""
 
 
-VectorBody = _Vector
-"""The type of any record of a vector."""
-
-
-class VectorSent(_Vector, frozen=True, kw_only=True):
+class VectorSent(VectorBody, frozen=True, kw_only=True):
     """The node began to send a vector (model weights as one flat array) to a peer."""
 
     bytes: int
     """Size of the vector as sent, headers not counted."""
 
 
-class VectorReceived(_Vector, frozen=True, kw_only=True):
+class VectorReceived(VectorBody, frozen=True, kw_only=True):
     """A vector (model weights as one flat array) arrived whole from a peer and was accepted."""
 
     bytes: int
     """Size of the vector as sent, headers not counted."""
 
 
-class VectorMixed(_Vector, frozen=True, kw_only=True):
+class VectorMixed(VectorBody, frozen=True, kw_only=True):
     """The node combined a peer's vector (model weights as one flat array) with its own weights,
     usually by averaging."""
 
@@ -344,13 +337,13 @@ class VectorMixed(_Vector, frozen=True, kw_only=True):
     the node's networks, as a multiple of the usual one."""
 
 
-class VectorReturned(_Vector, frozen=True, kw_only=True):
+class VectorReturned(VectorBody, frozen=True, kw_only=True):
     """A peer refused the model weights that this node sent, so this node merged them back into its
     own. This keeps the total mass of the `push-sum` algorithm constant. `peer` is the node that
     refused them."""
 
 
-class VectorJudged(_Vector, frozen=True, kw_only=True):
+class VectorJudged(VectorBody, frozen=True, kw_only=True):
     """The node scored another node's generator and discriminator on its own training images. The
     score is its vote on which networks all nodes adopt after training (`final = "agree"`)."""
 
@@ -360,7 +353,7 @@ class VectorJudged(_Vector, frozen=True, kw_only=True):
     """Size of the vector as sent, headers not counted."""
 
 
-class VectorDropped(_Vector, frozen=True, kw_only=True):
+class VectorDropped(VectorBody, frozen=True, kw_only=True):
     """A vector (model weights as one flat array) was not used: either its sender gave up the
     transfer, or its receiver discarded it."""
 
@@ -418,8 +411,6 @@ class RoundFinished(Body, frozen=True, kw_only=True):
     since it was begun. Another node's part has come with a swap."""
     used_s: float | None = None
     """How many seconds of the run's `minutes` have passed, if it has that limit."""
-    waits_s: dict[str, float] | None = None
-    """In a study, the seconds that the site has waited for each slower one before the round."""
 
 
 class UpdateClipped(Body, frozen=True, kw_only=True):
@@ -465,8 +456,8 @@ class Averaged(Body, frozen=True, kw_only=True):
     unconfirmed: list[str] | None = None
     """Neighbors that have not confirmed that they hold the same mean."""
     shares: dict[str, float] | None = None
-    """Each node's share of the mean; a node that is not listed has none. Left out before revision
-    8, and in runs of more than about 250 nodes."""
+    """Each node's share of the mean; a node that is not listed has none. Left out in runs of more
+    than about 250 nodes."""
     left_out: list[str] | None = None
     """Neighbors whose networks this node has kept out of the mean, as they were out of line."""
 
@@ -523,9 +514,9 @@ class Scores(Body, frozen=True, kw_only=True):
     """The metrics of a user's `Task`, by name."""
     uncertainty: Uncertainty | None = None
     """[How far chance may have moved the FID](scores.md#uncertainty). `fid` and `ms` are means over
-    its `draws`, each of `samples` images. Left out before revision 8, and for a loss."""
+    its `draws`, each of `samples` images. Left out for a loss."""
     initial_fid: float | None = None
-    """The score of the network with which the run began; left out before revision 8."""
+    """The score of the network with which the run began."""
 
 
 class Evaluated(Scores, frozen=True, kw_only=True):

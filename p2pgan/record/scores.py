@@ -242,8 +242,8 @@ def _point(scores: Collection[Score]) -> ScorePoint:
 QUALITY_FIGURES = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest", "sure")
 """The fields of a `quality` record that are aggregated over nodes."""
 
-_LATER_FIGURES: Final = ("copies", "copies_limit", "margin")
-"""Further such fields, which older records lack."""
+_OPTIONAL_FIGURES: Final = ("copies", "copies_limit", "margin")
+"""Further such fields, which not every scorer gives."""
 
 
 def score_statistics(
@@ -289,7 +289,7 @@ def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
         "nearest_samples": first["nearest_samples"],
         **{
             name: msgspec.structs.asdict(spread([row.get(name) for row in rows.values()]))
-            for name in (*QUALITY_FIGURES, *(name for name in _LATER_FIGURES if name in first))
+            for name in (*QUALITY_FIGURES, *(name for name in _OPTIONAL_FIGURES if name in first))
         },
         "histogram": [spread(of_class).mean for of_class in zip(*shares, strict=True)],
         "least_share": spread([share for of_node in shares for share in of_node]).min,

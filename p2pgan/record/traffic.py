@@ -11,8 +11,8 @@ from typing import Any, Final, Literal
 import msgspec
 
 from p2pgan.record.rundir import Log, RunDirectory, records_of
-from p2pgan.record.schema import UNRECORDED as UNRECORDED
 from p2pgan.record.schema import (
+    UNRECORDED,
     NodeStarted,
     NodeStopped,
     Record,

@@ -124,7 +124,7 @@ def trend(
     *,
     initial: float | None = None,
     margin: float = 0.0,
-    _is_young: bool = False,
+    is_young: bool = False,
 ) -> Trend:
     """Classifies a series of FIDs as `learning`, `plateau`, `worse`, `diverged` and so on.
 
@@ -150,7 +150,7 @@ def trend(
     half = len(later) // 2
     is_level = half > 1 and sum(later[-half:]) > sum(later[:half]) * (1 - NOISE / 2)
     was_level = len(fids) > 1 and last > fids[0] * (1 - NOISE)
-    has_stalled = len(fids) > 2 and not _is_young and not _has_lately_gained(fids)
+    has_stalled = len(fids) > 2 and not is_young and not _has_lately_gained(fids)
     if not (is_level or was_level or has_stalled):
         return "learning"
     return "far" if real_fid and last - margin > FAR_FROM_REAL * real_fid else "plateau"
@@ -188,14 +188,14 @@ def judged(
     is_over: bool,
     initial: float | None = None,
     margin: float = 0.0,
-    _is_young: bool = False,
+    is_young: bool = False,
 ) -> tuple[Trend, str]:
     """Returns the trend of a series of FIDs, and its rating: `good`, `warn`, `bad` or empty.
 
     Unlike `trend`, it marks a run that has ended (`is_over`) as `far` or `failed` if its last FID
     is many times `real_fid`, the FID of real images, even if the FID was still falling.
     """
-    tendency = trend(fids, real_fid, initial=initial, margin=margin, _is_young=_is_young)
+    tendency = trend(fids, real_fid, initial=initial, margin=margin, is_young=is_young)
     ratio = (fids[-1] - margin) / real_fid if fids and real_fid else 0
     if is_over and ratio > _FAILED and tendency not in ("diverged", "unknown"):
         tendency = "failed"
@@ -210,10 +210,10 @@ def remedy(
     shards: Iterable[Shard],
     has_attackers: bool,
     *,
-    _is_young: bool = False,
+    is_young: bool = False,
 ) -> str:
     """Returns one line of advice for a run that trained badly, based on the most likely cause."""
-    tendency, robust = trend(fids, _is_young=_is_young), settings.get("robust")
+    tendency, robust = trend(fids, is_young=is_young), settings.get("robust")
     if has_attackers and isinstance(robust, Mapping) and robust.get("generator") == "mean":
         return "attackers take part: try `gossip` with `--set robust.generator=clipped-gossip`"
     if tendency in ("diverged", "worse"):
@@ -225,11 +225,11 @@ def remedy(
     if can_swap and settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
         return SWAP_HINT
     length = "--minutes" if settings.get("minutes") else "--iterations"
-    if tendency == "unknown" or (tendency == "learning" if _is_young else _has_lately_gained(fids)):
+    if tendency == "unknown" or (tendency == "learning" if is_young else _has_lately_gained(fids)):
         return f"train longer, with more `{length}`"
     if settings.get("defaults") == "plain":
         return "the default settings do better than `defaults=plain`"
-    if _is_young:  # its scores cannot show yet what more training would gain
+    if is_young:  # its scores cannot show yet what more training would gain
         return f"try more `{length}`, another `--model` or another `train.learning_rate`"
     return (
         "the last third of the training has gained little, so try more images, another `--model` "

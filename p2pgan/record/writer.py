@@ -20,8 +20,7 @@ import msgspec
 from p2pgan._system.locks import alone_in
 from p2pgan.config.daemon import LogConfig
 from p2pgan.errors import RecordError
-from p2pgan.files import NO_ROOM as NO_ROOM
-from p2pgan.files import made_whole, with_room, write_atomic
+from p2pgan.files import NO_ROOM, inherit_privacy, made_whole, with_room, write_atomic
 from p2pgan.record.parts import (
     GZIP,
     HEAD_BYTES,
@@ -315,7 +314,9 @@ class LogFile:
 
     def _make(self) -> io.FileIO:
         self._path.parent.mkdir(parents=True, exist_ok=True)
-        return self._path.open("ab", buffering=0)
+        file = self._path.open("ab", buffering=0)
+        inherit_privacy(self._path)
+        return file
 
     def append(self, lines: bytes) -> None:
         """Appends whole lines. Either all of them reach the operating system, or none.
@@ -531,8 +532,8 @@ class RecordWriter:
         if len(self._waiting) >= self._flush_every:
             self.flush()
 
-    def flush(self) -> None:
-        """Hands the buffered records to the operating system.
+    def flush(self, patience_s: float = PATIENCE_S) -> None:
+        """Hands the buffered records to the operating system, waiting at most `patience_s`.
 
         Raises:
             RecordError: once, for the first failure after a successful write.
@@ -540,7 +541,7 @@ class RecordWriter:
         lines, self._waiting = self._waiting, []
         if lines:
             self._behind.add(lines)
-            self._settle(PATIENCE_S)
+            self._settle(patience_s)
 
     def mark(self) -> int:
         """Forces the records to disk, and returns how many this writer has written so far.

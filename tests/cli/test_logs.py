@@ -447,18 +447,6 @@ def test_a_run_in_virtual_time_is_replayed_without_tapes(run, monkeypatch, capsy
     assert "the same 1,234 records" in capsys.readouterr().out
 
 
-def test_a_study_has_neither_mixing_nor_predicted_traffic_nor_a_replay(run, capsys):
-    run.study_status.parent.mkdir(exist_ok=True)
-    run.study_status.write_text("{}")
-    logs.mixing(run.path, as_json=True)
-    assert json.loads(capsys.readouterr().out) == []
-    logs.traffic(run.path, as_json=True)
-    out, err = capsys.readouterr()
-    assert (json.loads(out)["communication"], err[:5]) == ({}, "note:")
-    with pytest.raises(RecordError, match="a study cannot be replayed"):
-        logs.replay(run.path)
-
-
 def test_a_difference_keeps_the_order_of_its_runs(run, mixed, capsys):
     logs.diff(run.path, mixed, as_json=True)
     assert json.loads(capsys.readouterr().out)["results"]["sent"] == [1, 3]

@@ -1,7 +1,6 @@
 """The diagnosis names what was planted, in every view, and whatever the clocks say."""
 
 import json
-import math
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -207,43 +206,6 @@ def test_the_shares_are_near_those_of_the_replayed_mixing(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize(
-    ("period_s", "lost_s", "expected"),
-    [(2, math.inf, []), (8, math.inf, [("slow_node", ["c"])]), (2, 11, [("absent_node", ["c"])])],
-)
-def test_a_site_of_a_study_judges_the_others(
-    tmp_path: Path, period_s: float, lost_s: float, expected: list[Any]
-) -> None:
-    rows: list[Row] = []
-
-    def log(time_s: float, kind: str, **fields: Any) -> None:
-        rows.append({"node": "a", "time_s": time_s, "kind": kind, **fields})
-
-    log(0, "run_started", config={"algorithm": "gossip-sites"}, versions={}, study="s")
-    log(0, "node_started")
-    made = dict.fromkeys("abc", 20)
-    for number in range(1, 21):
-        log(2 * number, "round_finished", round=number, iterations=number, train_s=2)
-    for site, each_s, end_s in (("b", 2, math.inf), ("c", period_s, lost_s)):
-        log(0, "peer_joined", peer=site)
-        made[site] = int(min(20, end_s / each_s))
-        for number in range(1, made[site] + 1):
-            vector = {"round": number, "nets": ["G"], "exchange": f"{site}.0.{number}", "bytes": 9}
-            for kind in ("vector_received", "vector_mixed"):
-                log(each_s * number, kind, peer=site, origin=site, **vector)
-    if lost_s < math.inf:
-        log(lost_s, "peer_lost", peer="c", reason="silent")
-    run = as_daemons(sorted(rows, key=lambda row: row["time_s"]), tmp_path, {"a": 0})
-    members = [{"name": site, "iterations": count} for site, count in made.items()]
-    run.study_status.parent.mkdir()
-    run.study_status.write_text(json.dumps({"members": members}))
-    assert found(run) == expected
-    for finding in summarise(run).diagnosis.findings:
-        is_slow = finding.kind == "slow_node"
-        assert ("at least" in finding.what) == ("`a` waited 2 min" in finding.cost) == is_slow
-    assert summarise(run).diagnosis.sites[2].share == made["c"] / sum(made.values())
-
-
-@pytest.mark.parametrize(
     ("config", "is_averaged", "why"),
     [
         ({"dataset": "digits"}, False, ""),
@@ -329,18 +291,6 @@ def test_a_slow_node_comes_before_longer_training_only_if_it_costs_training(
     for log in [run] if is_timed else [run, own]:
         assert found(log) == [("slow_node", ["a"])]
         assert (summarise(log).diagnosis.advice(longer) == longer) != is_timed
-
-
-def test_a_site_of_a_study_names_the_one_whose_pace_it_keeps(tmp_path: Path) -> None:
-    config = {"algorithm": "gossip"}
-    rows: list[Row] = [{"kind": "run_started", "config": config, "versions": {}, "study": "s"}]
-    rows += [{"kind": "node_started"}, *({"kind": "peer_joined", "peer": one} for one in "bc")]
-    for number in range(1, 21):
-        times = {"time_s": 10 * number, "train_s": 2, "waits_s": {"c": 8}}
-        rows.append({"kind": "round_finished", "round": number, "iterations": number, **times})
-    run = as_daemons([{"node": "a", "time_s": 0} | row for row in rows], tmp_path, {"a": 0})
-    (finding,) = summarise(run).diagnosis.findings
-    assert (finding.nodes, finding.costs_only_time) == (["c"], True)
 
 
 # -- single rules, on short synthetic logs ----------------------------------------

@@ -17,7 +17,6 @@ from p2pgan.record.schema import (
     PeerRecovered,
     PeerSuspected,
     Record,
-    RunStarted,
     Traffic,
     kind_of,
 )
@@ -84,16 +83,3 @@ def test_a_node_stands_as_it_and_its_peers_say(lines: list[Line], status: Status
             shown = standing.status(changed) if changed == "x" else shown
     assert standing.status("x") == status
     assert shown == status, "who may have changed is always named"
-
-
-@pytest.mark.parametrize(
-    ("study", "heard", "status"),
-    [("s", [], "unknown"), ("s", [GIVEN_UP], "dead"), (None, [], "up")],
-)
-def test_a_site_that_stops_loses_sight_of_the_running_sites_of_its_study(study, heard, status):
-    start = RunStarted(config={}, versions={}, study=study)
-    end = NodeStopped(reason="finished", iterations=1, rounds=1)
-    standing = Liveness()
-    for line in [("a", start), ("a", NodeStarted()), by("a", PeerJoined), *heard, ("a", end)]:
-        standing.add(say(*line))
-    assert (standing.status("a"), standing.status("x")) == ("stopped", status)

@@ -9,22 +9,24 @@ from unittest.mock import MagicMock
 import numpy as np
 import numpy.typing as npt
 import pytest
+from matplotlib.figure import Figure
 from PIL import Image
 
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import RecordError
 from p2pgan.inspect import pictures
 from p2pgan.inspect.pictures import (
+    draw_curves,
     image_grid,
     image_rows,
-    sample_grid,
-    score_curves,
+    save,
     scores_figure,
     smoothed_sheet,
     tiles,
 )
-from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint, spread, summarise
+from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint, summarise
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.scores import spread
 
 
 def pixels(path: Path) -> npt.NDArray[Any]:
@@ -102,9 +104,9 @@ def test_an_image_grid_is_near_square(tmp_path: Path, count: int, rows: int, col
     np.testing.assert_allclose(picture[10, 10], 0.5, atol=0.01)
 
 
-def test_a_sample_grid_has_a_row_for_each_node_in_natural_order(tmp_path: Path) -> None:
-    images = {f"n{index}": np.full((4, 1, 8, 8), level) for index, level in ((10, 0.9), (2, -0.9))}
-    sample_grid(images, tmp_path / "x.png", "what they are")
+def test_each_label_gets_a_row_of_images_in_order(tmp_path: Path) -> None:
+    images = {f"n{index}": np.full((4, 1, 8, 8), level) for index, level in ((2, -0.9), (10, 0.9))}
+    image_rows(images, tmp_path / "x.png", "what they are")
     picture = pixels(tmp_path / "x.png")
     assert 2 * 52 < picture.shape[0] < 2 * 52 + 100
     assert 4 * 52 < picture.shape[1] < 4 * 52 + 150
@@ -124,10 +126,16 @@ def test_a_long_title_is_broken_and_does_not_widen_the_picture(tmp_path: Path) -
     assert long[0] > short[0] + 40
 
 
+def drawn(curves: dict[str, Curves], path: Path) -> None:
+    figure = Figure(figsize=(9.6, 3.1), dpi=125, layout="constrained")
+    draw_curves(figure, curves, "a run")
+    save(figure, path)
+
+
 @pytest.mark.slow
 def test_score_curves_of_a_run(tmp_path: Path, run: RunDirectory) -> None:
     """One of the two points has no FID, since a node diverged."""
-    score_curves({"gossip": summarise(run).curves}, tmp_path / "deep" / "x.png", "a run")
+    drawn({"gossip": summarise(run).curves}, tmp_path / "deep" / "x.png")
     picture = pixels(tmp_path / "deep" / "x.png")
     height, width = picture.shape[:2]
     assert 300 < height < 600
@@ -154,7 +162,7 @@ def test_score_curves_of_a_run(tmp_path: Path, run: RunDirectory) -> None:
     ids=lambda several: next(iter(several), "no curve"),
 )
 def test_any_curves_can_be_drawn(tmp_path: Path, several: dict[str, Curves]) -> None:
-    score_curves(several, tmp_path / "x.png")
+    drawn(several, tmp_path / "x.png")
     assert pixels(tmp_path / "x.png").std() > 0.01
 
 

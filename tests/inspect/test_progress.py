@@ -4,7 +4,9 @@ import math
 
 import pytest
 
-from p2pgan.inspect.progress import in_steps, left_text, mean_fid, time_left_s, trend
+from p2pgan.inspect.progress import left_text, time_left_s
+from p2pgan.record.scores import mean_fid
+from p2pgan.record.verdict import in_steps, trend
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,20 @@ from pathlib import Path
 import pytest
 
 from p2pgan.daemon.up.supervisor import reserve_ports
+from p2pgan.record._problems import warnings_of
 from p2pgan.record.absences import Absences
 from p2pgan.record.schema import PeerJoined, PeerLost, RoundFinished, VectorReceived
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done, wait_until
 from tests.sites import write_sites
+
+
+def is_spoiled_by(found: Absences) -> bool:
+    return any(one.code in ("absent", "left_early") for one in found.problems())
+
+
+def warnings(found: Absences) -> list[str]:
+    return warnings_of(one for one in found.problems() if one.code != "died")
 
 
 def absences(*, lost_at=None, heard=0, is_back=False):
@@ -30,8 +39,8 @@ def absences(*, lost_at=None, heard=0, is_back=False):
 def test_a_neighbor_that_never_came_spoils_the_result():
     found = Absences(["b", "c"])
     found.add(PeerJoined(peer="b"))
-    assert found.spoil_result
-    assert [line[:19] for line in found.warnings()] == ["`c` never took part"]
+    assert is_spoiled_by(found)
+    assert [line[:19] for line in warnings(found)] == ["`c` never took part"]
 
 
 @pytest.mark.parametrize("has_sent", [True, False])
@@ -41,7 +50,7 @@ def test_a_failed_neighbor_spoils_the_result_at_once_only_if_it_has_sent_nothing
     if has_sent:
         found.add(VectorReceived(peer="b", round=1, exchange="1", nets=("G",), bytes=4))
     found.add(PeerLost(peer="b", reason="silent"))
-    assert found.spoil_result != has_sent
+    assert is_spoiled_by(found) != has_sent
 
 
 @pytest.mark.parametrize(
@@ -57,7 +66,7 @@ def test_a_failed_neighbor_spoils_the_result_at_once_only_if_it_has_sent_nothing
 )
 def test_a_neighbor_that_left(story, is_warned, is_spoiled):
     found = absences(**story)
-    assert (bool(found.warnings()), found.spoil_result) == (is_warned, is_spoiled)
+    assert (bool(warnings(found)), is_spoiled_by(found)) == (is_warned, is_spoiled)
 
 
 @pytest.mark.slow
@@ -102,8 +111,8 @@ def test_skipped_round_numbers_do_not_hide_an_absence(step):
         found.add(RoundFinished(round=count * step, iterations=count))
         if count == 20:
             found.add(PeerLost(peer="b", reason="left"))
-    assert found.spoil_result
-    assert "absent in 20 of 40 rounds" in found.warnings()[0]
+    assert is_spoiled_by(found)
+    assert "absent in 20 of 40 rounds" in warnings(found)[0]
 
 
 @pytest.mark.always
@@ -111,9 +120,9 @@ def test_a_neighbor_that_has_failed_and_come_back_does_not_spoil_the_result():
     found = Absences(["b"])
     for body in (PeerJoined(peer="b"), PeerLost(peer="b", reason="timeout")):
         found.add(body)
-    assert found.spoil_result
+    assert is_spoiled_by(found)
     found.add(PeerJoined(peer="b"))
-    assert not found.spoil_result
+    assert not is_spoiled_by(found)
 
 
 @pytest.mark.parametrize(
@@ -128,7 +137,7 @@ def test_five_rounds_without_a_neighbor_and_a_detached_one_are_no_absence(
     found.add(PeerLost(peer="b", reason=reason))
     for number in range(1, rounds + 1):
         found.add(RoundFinished(round=number, iterations=number))
-    assert bool(found.warnings()) == found.spoil_result == is_warned
+    assert bool(warnings(found)) == is_spoiled_by(found) == is_warned
 
 
 def test_a_distant_node_that_dies_is_not_said_to_have_taken_no_part():
@@ -140,4 +149,4 @@ def test_a_distant_node_that_dies_is_not_said_to_have_taken_no_part():
         if number == 9:
             found.add(PeerLost(peer="far", reason="silent"))
     assert [problem.code for problem in found.problems()] == ["died", "left_early"]
-    assert found.warnings()[0].startswith("`far` was absent in 31 of 40 rounds")
+    assert warnings(found)[0].startswith("`far` was absent in 31 of 40 rounds")

@@ -69,4 +69,9 @@ def test_each_problem_is_told_once_with_its_nodes_and_remedy_and_the_worst_first
     ]
     assert worded(reports)[0].nodes == ["9", "10"]
     failed = f"`9` and `10` stopped with an error; {KINDS['failed'].remedy}"
-    assert warnings_of(reports) == [failed, "a half", "first", "second; wait"]
+    assert warnings_of(reports) == [
+        failed,
+        f"a half; {KINDS['counts_little'].remedy}",
+        "first",
+        "second; wait",
+    ]

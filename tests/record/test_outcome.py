@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from p2pgan.record._closing import outcome_lines
 from p2pgan.record._outcome import Facts, assess
-from p2pgan.record._problems import KINDS, is_lasting, status_of, warnings_of
+from p2pgan.record._problems import KINDS, is_lasting, status_of
 from p2pgan.record.schema import (
     Averaged,
     Confirmed,
@@ -192,11 +192,6 @@ def test_the_log_of_an_extended_daemon_tells_its_latest_length():
     assert assess(facts).iterations_asked == 90
 
 
-@pytest.mark.parametrize(("code", "status"), [("lacks_site", 0), ("out_of_line", 1)])
-def test_a_study_may_end_without_a_site_but_not_with_a_broken_one(code, status):
-    assert status_of([Problem(code=code)], has_own_images=True, is_study=True) == status
-
-
 def test_a_neighbor_that_was_refused_is_named_with_the_reason():
     refusal = PeerRefused(peer="b", reason="run", by="us", detail="the settings differ: `seed`")
     texts = [problem.text for problem in outcome_of([START, refusal, *ALONE[1:]]).problems]
@@ -209,7 +204,7 @@ def test_a_node_that_is_out_of_line_names_itself_and_not_the_others():
     assert (problem.code, problem.nodes) == ("left_out", ["a"])
 
 
-def test_a_failed_last_step_of_an_earlier_revision_stands_until_a_neighbor_is_met():
+def test_a_failed_last_step_stands_until_a_neighbor_is_met():
     failed = [*WHOLE, stop("finished", Problem(code="apart", nodes=["a"]))]
     assert outcome_of([*failed, START, stop(), START, stop()]).status == 1
     assert outcome_of([*failed, *MET, stop()]).status == 0
@@ -247,12 +242,6 @@ def test_a_group_succeeds_if_those_that_hold_its_generator_finish(ends, state, c
 def test_a_timed_run_fails_without_any_iteration():
     assert group({"a": stop(iterations=0)}, minutes=1).problems[0].code == "untrained"
     assert group({"a": stop(iterations=0), "b": stop(iterations=1)}, minutes=1).status == 0
-
-
-def test_the_sentences_of_an_older_log_are_kept_but_decide_nothing():
-    old = NodeStopped(reason="finished", iterations=1, rounds=1, warnings=["it has diverged"])
-    outcome = group({"a": old, "b": old})
-    assert (outcome.status, warnings_of(outcome.problems)) == (0, ["it has diverged"])
 
 
 def test_the_fingerprint_is_that_of_most_nodes_that_have_finished():
@@ -419,14 +408,6 @@ def test_the_last_step_names_the_nodes_that_count_too_little_or_too_much(ending,
 def test_a_worker_s_doubt_stands_only_without_the_coordinator_s_log(others):
     worker = [START, stop("finished", Problem(code="unconfirmed", nodes=["a"]))]
     assert bool(assess(facts_of({"a": worker, **others})).problems) == (not others)
-
-
-def test_a_study_has_own_images_and_misses_no_neighbor():
-    facts = facts_of({"a": ALONE}, {"a": "bc"})
-    facts.is_study, facts.problems = True, [Problem(code="lacks_site", nodes=["b"])]
-    assert (assess(facts).status, named_in(assess(facts))) == (0, {"lacks_site": "b"})
-    facts.problems.append(Problem(code="collapsed"))
-    assert assess(facts).status == 1
 
 
 @pytest.mark.parametrize("end", [[confirmed(*"abc"), stop()], [stop()], [stop("terminated")], []])

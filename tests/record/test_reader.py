@@ -12,7 +12,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.errors import RecordError
-from p2pgan.record.reader import Follower, in_time, merged, read
+from p2pgan.record.order import in_time
+from p2pgan.record.reader import Follower, merged, read
 from p2pgan.record.rundir import skimmed
 from p2pgan.record.schema import PeerJoined, Unknown, VectorSent
 from p2pgan.record.writer import RecordWriter
@@ -104,7 +105,7 @@ def test_an_unknown_kind_is_kept_as_it_is(log: Path) -> None:
 def test_an_unknown_major_version_is_refused(log: Path, fields: dict[str, Any]) -> None:
     """Even if it means something else by the same fields."""
     changed(log, schema="2.0", **fields)
-    with pytest.raises(RecordError, match=r"1\.x .*, got `2\.0` - at .*line 2 \(hint"):
+    with pytest.raises(RecordError, match=r"newer version .* 2\.0.* - at .*line 2 \(hint"):
         list(read(log))
 
 

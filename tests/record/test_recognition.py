@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.inspect.pictures import draw_recognition
+from p2pgan.inspect.pictures import recognition_figure, save
 from p2pgan.inspect.terminal.tables import recognition_text
 from p2pgan.record.recognition import Recognitions, recognition_statistics
 from p2pgan.record.schema import Body, Recognition, Record, RoundFinished
@@ -94,5 +94,5 @@ def test_without_a_record_it_says_how_to_get_one() -> None:
 def test_any_number_of_nodes_is_drawn_also_those_that_came_late(tmp_path: Path) -> None:
     many = [(20, str(node), [0.1, None, 0.9]) for node in range(12)]
     for name, looks in (("one", many[:1]), ("many", [(10, "0", [0.5, 0.5, 0.5]), *many])):
-        draw_recognition(recognitions(looks), tmp_path / f"{name}.png", name)  # type: ignore[arg-type]
+        save(recognition_figure(recognitions(looks)), tmp_path / f"{name}.png")  # type: ignore[arg-type]
         assert (tmp_path / f"{name}.png").read_bytes().startswith(b"\x89PNG")

@@ -11,7 +11,6 @@ from p2pgan.errors import RecordError
 from p2pgan.inspect.report.page import report
 from p2pgan.inspect.vectors.mixing import mixing_of
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.virtual.replay import check_same
 from tests.docs.terminal import p2pgan
 
 BOTH = pytest.mark.parametrize("run", ["sites", "swap"])
@@ -34,36 +33,13 @@ def said(command):
 @BOTH
 def test_no_view_derives_a_figure_from_the_weights(run):
     directory = RunDirectory(Path(run))
-    views = [said(f"logs mixing {run}"), said(f"logs mixing {run} --json")]
-    for text in (*views, report(directory, datetime.now(UTC), {})):
-        assert "spectral gap" not in text
-        assert "nfluence" not in text
+    page = report(directory, datetime.now(UTC), {})
+    assert "spectral gap" not in page
+    assert "nfluence" not in page
     merges = said(f"logs tail {run} --kind vector_mixed --last 0").splitlines()
     assert not any("weight" in line for line in merges if "mixed G" in line)
-    with pytest.raises(RecordError, match="nothing is averaged"):
+    with pytest.raises(RecordError, match="without averaging"):
         mixing_of(directory)
-
-
-@pytest.mark.parametrize(("run", "iterations"), [("sites", 8), ("swap", 12)])
-def test_all_work_has_reached_everybody(run, iterations):
-    (spread,) = json.loads(said(f"logs mixing {run} --json"))
-    assert spread["held"] == dict.fromkeys("012", dict.fromkeys("012", iterations))
-    assert not any(spread["lacking"].values())
-    assert bool(spread["notes"]) == (run == "swap")
-
-
-def test_a_replay_that_names_the_parts_equals_the_older_log():
-    records = [json.loads(line) for line in Path("swap/events.jsonl").read_text().splitlines()]
-    for record in records:
-        if record["kind"] == "vector_mixed" and record["nets"] == ["G"]:
-            del record["weight"]
-            record |= {"parts": {"0": 1}, "groups": []}
-    Path("again").mkdir()
-    Path("again/events.jsonl").write_text("".join(f"{json.dumps(one)}\n" for one in records))
-    older, newer = RunDirectory(Path("swap")), RunDirectory(Path("again"))
-    assert check_same(older, newer) == len(records)
-    with pytest.raises(RecordError, match="the replay logged"):
-        check_same(newer, older)
 
 
 NAMED = [
@@ -73,7 +49,6 @@ NAMED = [
     "tail {} --node 1 --peer 0",
     "exchanges {}",
     "exchanges {} --by edge",
-    "mixing {}",
     "node {} south",
     "node {} 1",
     "path {} 11.G.0>1",

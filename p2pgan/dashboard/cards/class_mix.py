@@ -9,12 +9,6 @@ from p2pgan.dashboard.answers import Json
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record.verdict import (
-    UNEVEN_SHARE as UNEVEN_SHARE,
-)
-from p2pgan.record.verdict import (
-    UNEVEN_SIZE as UNEVEN_SIZE,
-)
-from p2pgan.record.verdict import (
     are_uneven,
 )
 

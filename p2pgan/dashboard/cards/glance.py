@@ -18,14 +18,13 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.liveness import STATUSES, Status
 from p2pgan.inspect.progress import left_text, time_left_s
-from p2pgan.inspect.report.verdict import TITLES, RunStatus
+from p2pgan.inspect.report.verdict import TITLES
 from p2pgan.inspect.summary import result_of
 from p2pgan.record._problems import warnings_of
 from p2pgan.record.history import figure_in
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
-from p2pgan.record.verdict import SWAP_HINT as SWAP_HINT
-from p2pgan.record.verdict import Ranked, Trend
+from p2pgan.record.verdict import Ranked, RunStatus, Trend
 from p2pgan.text.wording import duration_text
 from p2pgan.types import COORDINATOR
 
@@ -61,7 +60,7 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     fid: float | None
     """The mean over the nodes that count."""
     margin: float | None = None
-    """That of `fid`. Older runs have none, and their nodes are ranked without one."""
+    """That of `fid`."""
     first_fid: float | None
     lowest_fid: float | None
     real_fid: float | None
@@ -232,8 +231,6 @@ class _Look:
         starts = self._timeline.starts
         configs = [start.config for record, start in starts if record < max(self._end, 1)]
         total = figure_in(configs[-1], "iterations") if configs else 0
-        if self._timeline._is_study and self._is_last and self.standing == "finished":
-            return self.iterations  # a late or slow site makes fewer than the study's total
         if not total or self._rounds["iterations"].max(initial=0) > total:
             total = self._planned()
         elif self._is_last and self.standing == "finished":

@@ -5,7 +5,6 @@ from typing import Final
 import msgspec
 
 from p2pgan.inspect._named import Names, renamed
-from p2pgan.inspect.terminal.sentences import ABOUT_PEERS as ABOUT_PEERS
 from p2pgan.inspect.terminal.sentences import (
     DETAILS,
     Narrator,
@@ -63,11 +62,11 @@ class Chronicle:
         """What the lines call each node, if not by its id."""
         self._narrator = Narrator()
 
-    def tell(self, record: Record, number: int, at_s: float, *, is_turn: bool = False) -> None:
+    def tell(self, record: Record, number: int, at_s: float) -> None:
         """Adds a log record to the event feeds, unless it is routine or repeats an earlier report.
 
         `number` is the record's position in the log, and `at_s` its time in seconds since the run
-        began. `is_turn` is ignored.
+        began.
         """
         restated = self._narrator.retell(record)
         if record.kind in UNTOLD or weigh(record) == "detail":

@@ -18,7 +18,6 @@ import numpy.typing as npt
 from p2pgan.config.scorers import metrics_of, networks_of, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.dashboard.state.rows import BEFORE, Rows
-from p2pgan.inspect._study import is_rotation
 from p2pgan.inspect._views import has_partial_views
 from p2pgan.inspect.algorithms import LogTraits, traits_of
 from p2pgan.inspect.liveness import STATUSES, Liveness, Status
@@ -110,7 +109,7 @@ class Timeline:
         """The scorer's name; empty if the log has none."""
         self.starts: list[tuple[int, RunStarted]] = []
         """The first records of the logs, with their numbers."""
-        self.is_virtual = self.is_lockstep = self._is_study = False
+        self.is_virtual = self.is_lockstep = False
         self.wall = self._first_wall = datetime.fromtimestamp(0, UTC)
         """Wall time of the last record."""
         self.started: set[str] = set()
@@ -151,8 +150,6 @@ class Timeline:
         self.unlinks = Rows(link="i4")
         """The rows of `links` that have ended, where partial views replace neighbors."""
         self.chronicle = Chronicle()
-        self.rotates = False
-        """Whether the sites of a study train each other's parts."""
         self.samples: dict[str, dict[int, SavedSamples]] = {}
         """Saved samples by node and iterations."""
         self._tables = [table for table in vars(self).values() if isinstance(table, Rows)]
@@ -337,22 +334,13 @@ class Timeline:
     def _sent(self, node: str, body: VectorSent) -> None:
         self._accounts.sent(node, body)
         self._add_vector(node, body.peer, SENT, body)
-        if self._is_elsewhere(body.peer):
-            self._add_vector(node, body.peer, RECEIVED, body)
 
     def _received(self, node: str, body: VectorReceived) -> None:
-        if self._is_elsewhere(body.peer):
-            self._add_vector(body.peer, node, SENT, body)
         if self._accounts.received(node, body):
             self._add_vector(body.peer, node, FOUND, body)
         self._add_vector(body.peer, node, RECEIVED, body)
 
-    def _is_elsewhere(self, peer: str) -> bool:
-        """Returns whether `peer` is another site of a study, whose end of a transfer has no log."""
-        return self._is_study and peer not in self.started
-
     def _mixed(self, node: str, body: VectorMixed) -> None:
-        self.rotates |= self._is_study and is_rotation(self.settings, body)
         self._accounts.used(node, body)
         self._add_vector(body.peer, node, MIXED, body)
 
@@ -376,8 +364,6 @@ class Timeline:
 
     def _add_vector(self, sender: str, receiver: str, step: int, body: AnyVector) -> None:
         ends = self._index[sender], self._index[receiver]
-        if self._is_study:
-            self._link(*ends)
         nets = ("G" in body.nets) + 2 * (
             "D" in body.nets
         )  # a refused vector may list them in any order
@@ -486,9 +472,7 @@ class Timeline:
             self._samples_saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
 
     def _peer_joined(self, node: str, body: PeerJoined) -> None:
-        ends = self._index[node], self._index[body.peer]
-        if not self._is_study:  # a site also hears those to which it has no link
-            self._link(*ends)
+        self._link(self._index[node], self._index[body.peer])
 
     def _peer_lost(self, node: str, body: PeerLost) -> None:
         """Removes the edge to a lost peer, in runs where nodes replace their neighbors over time.
@@ -507,7 +491,6 @@ class Timeline:
             self._first_wall, self.is_virtual = self.wall, body.time == "virtual"
             self.is_lockstep = not (node or self.is_virtual)
         self.starts.append((self.count, body))
-        self._is_study |= body.study is not None
         self.settings = self.settings or body.config
         self.traits = traits_of(self.settings.get("algorithm"))
         self.scorer = scorer_of(self.settings)

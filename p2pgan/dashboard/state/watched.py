@@ -32,15 +32,12 @@ from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect._stored_outcome import outcome_of
-from p2pgan.inspect._study import as_trained
 from p2pgan.inspect.algorithms import as_used
 from p2pgan.inspect.pictures import file_inside
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
-from p2pgan.record._recency import LAST_WORDS_S as LAST_WORDS_S
-from p2pgan.record._recency import is_summed_up as is_summed_up
-from p2pgan.record._recency import last_written_s
+from p2pgan.record._recency import is_summed_up, last_written_s
 from p2pgan.record.order import LogMerger
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import Log, RunDirectory, event_files
@@ -251,13 +248,10 @@ class WatchedRun:
     def _shown_settings(self) -> dict[str, Any]:
         """Returns the settings for the page, with the names of sites and of a task's metric."""
         run = self.timeline
-        settings: dict[str, Any] = {
-            key: run.settings[key] for key in SETTINGS if key in run.settings
-        }
-        shown = as_trained(settings, rotates=run.rotates)
+        shown: dict[str, Any] = {key: run.settings[key] for key in SETTINGS if key in run.settings}
         if run.scorer:
             shown["scorer"] = run.scorer
-        if run._is_study and len(run.started) == 1:
+        if len(run.started) == 1 and not (run.is_virtual or run.is_lockstep or self.is_live):
             (shown["site"],) = run.started
         if metrics := run.history._task_metrics():
             shown["metric"] = shown_metrics(run.scorer, metrics)["fid"].title

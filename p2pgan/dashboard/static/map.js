@@ -20,7 +20,7 @@ const SYMBOL_RADIUS = 13; // the largest
 const RIM_RADIUS = 4; // smaller nodes have no rim, which costs more than they do
 const FOUR_RADIUS = 21; // smaller nodes show one sample, not four
 const SCORES = { fid: "FID", ms: "MS", distance: "distance" };
-const UNTROUBLED = ["up", "stopped", "waiting", "unknown"];
+const UNTROUBLED = ["up", "stopped", "waiting"];
 
 export class OverlayMap {
   /** `choose(index)` is called for a node that is clicked, with -1 for the ground. */

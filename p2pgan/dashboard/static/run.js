@@ -80,7 +80,7 @@ export class Run extends EventTarget {
     return this.stuck?.has(ids[index]) ? "stuck" : this.stateName(index);
   }
 
-  /** A node's figure. A study's log has no rounds of the other sites, so theirs are `null`. */
+  /** A node's figure. One site's log has no rounds of the other sites, so theirs are `null`. */
   figure(key, index) {
     const site = this.settings?.site;
     const isElsewhere = site !== undefined && this.nodes.ids[index] !== site;

@@ -44,7 +44,6 @@ export const STATES = {
   suspect: { name: "suspect", shape: "triangle", color: "--warn" },
   dead: { name: "dead", shape: "cross", color: "--bad" },
   stopped: { name: "stopped", shape: "square", color: "--quiet" },
-  unknown: { name: "not in this log", shape: "ring", color: "--quiet" },
 };
 
 export const stateOf = (status) => STATES[status] ?? STATES.waiting;

@@ -12,7 +12,6 @@ import msgspec
 from p2pgan.inspect._diagnosis.spans import Span, common, length_s, united, without
 from p2pgan.inspect._diagnosis.timings import STALL_ROUNDS, STALL_S, Contact, Timings
 from p2pgan.inspect._named import ids_in
-from p2pgan.inspect._study import contributions_of
 from p2pgan.inspect._views import has_partial_views
 from p2pgan.inspect.algorithms import traits_of
 from p2pgan.inspect.vectors.exchanges import VectorTally
@@ -55,14 +54,11 @@ class Evidence:
         self.nodes = {name: node for name, node in timings.nodes.items() if name}
         """The nodes whose own logs are there."""
         self.trainers = {name: node for name, node in self.nodes.items() if name != COORDINATOR}
-        self.contributions = contributions_of(log)
-        """The iterations of each site of a study."""
-        self.is_study = tally.is_study or bool(self.contributions)
         self.has_coordinator = traits_of(history.settings.get("algorithm")).has_coordinator
         self.is_timed = bool(figure_in(history.settings, "minutes"))
         exchange = history.settings.get("exchange")
         has_pairs = isinstance(exchange, dict) and exchange.get("draw") == "pairs"
-        self.is_paired = has_pairs and not (self.is_study or self.has_coordinator)
+        self.is_paired = has_pairs and not self.has_coordinator
         self.edges = {(edge.sender, edge.receiver): edge for edge in tally.edges()}
         self.round_s = typical(node.round_s for node in self.nodes.values())
         self.training_s = typical(
@@ -71,14 +67,6 @@ class Evidence:
         """The time for which a typical node trains in a round."""
         self.noise_s = 0.0 if self.is_virtual else 1.0
         """The loss of time that any busy machine may cause."""
-
-    @property
-    def has_fixed_work(self) -> bool:
-        """Whether every node makes its iterations, however long they take."""
-        if not self.is_study:
-            return not self.is_timed
-        contacts = (one for node in self.nodes.values() for one in node.contacts.values())
-        return any(one.held_up_s for one in contacts) or len({*self.contributions.values()}) == 1
 
     def contact(self, node: str, peer: str) -> Contact:
         times = self.nodes.get(node)
@@ -89,7 +77,7 @@ class Evidence:
         """The links that the overlay provides; none if the run does not keep to its overlay."""
         log, edges = self._log, []
         with suppress(OSError, ValueError):
-            if isinstance(log, RunDirectory) and not self.is_study:
+            if isinstance(log, RunDirectory):
                 edges = msgspec.json.decode(log.overlay_json.read_bytes(), type=_Overlay).edges
         names = {node: name for name, node in ids_in(log).items()}
         ends = [[names.get(end, end) for end in (edge.source, edge.target)] for edge in edges]
@@ -116,7 +104,7 @@ class Evidence:
     @cached_property
     def neighbors(self) -> dict[str, list[str]]:
         """The other ends of each node's links, with the nodes in natural order."""
-        names = {*self.nodes, *self.contributions, *(end for pair in self.pairs for end in pair)}
+        names = {*self.nodes, *(end for pair in self.pairs for end in pair)}
         neighbors: dict[str, list[str]] = {name: [] for name in sorted(names, key=natural)}
         for one, other in self.pairs:
             neighbors[one].append(other)
@@ -162,13 +150,12 @@ class Evidence:
         )
 
     def _pauses(self, name: str) -> list[Span]:
-        """A site of a study has none, as it also takes the others' changes between its rounds."""
-        return [] if self.is_study else self.aligned(name, self.nodes[name].pauses)
+        return self.aligned(name, self.nodes[name].pauses)
 
     @cached_property
     def extensions_s(self) -> list[float]:
         """When any node that had finished began to train again."""
-        nodes = () if self.is_study else self.nodes.items()
+        nodes = self.nodes.items()
         return [at_s - self.ahead_s[name] for name, node in nodes for at_s in node.extended_s]
 
     @cached_property
@@ -181,9 +168,9 @@ class Evidence:
     def out_of_reach(self, node: str, peer: str) -> list[Span]:
         """Returns when `node` had no connection to `peer`, although it should have had one."""
         contact = self.contact(node, peer)
-        is_due = self.is_study or contact.route or pair_of(node, peer) in self.planned
-        # Old logs of studies, and logs whose first part is deleted, lack the handshakes.
-        is_known = contact.joins or (contact.heard_s is None and self._has_handshakes(node))
+        is_due = contact.route or pair_of(node, peer) in self.planned
+        # A log whose first part is deleted lacks the handshakes.
+        is_known = contact.joins or (contact.heard_s is None and node in self.history.ends)
         before = [(-math.inf, contact.joined_s)] if is_due and is_known else []
         ends_together = self.is_paired or self.has_coordinator
         again = contact.awaited if pair_of(node, peer) in self.planned else []
@@ -191,16 +178,12 @@ class Evidence:
         after = left if ends_together and peer not in self.nodes else []
         return self.aligned(node, [*before, *contact.lost, *again, *after])
 
-    def _has_handshakes(self, node: str) -> bool:
-        return node in self.history.ends and self.is_study == self.tally.is_study
-
     @cached_property
     def away(self) -> dict[str, list[Span]]:
         """When each node was missing from the training of the others."""
         away = {name: self._not_running(name) + self.stalls[name] for name in self.nodes}
         for name in self.unlogged:
             witnesses = [one for one in self.neighbors[name] if one in self.nodes]
-            witnesses = [*self.nodes] if self.is_study else witnesses
             watched, seen = [], []
             for witness in witnesses:
                 lives = self.aligned(witness, self.nodes[witness].lives)

@@ -95,8 +95,8 @@ def shares(run: Evidence) -> dict[str, float]:
     A site's iterations count by how much of its networks survives the averaging. That is found from
     the run's weights, each of which acts only on the training before its round.
     """
-    amounts: dict[str, float] = {**run.contributions}
-    if not amounts and all(absent_s(run, name) >= run.duration_s for name in run.unlogged):
+    amounts: dict[str, float] = {}
+    if all(absent_s(run, name) >= run.duration_s for name in run.unlogged):
         kept_N: npt.NDArray[np.floating] = np.array([*_last_weights(run).values()])
         rounds = max([1, *(node.round for node in run.nodes.values())])
 
@@ -214,7 +214,7 @@ def _undone(run: Evidence) -> Iterator[Finding]:
         for name in keepers
         if (node := run.nodes[name]).undone > _UNDONE_SHARE * node.trained > 0
     }
-    if undone and not run.is_study:  # a site keeps its contribution apart from its checkpoint
+    if undone:
         yield Finding(
             kind="discarded",
             nodes=[*undone],

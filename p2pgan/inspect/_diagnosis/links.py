@@ -330,8 +330,8 @@ def _slow(run: Evidence, links: Sequence[Link]) -> Finding:
 
 
 def _detour(run: Evidence, link: Link) -> str:
-    """Returns why a link is not direct, if it is not. The sites of a study need no direct links."""
-    for node, peer in () if run.is_study else (link.ends, link.ends[::-1]):
+    """Returns why a link is not direct, if it is not."""
+    for node, peer in (link.ends, link.ends[::-1]):
         route = run.contact(node, peer).route
         if route is not None and route.outward in ("reverse", "relayed"):
             way = f"{quoted(route.relay)} relays" if route.relay else "it connects one way only"

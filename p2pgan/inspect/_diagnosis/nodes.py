@@ -42,8 +42,7 @@ def node_findings(run: Evidence) -> Iterator[Finding]:
         yield from _crashed(run)
         return
     yield from _slow_machines(run)
-    awaited = [*_awaited_peers(run)] if run.is_paired or run.is_study else []
-    yield from awaited if awaited or run.is_paired else _slow_peers(run)
+    yield from _awaited_peers(run) if run.is_paired else _slow_peers(run)
     yield from _absent(run)
     yield from _scoring(run)
 
@@ -74,7 +73,7 @@ def _slow_machines(run: Evidence) -> Iterator[Finding]:
     name, factor = next(iter(slow.items()))
     node = run.nodes[name]
     usual = typical(one.trained for other, one in run.trainers.items() if other not in slow)
-    trains_less = not run.has_fixed_work or node.trained * _SLOW < usual
+    trains_less = run.is_timed or node.trained * _SLOW < usual
     if trains_less:
         cost = f"node {quoted(name)} made {node.trained:,} iterations and others {usual:,.0f}"
         cost += ", so its images count less" if node.trained < usual else ""
@@ -98,9 +97,9 @@ def _slow_machines(run: Evidence) -> Iterator[Finding]:
 def _waits_s(run: Evidence, node: str) -> dict[str, float]:
     """Returns for how long a node has waited for each regular partner whose log is missing."""
     return {
-        peer: contact.held_up_s if run.is_study else contact.waited_s
+        peer: contact.waited_s
         for peer, contact in run.nodes[node].contacts.items()
-        if peer not in run.nodes and (run.is_study or contact.sends >= _ROUNDS_MIN)
+        if peer not in run.nodes and contact.sends >= _ROUNDS_MIN
     }
 
 
@@ -109,7 +108,7 @@ def unwaiting(run: Evidence) -> list[str]:
 
     Its log cannot tell whether the others are as fast or far faster.
     """
-    if not (run.is_paired or run.is_study) or not run.has_fixed_work or len(run.nodes) > 1:
+    if not run.is_paired or run.is_timed or len(run.nodes) > 1:
         return []
     return [
         name
@@ -127,36 +126,19 @@ def _awaited_peers(run: Evidence) -> Iterator[Finding]:
             waits += [(waited_s, peer, name) for peer, waited_s in waits_s.items()]
     if waits:
         waited_s, peer, name = max(waits)
-        how = "falls behind" if run.is_study else "comes late to meetings"
         yield Finding(
             kind="slow_node",
             nodes=[peer],
-            what=f"node {quoted(peer)} {how}: it is slow, or waits for others",
+            what=f"node {quoted(peer)} comes late to meetings: it is slow, or waits for others",
             cost=f"node {quoted(name)} waited {duration_text(waited_s)} for it",
             remedy="see its own log, or use `--minutes`, with which no one waits for a slow node",
             severity=run.share_of(waited_s),
-            costs_only_time=run.has_fixed_work,
+            costs_only_time=not run.is_timed,
         )
-
-
-def _study_paces(run: Evidence) -> dict[str, float]:
-    """Returns the seconds per iteration of the sites whose whole training this site has watched."""
-    name, own = next(iter(run.nodes.items()))
-    ends_s = {} if own.earlier_lives else {name: own.last_s}
-    for site, contact in own.contacts.items():
-        if 0 < contact.first_round <= _ROUNDS_MIN:
-            ends_s[site] = contact.contributed_s
-    return {
-        site: length_s(without(run.training, [*run.away[site], (ends_s[site], math.inf)])) / made
-        for site, made in run.contributions.items()
-        if site in ends_s and made > 0
-    }
 
 
 def _paces(run: Evidence) -> tuple[dict[str, float], str]:
     """Returns numbers in proportion to the nodes' slowness as peers see it, and their source."""
-    if run.is_study:
-        return _study_paces(run), "the iterations that have arrived here"
     if run.has_coordinator:
         replies = {name: run.contact(COORDINATOR, name).replies for name in run.neighbors}
         paces = {name: typical(time_s for time_s, _ in each) for name, each in replies.items()}
@@ -181,12 +163,6 @@ def _slow_peers(run: Evidence) -> Iterator[Finding]:
         factor = max(slow.values())
         how = f"{_are(slow)} {factor:.1f} times slower than the others"
         cost = f"in the same time, it adds {percent_text(1 / factor)} of another site's training"
-        if run.is_study:  # its sites wait for one that is far behind, which hides their speed
-            verb, least = "are" if len(slow) > 1 else "is", min(slow.values())
-            how = f"{nodes_text(slow)} {verb} at least {least:.1f} times slower than the others"
-            for name in sorted(run.nodes.keys() - slow.keys()):
-                if (waited_s := run.waiting_s(name)) > run.nodes[name].train_s:
-                    cost += f", and {quoted(name)} waited {duration_text(waited_s)}"
         clue = "its waiting time" if slow.keys() <= run.nodes.keys() else "its own log"
         yield Finding(
             kind="slow_node",
@@ -195,7 +171,7 @@ def _slow_peers(run: Evidence) -> Iterator[Finding]:
             cost=cost,
             remedy=f"{_FASTER}, or a faster link; {clue} tells which",
             severity=(1 - 1 / factor) * len(slow) / len(paces),
-            costs_only_time=run.has_fixed_work,
+            costs_only_time=not run.is_timed,
         )
 
 
@@ -283,5 +259,5 @@ def _scoring(run: Evidence) -> Iterator[Finding]:
             cost=f"up to {duration_text(max(busy.values()))} without training",
             remedy="lower `score.times` or `score.samples`",
             severity=run.share_of(sum(busy.values()) / len(run.neighbors)),
-            costs_only_time=run.has_fixed_work,
+            costs_only_time=not run.is_timed,
         )

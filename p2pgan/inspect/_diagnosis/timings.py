@@ -53,11 +53,6 @@ class Contact:
     """The sum of the weights with which the peer's generators were averaged in during training."""
     weighted_rounds: float = 0.0
     """The sum of these weights, each times the round in which its generator was sent."""
-    held_up_s: float = 0.0
-    """In a study, the time for which the node has waited for the peer to keep up."""
-    first_round: int = 0
-    contributed_s: float = -math.inf
-    """In a study, the round in which the peer's changes first came, and when they last did."""
     left_s: float = math.inf
     """When the peer took its leave, unless it has come back."""
     departures: list[Span] = field(default_factory=list)
@@ -125,9 +120,8 @@ class NodeTimes:
 
     @property
     def training(self) -> Span:
-        """From its first round to its last, or to the last changes of a study that reached it."""
-        others_s = (contact.contributed_s for contact in self.contacts.values())
-        return self.first_s, max([self.last_s, *others_s])
+        """From its first round to its last."""
+        return self.first_s, self.last_s
 
     @property
     def iteration_s(self) -> float:
@@ -239,8 +233,6 @@ class Timings:
                 _time_round(node, made, train_s, wait_s, now_s)
         if (partner := node.partner) is not None and partner.sent_s > now_s - wait_s:
             partner.waited_s += partner.sent_s - (now_s - wait_s)
-        for peer, waited_s in (body.waits_s or {}).items():
-            node.contacts[peer].held_up_s += waited_s
         _count_merges(node)
         node.train_s += train_s
         node.round, node.iterations, node.partner = body.round, body.iterations, None
@@ -307,10 +299,6 @@ class Timings:
     def _mixed(self, name: str, node: NodeTimes, body: schema.VectorMixed, now_s: float) -> None:
         if body.weight:
             node.merges.append(body)
-        elif body.origin and body.purpose is None:
-            contact = node.contacts[body.origin]
-            contact.first_round = contact.first_round or body.round
-            contact.contributed_s = node.seen_s = node.marked_s = now_s
         if name == COORDINATOR:  # in lockstep, it logs no rounds
             _count_merges(node)
 

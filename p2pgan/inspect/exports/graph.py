@@ -23,7 +23,6 @@ from p2pgan.record.schema import (
     Evaluated,
     FaultInjected,
     NodeStarted,
-    PeerJoined,
     Record,
     RoundFinished,
     RunStarted,
@@ -169,11 +168,7 @@ class _Story:
         if node and not isinstance(body, RunStarted | FaultInjected):
             self._be_there(node, now_s, begins=isinstance(body, NodeStarted))
         match body:
-            case PeerJoined() if self.tally.is_study:
-                self._be_there(body.peer, now_s, begins=False)
             case VectorSent() | VectorReceived():
-                if self.tally.is_study:  # the other end has no log to show that it was there
-                    self._be_there(body.peer, now_s, begins=False)
                 self._end_of_way(body.exchange, pair_of(node, body.peer), now_s)
             case VectorDropped() if body.exchange in self._half_ways:
                 self._end_of_way(body.exchange, pair_of(node, body.peer), now_s)

@@ -160,7 +160,7 @@ class Feed:
 
 
 def _without_folders(value: object) -> object:
-    """Strips folders from a path: `sites:/srv/study/scans` gives `sites:scans`."""
+    """Strips folders from a path: `sites:/srv/data/scans` gives `sites:scans`."""
     if not isinstance(value, str):
         return value
     return re.sub(r"(?s)^([a-z-]+:)?.*/", r"\1", value.rstrip("/"))

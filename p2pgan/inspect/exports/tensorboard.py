@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from p2pgan.inspect.exports.series import OVER_NODES as OVER_NODES
 from p2pgan.inspect.exports.series import MetricPoint, Series
 from p2pgan.inspect.exports.tables import check_library
 from p2pgan.record.rundir import Log, skimmed_gulps

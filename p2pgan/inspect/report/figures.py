@@ -11,8 +11,7 @@ from msgspec.structs import replace
 from p2pgan.config._metrics import shown_metrics
 from p2pgan.config.scorers import networks_of
 from p2pgan.errors import OverlayError
-from p2pgan.inspect._named import beginning_of, keeps_newest, relabeled
-from p2pgan.inspect._study import sites_of
+from p2pgan.inspect._named import beginning_of, relabeled
 from p2pgan.inspect.drawing.charts import Line, bars, heat_map, line_chart
 from p2pgan.inspect.drawing.overlay_map import CROWD, Mark, State, overlay_map, shape
 from p2pgan.inspect.drawing.svg import LEVELS, Levels, element, swatch
@@ -32,7 +31,6 @@ from p2pgan.inspect.summary import (
     Curves,
     NodeSummary,
     RunSummary,
-    spread,
 )
 from p2pgan.inspect.terminal.sentences import Narrator, sentence
 from p2pgan.inspect.troubles import FAILURES
@@ -54,6 +52,8 @@ from p2pgan.record.schema import (
     Record,
     SumFailed,
 )
+from p2pgan.record.scores import spread
+from p2pgan.stored.logs import never_averaged
 from p2pgan.text.wording import count_text, figure_text, natural, number_text
 from p2pgan.types import COORDINATOR
 
@@ -189,7 +189,7 @@ def overlay_of(
     Otherwise a graph is built that has an edge for each (sender, receiver) key of `vectors`. The
     result is `None` if there are no nodes or their ids are invalid.
     """
-    start, nodes = _at_the_start(log), [*dict.fromkeys([*nodes, *sites_of(log)])]
+    start = _at_the_start(log)
     if start is not None and COORDINATOR not in nodes and set(nodes) <= set(start.nodes):
         return start
     joined = {frozenset(pair) for pair in vectors if pair[0] != pair[1]}
@@ -401,7 +401,7 @@ def nodes_map(
     edges = overlay.graph.number_of_edges()
     caption = f"{overlay.name}: {count_text(len(overlay.nodes), 'node')}, {edges:,} "
     caption += "edge" if edges == 1 else "edges"
-    if overlay.name != EXCHANGES and not keeps_newest(beginning_of(log).config):
+    if overlay.name != EXCHANGES and not never_averaged(beginning_of(log).config):
         gap = overlay_gap(overlay)
         caption += f", spectral gap {'' if gap.is_exact else 'at most '}{number_text(gap.value)}"
     if edges > CROWD:

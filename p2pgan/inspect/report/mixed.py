@@ -10,16 +10,13 @@ from markupsafe import Markup
 from p2pgan.config.scorers import networks_of, scorer_of
 from p2pgan.config.toml import config_from
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect._named import keeps_newest
-from p2pgan.inspect._study import NO_MIXING, is_study, scope_note
 from p2pgan.inspect.algorithms import traits_of
 from p2pgan.inspect.drawing.charts import Line, Point, heat_map, line_chart
 from p2pgan.inspect.drawing.svg import Levels
 from p2pgan.inspect.report.figures import ReportFigure, on_both_axes
 from p2pgan.inspect.report.pace import Pace
-from p2pgan.inspect.vectors._parts import NO_MEANS, PartsSpread, delay_texts, spread_of
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
-from p2pgan.inspect.vectors.mixing import TRAINING, Mixing, mixing_of
+from p2pgan.inspect.vectors.mixing import Mixing, mixing_of
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.text.wording import figure_text, names_text, number_text
 from p2pgan.types import Net
@@ -53,12 +50,7 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
     """
     if not isinstance(log, RunDirectory):
         return []
-    if is_study(log):
-        notes = [f"{NO_MIXING.capitalize()}.", f"{scope_note(log).capitalize()}."]
-        return [MixingSection(title="sites", facts=[], influence=None, distances=[], notes=notes)]
     try:
-        if keeps_newest(config):
-            return _of_parts(spread_of(log, TRAINING))
         known = config_from(config, at=str(log))
         if (known.nodes or 0) > DENSE_NODES_MAX and not traits_of(known.algorithm).unmixed:
             notes = [f"Mixing is analyzed for up to {DENSE_NODES_MAX:,} nodes."]
@@ -83,19 +75,6 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
         for group in groups
         if len(group.nodes) > 1
     ]
-
-
-def _of_parts(spread: PartsSpread) -> list[MixingSection]:
-    """Returns the section on a `parts-` model: how long each site's work took to spread."""
-    facts = []
-    for site, delay in spread.delays.items():
-        text = "{} in the median, and at most {}".format(*delay_texts(delay)) if delay else "never"
-        if delay and spread.lacking[site]:
-            text += f"; some of it has not reached {names_text(spread.lacking[site])}"
-        facts.append((f"until the work of {site} is at another site", text))
-    notes = [f"{note.capitalize()}." for note in (NO_MEANS, *spread.notes)]
-    facts = facts if len(spread.nodes) > 1 else []
-    return [MixingSection(title="parts", facts=facts, influence=None, distances=[], notes=notes)]
 
 
 def _facts(group: Mixing) -> Iterator[tuple[str, str]]:

@@ -23,7 +23,6 @@ from p2pgan.config.scorers import Metric, networks_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect._named import ids_in, named, site_names
-from p2pgan.inspect._study import as_trained
 from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
 from p2pgan.inspect.report.figures import (
     charts,
@@ -202,7 +201,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
         summary=summary,
         titles=titles_of(summary.scorer) | {"fid": main.title},
-        facts=_facts(as_trained(summary.settings, rotates=summary.rotates)),
+        facts=_facts(summary.settings),
         sites=site_names(log).values(),
         verdict=stands,
         outcome=outcome_lines(summary.outcome) if summary.outcome else [],

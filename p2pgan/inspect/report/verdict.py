@@ -7,10 +7,8 @@ from typing import Final
 import msgspec
 
 from p2pgan.inspect.drawing.overlay_map import State
-from p2pgan.inspect.summary import SILENT_AFTER_S as SILENT_AFTER_S
-from p2pgan.inspect.summary import NodeSummary, RunSummary
-from p2pgan.record.verdict import RunStatus as RunStatus
-from p2pgan.record.verdict import Trend
+from p2pgan.inspect.summary import SILENT_AFTER_S, NodeSummary, RunSummary
+from p2pgan.record.verdict import RunStatus
 from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
 
@@ -44,24 +42,6 @@ def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_ove
         standing = "running" if not is_over and silent_s < SILENT_AFTER_S else "silent"
     title = summary.outcome.state.capitalize() if summary.outcome else TITLES[standing]
     return Verdict(standing=standing, title=title, told=_told(standing, summary, last))
-
-
-class Learning(msgspec.Struct, frozen=True, kw_only=True):
-    """A run's FID trend, with a headline such as "It is learning" and the scores behind it."""
-
-    trend: Trend
-    title: str
-    told: str
-    """The scores behind the trend; empty without any."""
-
-
-def learning(summary: RunSummary, real_fid: float | None, standing: RunStatus) -> Learning | None:
-    """Returns the FID trend in `summary`, or `None` without scores. Other arguments are ignored."""
-    del real_fid, standing
-    judged = summary.verdict
-    return (
-        Learning(trend=judged.trend, title=judged.title, told=judged.detail) if judged.fid else None
-    )
 
 
 def diverged_of(summary: RunSummary) -> tuple[int, int]:
@@ -100,9 +80,6 @@ def _told(standing: RunStatus, summary: RunSummary, last: datetime | None) -> st
             return f"So far {progress}; the last record is from {when}."
         case "silent":
             return f"Its log breaks off at {when}, after {progress}."
-        case "finished" if summary.study is not None:
-            sites = count_text(len(summary.study.members), "site")
-            return f"This site completed {progress}, in a study of {sites}."
         case "finished" if not silent:
             return f"{count_text(len(nodes), 'node')} completed {progress}."
         case "finished":

@@ -13,7 +13,6 @@ from p2pgan.config._sites import dataset_text, names_by_node
 from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import OF_SINGLE, networks_of, titles_of
 from p2pgan.inspect._diagnosis.findings import Diagnosis
-from p2pgan.inspect._study import as_trained, sites_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
 from p2pgan.record._closing import outcome_lines
@@ -91,11 +90,8 @@ def _head(summary: RunSummary) -> Iterator[str]:
     took = duration_text(summary.wall_s)
     if summary.virtual_s:
         took = f"{duration_text(summary.virtual_s)} of virtual time"
-    settings = as_trained(summary.settings, rotates=summary.rotates)
-    yield printable(f"{run}{_settings(settings) or 'nothing on record'}")
-    who, study = f"{count_text(len(nodes), 'node')}{part}", summary.study
-    if study is not None:
-        who = printable(f"site `{study.site}` of {len(study.members)} in study {study.fingerprint}")
+    yield printable(f"{run}{_settings(summary.settings) or 'nothing on record'}")
+    who = f"{count_text(len(nodes), 'node')}{part}"
     rounds = "up to " if summary.is_timed else f"{count_text(summary.rounds, 'round')}, "
     yield (
         f"{who}, {rounds}"
@@ -271,13 +267,9 @@ def _reasons(counts: Mapping[str, int], reasons: Mapping[str, str]) -> Iterator[
 def _others(summary: RunSummary) -> Iterator[str]:
     """Yields the remaining lines of a run's summary.
 
-    They cover a study's result digest, messages that are logged only as totals, nodes suspected of
-    being dead, broken connections and injected faults.
+    They cover messages that are logged only as totals, nodes suspected of being dead, broken
+    connections and injected faults.
     """
-    if summary.study is not None:
-        yield f"{'digest':<10}{printable(summary.study.digest or 'no result yet')}"
-        yield f"{'sites':<10}{sites_text(summary.study.members)}"
-        yield f"{'':<10}the rest is this site's own; each site keeps its log to itself"
     for kind, tally in summary.unrecorded.items():
         yield f"{kind:<10}{tally.messages} sent ({bytes_text(tally.payload_bytes)})"
     suspected = [one for one in summary.troubled if one.suspected_by]
@@ -312,7 +304,6 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
         if any(column.of(node) is not None for node in nodes)
         and (summary.has_ms or column.field != "ms")
         and not (summary.verdict.lacks_tests and column.field in ("fid", "ms"))
-        and not (summary.study and column.of_traffic and not summary.sent)
     ]
     if summary.is_timed:
         columns[0] = Column("iterations", "iterations")

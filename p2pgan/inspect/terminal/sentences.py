@@ -90,7 +90,6 @@ ENDS: Final[Mapping[str, str]] = {
     "terminated": "stopped {}, on a signal",
     "aborted": "stopped {}, without saving",
     "refused": "gave up {}, refused by peers",
-    "removed": "stopped {}, removed from the study",
     "alone": "gave up {}, left alone",
     "coordinator gone": "gave up {}, without a coordinator",
 }
@@ -265,9 +264,6 @@ def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
             return f"sent {vector} to `{peer}`, {size}: {exchange}"
         case "vector_received":
             return f"received {vector} from `{peer}`: {exchange}"
-        case "vector_mixed" if "parts" in fields:
-            taken = _parts_text(fields["parts"]) or "no newer part"
-            return f"took {taken} from `{peer}`{_age(fields)}: {exchange}"
         case "vector_mixed":
             weight = f", weight {fields['weight']:.3g}" if "weight" in fields else ""
             if each := fields.get("weights"):
@@ -282,14 +278,6 @@ def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
             return f"dropped {vector}, `{peer}` at the other end, {reason}: {exchange}"
         case _:
             return ""
-
-
-def _parts_text(parts: Mapping[str, int]) -> str:
-    """Returns text such as ``the part of `north` (48 iterations)`` for each of the parts."""
-    return " and ".join(
-        f"the part of `{printable(site)}` ({count_text(age, 'iteration')})"
-        for site, age in parts.items()
-    )
 
 
 def _age(fields: Mapping[str, Any]) -> str:
@@ -406,8 +394,6 @@ def _of_round(kind: str, fields: Mapping[str, Any]) -> str:
     """Describes a finished round, or the scores after it."""
     progress = f"round {fields['round']}, {fields['iterations']} iterations"
     metrics = _named_metrics(fields)
-    if kind == "round_finished" and fields.get("parts"):
-        return f"{progress}: trained {_parts_text(fields['parts'])}"
     if kind == "round_finished":
         return f"{progress}: {', '.join(metrics)}" if metrics else progress
     if kind == "evaluated":

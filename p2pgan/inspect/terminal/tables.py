@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from p2pgan.errors import RecordError
-from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.vectors.exchanges import (
     DENSE_NODES_MAX,
     By,
@@ -17,6 +16,7 @@ from p2pgan.inspect.vectors.exchanges import (
 )
 from p2pgan.record.history import figure_in
 from p2pgan.record.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
+from p2pgan.record.scores import QUALITY_FIGURES
 from p2pgan.record.traffic import Direction, Prediction, TrafficRow
 from p2pgan.text.wording import bytes_text, count_text, natural, number_text, printable
 

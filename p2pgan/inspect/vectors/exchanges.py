@@ -17,12 +17,11 @@ from p2pgan.inspect._named import ids_in
 from p2pgan.inspect.vectors.accounts import Accounts, Drop, OpenVectors
 from p2pgan.record.rundir import Log, skimmed_gulps
 from p2pgan.record.schema import (
+    UNRECORDED,
     VECTORS,
     NodeStarted,
     NodeStopped,
-    PeerJoined,
     Record,
-    RunStarted,
     VectorDropped,
     VectorJudged,
     VectorMixed,
@@ -30,7 +29,6 @@ from p2pgan.record.schema import (
     VectorSent,
     kind_of,
 )
-from p2pgan.record.traffic import UNRECORDED
 from p2pgan.text.wording import natural, printable
 
 if TYPE_CHECKING:
@@ -144,14 +142,10 @@ class VectorTally:
         self.undelivered: Counter[tuple[str, str, str]] = Counter()
         self.unused: Counter[tuple[str, str, str]] = Counter()
         """The same two counts by sender, receiver and reason."""
-        self.is_study = False
-        """Whether the nodes are sites of a study, each of which keeps its log to itself. A transfer
-        then counts at both ends if one has logged it."""
         self.copies = 0
         """Duplicates refused."""
         self.refused: Counter[tuple[str, str]] = Counter()
         """Refused messages of kinds without individual records, by kind and reason."""
-        self._lost_bytes: Counter[tuple[str, str]] = Counter()
         self._sent: Counter[tuple[str, str, int]] = Counter()
         self._received: Counter[tuple[str, str, int]] = Counter()
         self._mixed: Counter[tuple[str, str, int | None]] = Counter()
@@ -163,8 +157,6 @@ class VectorTally:
             MIXED: accounts.used,
             kind_of(VectorJudged): self._count_judged,
             kind_of(VectorDropped): self._count_dropped,
-            kind_of(RunStarted): self._note_study,
-            kind_of(PeerJoined): self._note_site,
             kind_of(NodeStarted): lambda node, _: accounts.started(node),
             kind_of(NodeStopped): lambda node, _: accounts.stopped(node),
         }
@@ -188,15 +180,6 @@ class VectorTally:
         for kind, node, body in bodies:
             if (follow := self._follow.get(kind)) is not None:
                 follow(node, body)
-
-    def _note_study(self, node: str, body: RunStarted) -> None:
-        del node
-        self.is_study |= body.study is not None
-
-    def _note_site(self, node: str, body: PeerJoined) -> None:
-        del node
-        if self.is_study:
-            self._named.add(body.peer)
 
     def _is_wanted(self, record: Record) -> bool:
         """Returns `False` for a transfer's record that the `nets` or `rounds` filter excludes."""
@@ -223,17 +206,6 @@ class VectorTally:
                 total[1] += times
         for counted in (self._sent, self._received, self._mixed):
             counted.clear()
-        if self.is_study:
-            self._fill_far_ends()
-
-    def _fill_far_ends(self) -> None:
-        """Completes the edges of which only one end has a log."""
-        for edge in self._edges.values():
-            if edge.sender not in self.writers:
-                edge.sent, edge.bytes_sent = edge.received, edge.bytes_received
-            elif edge.receiver not in self.writers:
-                edge.received = edge.sent - edge.dropped
-                edge.bytes_received = edge.bytes_sent - self._lost_bytes[edge.sender, edge.receiver]
 
     def _follow_received(self, node: str, body: VectorReceived) -> None:
         if reason := self._accounts.received(node, body):
@@ -257,7 +229,6 @@ class VectorTally:
         match self._accounts.dropped(node, body):
             case Drop.GIVEN_UP:
                 self._count_undelivered(node, body.peer, body.reason)
-                self._lost_bytes[node, body.peer] += body.bytes or 0
             case Drop.REFUSED:
                 self._count_undelivered(body.peer, node, body.reason)
             case Drop.DISCARDED:
@@ -333,8 +304,7 @@ class VectorTally:
 
     def loose(self) -> OpenVectors:
         """Returns the weight transfers whose outcome (used or dropped) is not in the log."""
-        loose = self._accounts.loose(self.writers)
-        return msgspec.structs.replace(loose, elsewhere=[]) if self.is_study else loose
+        return self._accounts.loose(self.writers)
 
 
 class ExchangeMatrix(msgspec.Struct, frozen=True, kw_only=True):
@@ -379,22 +349,6 @@ def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> Ve
     for records in skimmed_gulps(log):
         counted.add_all(list(records))
     return counted
-
-
-def exchange_matrix(log: Log, what: What = "count", nets: Nets | None = None) -> ExchangeMatrix:
-    """Returns a statistic of the transfers of network weights as a matrix `[sender, receiver]`.
-
-    Args:
-        log: a run directory, or one log file, which covers only the nodes that wrote to it.
-        what: `count` (received), `sent`, `dropped`, `bytes` (received), or `staleness` (the mean
-            age in rounds when averaged in).
-        nets: count only transfers that carry the generator (`G`), the discriminator (`D`) or
-            `both`; `None` counts all. Bytes are always those of the whole transfer.
-
-    Raises:
-        RecordError: if the log cannot be read.
-    """
-    return matrix_of(tally(log, nets), what)
 
 
 def matrix_of(counted: VectorTally, what: What) -> ExchangeMatrix:

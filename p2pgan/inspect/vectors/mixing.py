@@ -15,11 +15,8 @@ import numpy as np
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.robust import RobustConfig
 from p2pgan.errors import RecordError
-from p2pgan.inspect._named import keeps_newest
-from p2pgan.inspect._study import NO_MIXING, is_study
 from p2pgan.inspect.algorithms import APART, LOG_TRAITS, traits_of
 from p2pgan.inspect.terminal.tables import MATRIX_NODES_MAX, table
-from p2pgan.inspect.vectors._parts import NO_MEANS
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
 from p2pgan.inspect.vectors.remix import FOLLOWED, Lineage, Matrix, MixingMode, Remix, Vector
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap, steady_distance
@@ -252,12 +249,6 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
             at=str(log),
             hint="pass the whole run directory",
         )
-    if is_study(log):
-        raise RecordError(message=NO_MIXING, at=str(log), hint="see `p2pgan logs exchanges`")
-    if keeps_newest(begun.body.config):
-        hint = "`p2pgan logs mixing` shows how long each site's work took to reach the others"
-        message = f"a `parts-` model has no mixing matrix, because {NO_MEANS}"
-        raise RecordError(message=message, at=str(log), hint=hint)
     _check(begun.body.config, str(log))
     watches = [MixingAnalysis(course, begun.body, window) for course in _courses(log, begun, nets)]
     if not watches:
@@ -266,6 +257,12 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
             at=str(log),
         )
     for record in records:
+        if isinstance(record.body, VectorMixed) and _is_unweighted(record.body):
+            raise RecordError(
+                message="cannot analyze this run: its nodes merged networks without averaging them",
+                at=str(log),
+                hint="use `p2pgan logs exchanges` to see which nodes sent to which",
+            )
         if isinstance(record.body, TOLD):
             for watch in watches:
                 watch.add(record)
@@ -277,6 +274,10 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
     traits = traits_of(begun.body.config["algorithm"])
     overlay_NN = None if traits.has_coordinator else _overlay_matrix(log)
     return [watch.result(overlay_NN) for watch in watches]
+
+
+def _is_unweighted(merge: VectorMixed) -> bool:
+    return merge.weight is None and merge.purpose is None
 
 
 def _overlay_matrix(log: Log) -> Matrix | None:
@@ -319,21 +320,9 @@ def _logged_groups(log: Log) -> Sequence[tuple[Net, ...]]:
 
     Returns one tuple of networks for each group that is sent together. It is needed for algorithms
     that `GROUPS` does not list, such as a user's own.
-
-    Raises:
-        RecordError: if the algorithm computed anything other than weighted means.
     """
-    groups: set[tuple[Net, ...]] = set()
-    for record in skimmed(log):
-        if isinstance(record.body, VectorMixed):
-            if record.body.purpose is None:
-                groups.add(tuple(record.body.nets))
-            if record.body.weight is None:
-                raise RecordError(
-                    message="cannot analyze this run: its algorithm logs no averaging coefficients",
-                    at=str(log),
-                    hint="use `p2pgan logs exchanges` to see which nodes sent to which",
-                )
+    merges = (record.body for record in skimmed(log) if isinstance(record.body, VectorMixed))
+    groups = {tuple(merge.nets) for merge in merges if merge.purpose is None}
     return [group for group in APART if group in groups] or [NETS]
 
 

@@ -3,9 +3,7 @@
 import pytest
 
 from p2pgan.dashboard.cards.glance import Ranked, glance
-from p2pgan.dashboard.state.frames import Frame
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.inspect.liveness import STATUSES
 from p2pgan.record import schema
 from p2pgan.record.history import RunHistory
 from tests.dashboard.conftest import BEGUN, stop, train
@@ -165,24 +163,6 @@ def test_a_plateau_far_from_real_images_says_what_to_try(run, algorithm, classes
     seen = look(run)
     assert (seen.trend, seen.verdict) == ("far", "Stalled, far from real images")
     assert any("algorithm=gossip-swap" in line for line in seen.warnings) == has_hint
-
-
-@pytest.mark.slow
-def test_a_finished_site_of_a_study_is_complete_and_knows_nothing_of_the_others(run):
-    run.directory.events.unlink()
-    run.write("a", schema.RunStarted(config={"iterations": 100}, versions={}, study="c732"), 0)
-    run.write("a", schema.NodeStarted(), 0)
-    run.write("a", schema.PeerJoined(peer="b"), 0)
-    train(run, "a", 1, 1, 300)
-    stop(run, "a", 2)
-    told = look(run)
-    assert (told.share, told.finished, told.troubles) == (1, ["a"], {})
-    watched = WatchedRun("r", run.directory)
-    list(watched.look())
-    timeline = watched.timeline
-    for end, wanted in ((3, "up"), (timeline.count, "unknown")):
-        assert STATUSES[Frame(timeline, end).figures["status"][timeline.index("b")]] == wanted
-    assert watched._shown_settings()["site"] == "a"
 
 
 def test_under_a_time_limit_progress_and_curves_go_by_time(run):

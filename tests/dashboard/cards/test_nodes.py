@@ -7,7 +7,8 @@ import pytest
 
 from p2pgan.dashboard.cards.nodes import matrix_of, node_of
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.inspect.vectors.exchanges import What, exchange_matrix
+from p2pgan.inspect.vectors.exchanges import What, tally
+from p2pgan.inspect.vectors.exchanges import matrix_of as counted_matrix
 from p2pgan.record.schema import (
     RoundFinished,
     SamplesSaved,
@@ -41,7 +42,7 @@ def watched(run: Any) -> WatchedRun:
 @pytest.mark.sampled
 @pytest.mark.parametrize("what", get_args(What))
 def test_the_matrix_is_that_of_inspection(run: Any, watched: WatchedRun, what: What) -> None:
-    theirs, ours = exchange_matrix(run.directory, what), matrix_of(watched.timeline, what)
+    theirs, ours = counted_matrix(tally(run.directory), what), matrix_of(watched.timeline, what)
     assert ours["ids"] == theirs.nodes
     np.testing.assert_array_equal(ours["values"], theirs.values_NN)
 

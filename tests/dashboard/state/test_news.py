@@ -9,7 +9,7 @@ from p2pgan.record.schema import Body, NodeStarted, PeerLost, Record, RunStarted
 def test_all_peers_say_it_and_the_first_is_news(say: Callable[..., Record]) -> None:
     told = Chronicle()
     lost = PeerLost(peer="x", reason="silent")
-    told.tell(say("a", lost), 4, 1.5, is_turn=True)
+    told.tell(say("a", lost), 4, 1.5)
     told.tell(say("b", lost), 5, 1.6)
     assert [(news.id, news.at_s, news.node, news.weight) for news in told.run] == [
         (4, 1.5, "a", "warning")

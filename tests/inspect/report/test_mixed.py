@@ -73,23 +73,6 @@ def test_too_many_nodes_get_a_note(pair: RunDirectory) -> None:
     assert found.notes == ["Mixing is analyzed for up to 2,000 nodes."]
 
 
-def test_a_model_of_parts_tells_how_long_the_work_of_each_site_took(tmp_path, write) -> None:
-    def trained(node: str, number: int) -> tuple[str, Body]:
-        return node, RoundFinished(round=number, iterations=number, parts={node: number})
-
-    config = CONFIG | {"model": "parts-8-x2"}
-    run = RunDirectory.create(tmp_path / "parts", name="")
-    run.run_toml.write_text("")
-    took = "b", VectorMixed(peer="a", round=1, nets=["G"], exchange="x", parts={"a": 1})
-    begun = "", RunStarted(config=config, versions={})
-    write(run.events, [begun, trained("a", 1), trained("b", 1), took, trained("a", 2)])
-    (found,) = mixed(run, config)
-    of_a, of_b = (text for _, text in found.facts)
-    assert (found.title, of_b) == ("parts", "never")
-    assert "(2.0 s) in the median" in of_a
-    assert of_a.endswith("has not reached `b`")
-
-
 def test_influence_has_the_giver_in_the_column_and_the_taker_in_the_row(pair: RunDirectory) -> None:
     (found,) = mixed(pair, CONFIG)
     assert found.influence is not None

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from p2pgan.inspect._diagnosis.findings import Diagnosis, Finding
-from p2pgan.inspect.summary import QUALITY_FIGURES, summarise
+from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.terminal.overview import NODES_MAX, summary_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
@@ -23,6 +23,7 @@ from p2pgan.record.schema import (
     Traffic,
     VectorReceived,
 )
+from p2pgan.record.scores import QUALITY_FIGURES
 
 
 def lines_of(path: Path, **options: Any) -> list[str]:

@@ -329,12 +329,9 @@ def test_a_link_is_told_by_the_direction_that_fails(link: Any, told: str, weight
     assert weight_of("link_changed", link) == weight
 
 
-def test_a_mixed_vector_is_told_with_the_weight_of_each_network_or_with_its_parts() -> None:
+def test_a_mixed_vector_is_told_with_the_weight_of_each_network() -> None:
     each = VECTOR | {"weight": 0.1, "weights": {"G": 0.5, "D": 0.25}, "staleness_rounds": -2}
     assert "weight 0.5 for G, weight 0.25 for D, 2 rounds ahead" in words("vector_mixed", each)
-    parts = VECTOR | {"parts": {"north": 48}, "staleness_rounds": 1}
-    told = "took the part of `north` (48 iterations) from `1`, 1 round old"
-    assert words("vector_mixed", parts).startswith(told)
 
 
 @pytest.mark.parametrize(
@@ -350,7 +347,6 @@ def test_a_mixed_vector_is_told_with_the_weight_of_each_network_or_with_its_part
             "FID 6.0 against the test images of 4 nodes",
         ),
         ("evaluated", {"fid": 0.5, "metrics": {"dice": 0.9}}, "test dice 0.9"),
-        ("round_finished", {"parts": {"a": 7}}, "trained the part of `a` (7 iterations)"),
         (
             "scores",
             {"fid": 8.0, "ms": 3.0, "fid_all": 6.0, "nodes_all": 4},

@@ -11,27 +11,27 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.errors import RecordError
-from p2pgan.inspect.vectors.exchanges import Nets, exchange_matrix, tally
+from p2pgan.inspect.vectors.exchanges import Nets, matrix_of, tally
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import VectorDropped, VectorReceived, VectorSent
 
 
 def test_the_matrix_counts_what_arrived(run: RunDirectory) -> None:
-    matrix = exchange_matrix(run)
+    matrix = matrix_of(tally(run), "count")
     assert matrix.nodes == ["a", "b", "c"]
     npt.assert_array_equal(matrix.values_NN, [[0, 2, 0], [0, 0, 1], [0, 0, 0]])
 
 
 def test_the_matrix_of_bytes(run: RunDirectory) -> None:
     npt.assert_array_equal(
-        exchange_matrix(run, "bytes").values_NN, [[0, 200, 0], [0, 0, 100], [0, 0, 0]]
+        matrix_of(tally(run), "bytes").values_NN, [[0, 200, 0], [0, 0, 100], [0, 0, 0]]
     )
 
 
 def test_the_matrix_of_staleness_is_a_mean_over_what_was_mixed(run: RunDirectory) -> None:
     nan = np.nan
     npt.assert_array_equal(
-        exchange_matrix(run, "staleness").values_NN,
+        matrix_of(tally(run), "staleness").values_NN,
         [[nan, 1, nan], [nan, nan, nan], [nan, nan, nan]],
     )
 
@@ -116,14 +116,14 @@ def test_the_log_of_one_node_knows_its_own_side(
 ) -> None:
     path = tmp_path / "events.jsonl"
     write(path, [line for line in lines if line[0] == "b"])
-    matrix = exchange_matrix(path)
+    matrix = matrix_of(tally(path), "count")
     assert matrix.nodes == ["a", "b", "c"]
     npt.assert_array_equal(matrix.values_NN, [[0, 2, 0], [0, 0, 0], [0, 0, 0]])
 
 
 def test_a_log_that_is_not_there_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(RecordError):
-        exchange_matrix(tmp_path / "events.jsonl")
+        tally(tmp_path / "events.jsonl")
 
 
 @pytest.mark.slow

@@ -376,7 +376,7 @@ def test_each_setting_that_the_analysis_leaves_out_has_its_own_note(logged, conf
 
 def test_a_log_without_coefficients_cannot_be_analyzed(logged: Logged) -> None:
     records = [sent("a>b", 1), mixed("a>b", 1, None), finished("b", 1)]  # type: ignore[arg-type]
-    with pytest.raises(RecordError, match="no averaging coefficients"):
+    with pytest.raises(RecordError, match="without averaging"):
         mixing_of(logged(records, algorithm="own.py:Own"))
 
 
