@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from p2pgan.cli.terminal import say
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.toml import config_from, flat, merge, nested
 from p2pgan.daemon.network._site_lines import place_text, read_sites
 from p2pgan.errors import ConfigError, OverlayError, unknown_name
@@ -24,6 +25,7 @@ from p2pgan.overlay._group import (
 )
 from p2pgan.overlay.graph import Overlay, composed
 from p2pgan.run._inheritance import SHAPING
+from p2pgan.run._slots import with_secret_slots
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
@@ -80,7 +82,8 @@ def listed_members(sites: Path, *, hub: bool, others: Iterable[object]) -> Membe
 def first_edition(overlay: Overlay, members: Members, sources: Sources) -> Overlay:
     """Returns `overlay` with the sites in `members`, if any, and with the settings of `sources`."""
     settings = new_settings(sources, has_sites=bool(members), has_hub=COORDINATOR in overlay.nodes)
-    return as_group(with_sites(overlay, members) if members else overlay, settings)
+    placed = with_sites(overlay, members) if members else overlay
+    return with_secret_slots(as_group(placed, settings))
 
 
 def next_edition(
@@ -119,14 +122,15 @@ def next_edition(
             raise OverlayError(message="a coordinator's group is always a star", at="--graph")
         overlay = with_sites(changes.graph(len(members)), members)
     overlay = editions.with_terms_of(editions.with_members(overlay, members), last)
-    inherited = replace(sources, _group=(_without(last, changes.unset), "the last edition"))
+    inherited = replace(sources, _group=(_inherited(last, changes), "the last edition"))
     settings = new_settings(inherited, has_sites=bool(listed), has_hub=COORDINATOR in members)
     group = as_group(overlay, settings)
     is_same = editions.code_of(group) == editions.code_of(last)
     is_asked = changes.fresh or removed or sources.given()
     if is_same and not is_asked and any(editions.changes(last, group)):
         return group
-    return editions.following(last, group, {*former} - removed | kept, is_fresh=changes.fresh)
+    kept |= {*former} - removed
+    return with_secret_slots(editions.following(last, group, kept, is_fresh=changes.fresh))
 
 
 def _known(names: Sequence[str], sites: Sequence[str], at: str) -> set[str]:
@@ -136,8 +140,17 @@ def _known(names: Sequence[str], sites: Sequence[str], at: str) -> set[str]:
     return {*map(composed, names)}
 
 
-def _without(last: Overlay, keys: Sequence[str]) -> dict[str, Any]:
-    settings = flat(settings_in(last, last.name))
+def _inherited(last: Overlay, changes: Changes) -> dict[str, Any]:
+    """Returns the settings of the last edition that the next one keeps."""
+    settings, keys = flat(settings_in(last, last.name)), [*changes.unset]
+    if model_kind(model := str(settings.get("model"))).is_read_only:
+        if not changes.fresh:
+            raise ConfigError(
+                message=f"a generator of the model `{model}` cannot be trained further",
+                at="model",
+                hint="begin a new one with `--fresh`; each site keeps the last result",
+            )
+        keys.append("model")
     for key in keys:
         if key not in settings:
             raise unknown_name(ConfigError, "a setting of the group", key, settings, "--unset")
@@ -165,7 +178,7 @@ def warn_of(group: Overlay, last: Overlay | None) -> None:
     if last is not None:
         was, now = (config_from(settings_in(one, one.name), at=one.name) for one in (last, group))
         for text in weakenings(was, now).values():
-            say(f"warning: this edition gives the sites a weaker protection: {text}")
+            say(f"note: each site must agree to a weaker protection when it starts: {text}")
         if was.privacy.is_on and editions.code_of(last) != editions.code_of(group):
             say(
                 "note: sites that have trained keep their privacy accounts, even with `--fresh`. "

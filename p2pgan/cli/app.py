@@ -87,7 +87,6 @@ app.command(rich_help_panel=PREPARE)(recipes.recipes)
 app.command(rich_help_panel=PREPARE)(config.config)
 app.add_typer(data.app, name="data", rich_help_panel=PREPARE)
 app.add_typer(overlay.app, name="overlay", rich_help_panel=PREPARE)
-app.add_typer(overlay.app, name="topology", hidden=True)
 
 app.command(rich_help_panel=DEPLOY)(doctor.doctor)
 app.add_typer(keys.app, name="keys", rich_help_panel=DEPLOY)

@@ -247,7 +247,8 @@ def new(
         overlay = group_file.first_edition(overlay, members, sources)
     else:
         hub = hub and not members and COORDINATOR not in last.nodes
-        overlay = _placed(_resolve(spec, count, seed), hub=hub, base=address_base, places=places)
+        drawn = last if Path(spec).is_dir() else _resolve(spec, count, seed)
+        overlay = _placed(drawn, hub=hub, base=address_base, places=places)
         overlay = group_file.next_edition(last, overlay, members, sources, changes)
         force = force or (out is not None and out.resolve() == Path(spec).resolve())
     check_group(overlay, last)
@@ -256,12 +257,16 @@ def new(
         typer.echo("\n".join(group_file.group_lines(overlay, last)))
     group_file.warn_of(overlay, last)
     if out is not None and not as_json:
-        say(f"next: give this file to every site, which runs {_start_command(overlay, out)}")
+        say(f"next: give this file to every site, which runs {_start_command(overlay, out, spec)}")
 
 
 def _last_edition(spec: str) -> "Overlay | None":
     from p2pgan.overlay._group import is_group, listed_in
 
+    if spec and Path(spec).is_dir():
+        from p2pgan.stored.groups import study_as_edition
+
+        return study_as_edition(Path(spec))
     listed = listed_in(spec) if spec else None
     return listed if listed is not None and is_group(listed) else None
 
@@ -291,12 +296,13 @@ def _put_out(
         _tell_written(overlay, out, as_json=as_json)
 
 
-def _start_command(group: "Overlay", out: Path) -> str:
+def _start_command(group: "Overlay", out: Path, spec: str) -> str:
     from p2pgan.overlay._group import settings_in
 
     file, more = shell_word(out.name), "" if group.public_keys else ", with its keys"
     if settings_in(group, group.name).get("dataset") == "own":
-        return f"`p2pgan node start --overlay {file} --data PATH`"
+        folder = " --out ITS_FOLDER" if spec and Path(spec).is_dir() else ""
+        return f"`p2pgan node start --overlay {file} --data PATH{folder}`"
     return f"`p2pgan node start --overlay {file}`{more}"
 
 

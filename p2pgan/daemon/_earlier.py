@@ -1,14 +1,17 @@
 """Keeps a finished run inside its directory, before daemons train further there.
 
-The copy is made whole before anything is deleted, and `overlay.json` is deleted last. After a crash
-at any point, the result is therefore in one of the two places, and the next start completes the
-move. Several nodes may share the directory, and do all this at once.
+The copy is made whole before anything is deleted, and what tells the edition is deleted last. After
+a crash at any point, the result is therefore in one of the two places, and the next start completes
+the move. Several nodes may share the directory, and do all this at once.
+
+The copy has the results and the logs, but nothing that only resuming needs.
 """
 
 import os
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -16,16 +19,22 @@ from filelock import FileLock
 
 from p2pgan.daemon._lock import is_locked
 from p2pgan.data.images.cache import remember, remembered
-from p2pgan.errors import DataError, RecordError
-from p2pgan.files import made_whole
-from p2pgan.record._earlier import EARLIER
+from p2pgan.errors import CheckpointError, DataError, RecordError
+from p2pgan.files import made_whole, write_atomic
+from p2pgan.gan.checkpoint import about_of, encode, load
+from p2pgan.node.saving import previous_of
+from p2pgan.record._earlier import EARLIER, earlier_runs
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.results._finished import is_result, stored_outcome
+from p2pgan.stored.studies import RECORD
 
 _OF_A_RUN: Final = (
     *("run.toml", "nodes", "start.safetensors", "summary.json", "withdrawn.json", "pictures"),
-    *("report.html", "overlay.json"),
+    *("report.html", "overlay.json", RECORD),
 )
 """What belongs to one run. The user's other files stay where they are."""
+
+_PARTS: Final = shutil.ignore_patterns(".*.part")
 
 
 def keep_copy(directory: RunDirectory, name: str) -> None:
@@ -36,6 +45,7 @@ def keep_copy(directory: RunDirectory, name: str) -> None:
     """
     with _in_turn(directory):
         _copy(directory, name)
+        _thin_out(directory)
 
 
 def set_aside(directory: RunDirectory, name: str, is_there: Callable[[], bool]) -> None:
@@ -51,9 +61,12 @@ def set_aside(directory: RunDirectory, name: str, is_there: Callable[[], bool]) 
         _copy(directory, name)
         for path in (directory.path / entry for entry in _OF_A_RUN):
             if path.is_dir() and not path.is_symlink():
-                shutil.rmtree(path)
+                shutil.rmtree(path.rename(directory.path / EARLIER / ".deleted.part"))
             else:
                 path.unlink(missing_ok=True)
+        for abandoned in filter(_is_abandoned, directory.path.glob(".*.part")):
+            abandoned.unlink()
+        _thin_out(directory)
 
 
 def check_stopped(directory: RunDirectory) -> None:
@@ -90,13 +103,51 @@ def _copy(directory: RunDirectory, name: str) -> None:
         copy.mkdir()
         for path in (directory.path / entry for entry in _OF_A_RUN):
             if path.is_dir():
-                shutil.copytree(path, copy / path.name, copy_function=_copy_file)
+                shutil.copytree(path, copy / path.name, ignore=_PARTS, copy_function=_copy_file)
             elif path.exists():
                 _copy_file(path, copy / path.name)
     for folder in target.glob("nodes/*/"):
         if data := remembered(directory.path, folder.name):
             with suppress(DataError):  # scoring the copy then asks for `--data`
                 remember(target, folder.name, data)
+
+
+def _is_abandoned(part: Path) -> bool:
+    """Returns whether a temporary file is left from writing one of a run's files."""
+    return part.is_file() and part.name.startswith(tuple(f".{entry}." for entry in _OF_A_RUN))
+
+
+def _thin_out(directory: RunDirectory) -> None:
+    """Drops from all earlier runs what no command needs of them any more.
+
+    A next edition goes on from the latest result, so discriminators from before that are dropped.
+    """
+    with_result = set[str]()
+    for run in earlier_runs(directory):
+        nodes = {folder.name for folder in run.path.glob("nodes/*/")}
+        for node in nodes:
+            last = run.checkpoint(node)
+            for path in last.parent.glob("[!.]*.safetensors"):
+                if path != previous_of(last):
+                    _drop_state(path, drops_discriminator=node in with_result)
+            if about_of(last) is not None:
+                previous_of(last).unlink(missing_ok=True)
+        with_result |= {node for node in nodes if is_result(stored_outcome(run, node))}
+        if any(run.checkpoint(node).is_file() for node in nodes):
+            run.start.unlink(missing_ok=True)
+
+
+def _drop_state(path: Path, *, drops_discriminator: bool) -> None:
+    """Rewrites a checkpoint with only the networks that are sampled or trained further."""
+    with suppress(CheckpointError):  # a damaged file stays as it is
+        saved, header = load(path, None), about_of(path)
+        vectors = {**saved.vectors}
+        if "G" in vectors:
+            vectors = ({} if drops_discriminator else vectors) | {"G": saved.generator}
+        if header and (saved.state or saved.ema is not None or len(vectors) < len(saved.vectors)):
+            bare = replace(saved, vectors=vectors, ema=None, kept={}, state=b"")
+            content = encode(replace(bare, outcome=header.outcome or None), header)
+            write_atomic(path, content, CheckpointError)
 
 
 def _copy_file(source: str | Path, target: str | Path) -> None:

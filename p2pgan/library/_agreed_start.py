@@ -111,22 +111,32 @@ class AgreedStart:
         """Takes what the nodes have agreed on, and returns whether this one must fetch it.
 
         Raises:
-            P2PGanError: if that is not what `--from` names, or only `unheard` nodes can have one.
+            P2PGanError: if that is not what `--from` names, or nobody has the group's generator.
         """
         self._is_agreed = True
         if self.offer and self.offer.is_chosen:
             self.check_same(fingerprint)
-        if self.continues and not fingerprint and unheard and not self._is_fitted_anew:
-            raise TransportError(
+        if self.continues and not fingerprint and not self._is_fitted_anew:
+            raise self._no_generator(unheard)
+        if fingerprint == self.fingerprint:
+            return False
+        self.file, self._source = None, "from a neighbor"
+        return True
+
+    def _no_generator(self, unheard: Collection[str]) -> P2PGanError:
+        if unheard:
+            return TransportError(
                 message=f"no site that has come has the group's generator, and "
                 f"{names_text(unheard)} did not come",
                 at=self._config.overlay,
                 hint="start this node again when they can start theirs",
             )
-        if fingerprint == self.fingerprint:
-            return False
-        self.file, self._source = None, "from a neighbor"
-        return True
+        return ConfigError(
+            message="this edition continues the group's generator, but no site has found it",
+            at=self._config.overlay,
+            hint="start again with the folder of the last edition as `--out`; if there is none, "
+            "the organizer begins a new generator with `p2pgan overlay new GROUP --fresh`",
+        )
 
     def warn_of(self, agreed: Start | None) -> None:
         """Warns if the proposal that has won is not the group's latest result."""
@@ -189,14 +199,9 @@ class AgreedStart:
 
     def settings(self) -> dict[str, Any]:
         """Says what the node starts from, and returns the settings for that."""
-        if self.file is None:
-            if self.continues and not self._config.privacy.is_on:
-                self._say(
-                    "warning: no site has found a generator of an earlier edition, so a new one "
-                    "begins; if there is one, stop all nodes, and give its folder as `--out`"
-                )
-            return {"start_fingerprint": ""}
-        if not self._is_compared:
+        if self.file is None and self.continues and not self._is_fitted_anew:
+            raise self._no_generator(())
+        if self.file is None or not self._is_compared:
             return {"start_fingerprint": ""}
         self._say(printable(f"start: the generator {self.fingerprint}, {self._source}"))
         path = _written(self.file.content())

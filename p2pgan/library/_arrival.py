@@ -58,7 +58,7 @@ class Arrival:
                 readers = config.daemon.readers
                 arrival.old_keys = earlier_key_files(folder, edition.group, node, readers)
         is_free = "start_fingerprint" in config.daemon.may_differ and not arrival.continues
-        if config._has.agreed_start and not is_free:
+        if not is_free:
             arrival.start = AgreedStart(config, edition, say)
             arrival.start_choice = arrival.start.choice
         return arrival
@@ -130,9 +130,10 @@ class Arrival:
             (one.directory.checkpoint(self.node).parent, one.config) for one in self.edition.past
         ]
         self.account = carried_account(experiment, self.node, past)
+        self.edition.check_account(has_found_one=bool(self.account))
         if self.account and experiment.price.is_once:
             say(
-                "warning: this site's privacy budget is spent, so it sends its earlier statistics "
+                "note: this site's privacy budget is spent, so it sends its earlier statistics "
                 "again, whatever has become of its images since"
             )
 

@@ -14,14 +14,16 @@ from p2pgan.daemon._earlier import check_stopped, set_aside
 from p2pgan.daemon._local import local_of, node_settings
 from p2pgan.data.images.cache import remembered
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
-from p2pgan.library._protection import weakenings
-from p2pgan.overlay import files
-from p2pgan.overlay._editions import changes, code_of, edition_text, have_same_members, history_of
+from p2pgan.library._protection import check_still_private, has_account, setting_text, weakenings
+from p2pgan.library.site_notes import Note
+from p2pgan.overlay._editions import changes, code_of, edition_text, history_of
 from p2pgan.overlay._group import is_group, listed_in
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record._earlier import earlier_name, earlier_runs
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.stored.groups import edition_in, is_unmarked_first, names_start
+from p2pgan.text.escaping import shell_word
 
 
 class PastRun(NamedTuple):
@@ -33,27 +35,29 @@ class PastRun(NamedTuple):
 
 
 class EditionAtSite:
-    """Finds a node's earlier runs in its `--out`, beside that folder, and under `runs`."""
+    """Finds a node's earlier runs in its `--out`, beside that folder, and under `runs`.
+
+    It also looks where the node has last trained with differential privacy.
+    """
 
     def __init__(self, group: Overlay, node: str, out: Path | None) -> None:
         self.group, self.node, self.out = group, node, out
         self.code, self.history = code_of(group), history_of(group)
         self._home = None if out is None else RunDirectory(out)
+        first = (*self.history.editions, self.code)[0]
+        self._account_note = Note("accounts", first, node)
+        noted = self._account_note.read()
+        self._account_home = RunDirectory(Path(noted)) if noted else None
         self.past = sorted(self._past_runs(), key=lambda one: -one.number)
         """The latest edition comes first, and of one edition the run in `--out`."""
 
     @classmethod
     def of(cls, config: RunConfig, node: str, out: Path | None) -> "EditionAtSite | None":
-        """Returns the edition of a node's group file, or `None` if the run has none.
-
-        Raises:
-            ConfigError: if the file is a later edition, which the run's revision cannot have.
-        """
+        """Returns the edition of a node's group file, or `None` if the run has none."""
         group = listed_in(config.overlay)
         if group is None or not is_group(group) or node not in group.nodes:
             return None
-        check_revision(config, group)
-        return cls(group, node, out) if config._has.agreed_start else None
+        return cls(group, node, out)
 
     def _past_runs(self) -> Iterator[PastRun]:
         if not self.history.editions:
@@ -62,7 +66,7 @@ class EditionAtSite:
         folders = [Path("runs"), *(one.path.parent for one in own)]
         beside = sorted({path for one in folders for path in one.glob("*")}, reverse=True)
         seen = set()
-        for top in (*own, *map(RunDirectory, beside)):
+        for top in filter(None, (*own, *map(RunDirectory, beside), self._account_home)):
             with suppress(OSError):  # it may be another user's
                 for run in (top, *earlier_runs(top)):
                     is_ours = run.run_toml.is_file() and is_there(run.node_events(self.node))
@@ -73,17 +77,13 @@ class EditionAtSite:
                         yield PastRun(run, number, config_from(settings, at=str(run.run_toml)))
 
     def _number_of(self, run: RunDirectory, *, is_own: bool = True) -> int:
-        """Returns which earlier edition a directory holds, or 0 for none.
-
-        A run of version 0.6.0 may have been resumed with a changed file, of which it has no copy.
-        In the node's own folder, it is therefore known by its members.
-        """
-        code, editions = _code_in(run), self.history.editions
-        if code in editions:
-            return edition_number(code)
-        if not (is_own and code and editions and have_same_members(code, editions[0])):
+        """Returns which earlier edition a directory holds, or 0 for none."""
+        group, editions = _edition_in(run), self.history.editions
+        if group is None or not editions:
             return 0
-        return int(not (run.run_toml.is_file() and run.read_run_toml().get("edition")))
+        if code_of(group) in editions:
+            return edition_number(code_of(group))
+        return int(is_own and is_unmarked_first(run, group, editions[0]))
 
     @property
     def of_this_generator(self) -> list[PastRun]:
@@ -91,14 +91,10 @@ class EditionAtSite:
         return [one for one in self.past if one.number >= self.history.generator_since]
 
     def has_begun_from(self, choice: str, path: Path) -> bool:
-        """Returns whether this node was given the same `--from` in one of those runs.
-
-        A run of version 0.6.0 has stored the `path`, and a later one the digest `choice`.
-        """
+        """Returns whether this node was given the same `--from` in one of those runs."""
         for run in self.of_this_generator:
             local = local_of(run.directory, self.node)
-            is_stored = not run.config.edition and run.config.start_from == str(path)
-            if is_stored or (local and local.start_choice == choice):
+            if names_start(run.config, path) or (local and local.start_choice == choice):
                 return True
         return False
 
@@ -113,8 +109,9 @@ class EditionAtSite:
 
     def check_folder(self, run: RunDirectory | None, *, resumes: bool) -> None:
         """Raises `RecordError` if this edition can neither begin nor resume in a directory."""
-        if run is None or not (code := _code_in(run)):
+        if run is None or (group := _edition_in(run)) is None:
             return
+        code = code_of(group)
         if self.follows(run):
             check_stopped(run)
             return
@@ -122,7 +119,7 @@ class EditionAtSite:
         if code == self.code and not resumes and is_there(run.node_events(self.node)):
             message = f"the directory already holds a log of node `{self.node}` in edition {ours}"
             hint = "continue that run with `--resume`, or get the next edition from the organizer"
-        elif self.code in history_of(files.read(run.overlay_json)).editions:
+        elif self.code in history_of(group).editions:
             message = f"the group file is edition {ours}, but this site has begun edition {theirs}"
             hint = "start the node with the latest file"
         elif code != self.code and max(ours, theirs) > 1:
@@ -157,27 +154,65 @@ class EditionAtSite:
         if not self.past:
             return
         last = self.past[0]
-        lines = [*changes(files.read(last.directory.overlay_json), self.group)]
+        lines = [*changes(_edition_in(last.directory) or self.group, self.group)]
         before = remembered(last.directory.path, self.node)
         if before and config.data and Path(before) != Path(config.data).expanduser().absolute():
             lines.append(f"this site's images are in {config.data}, and were in {before}")
         yield from (f"since edition {last.number}: {line}" for line in lines)
-        for text in weakenings(last.config, config).values():
-            yield f"warning: this site is less protected than in edition {last.number}: {text}"
+
+    def check_protection(self, config: RunConfig, excused: Collection[str]) -> None:
+        """Raises `ConfigError` if the site is less protected than in its last run.
+
+        The `excused` settings may be weaker, such as those that the site has given itself.
+        """
+        if not self.past:
+            return
+        if any(has_account(one.directory, self.node) for one in self.past):
+            check_still_private(config)
+        last = self.past[0]
+        found = {k: text for k, text in weakenings(last.config, config).items() if k not in excused}
+        if {"privacy.epsilon", "privacy.noise"} & {*excused} and not config.privacy.budget:
+            found.pop("privacy.budget", None)
+        if found:
+            agreed = " ".join(f"--set {shell_word(setting_text(config, key))}" for key in found)
+            raise ConfigError(
+                message=f"this site would be less protected than in edition {last.number}: "
+                + "; ".join(found.values()),
+                at=config.overlay,
+                hint=f"to agree, start again with `{agreed}`; otherwise set the earlier value "
+                "yourself, or ask the organizer for a next edition",
+            )
+
+    def check_account(self, *, has_found_one: bool) -> None:
+        """Raises `RecordError` if a new run would spend a privacy budget for the second time."""
+        home, past = self._account_home, {one.directory.path.resolve() for one in self.past}
+        if home is None or home.path in past:
+            return
+        if not (home.run_toml.is_file() or earlier_runs(home)):
+            if has_found_one:  # the folder was moved
+                return
+            message = "this site's privacy account for this group is lost with this folder"
+            hint = (
+                "give the folder's new place or a backup as `--out`; to spend the budget once "
+                f"more, which adds to the ε that is spent, delete {self._account_note.path}"
+            )
+        elif has_account(home, self.node) and not (self.out and self.out.resolve() == home.path):
+            message = "this site has spent its privacy budget for this group in another folder"
+            hint = f"go on there, with `--out {shell_word(home.path)} --resume`"
+        else:
+            return
+        raise RecordError(message=message, at=str(home), hint=hint)
+
+    def note_account(self, run: RunDirectory) -> None:
+        """Remembers where the site's privacy account is. Raises `RecordError` if that fails."""
+        try:
+            self._account_note.write(str(run.path.resolve()))
+        except RecordError as error:
+            hint = "it guards the privacy budget, so set `XDG_STATE_HOME` to a folder that lasts"
+            raise error.changed(hint=hint) from None
 
 
-def check_revision(config: RunConfig, group: Overlay) -> None:
-    """Raises `ConfigError` if a later edition is to be run by a revision that knows none."""
-    if history_of(group).editions and not config._has.agreed_start:
-        raise ConfigError(
-            message=f"`revision={config.revision}` has no later editions of a group file",
-            at="revision",
-            hint="leave it out, in a group file with `--unset revision`, or make a first edition "
-            "with `p2pgan overlay new --sites FILE`",
-        )
-
-
-def _code_in(run: RunDirectory) -> str:
+def _edition_in(run: RunDirectory) -> Overlay | None:
     with suppress(P2PGanError):
-        return code_of(files.read(run.overlay_json)) if run.overlay_json.is_file() else ""
-    return ""
+        return edition_in(run)
+    return None

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 from itertools import product
+from pathlib import Path
 from typing import Any, Final
 
 from p2pgan.config._mask_labels import MEANING_KEYS
@@ -16,6 +17,7 @@ from p2pgan.gan.models import model
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay._group import is_group, listed_in, settings_in, settings_text
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run.images import Say
 from p2pgan.text.wording import names_text, printable
@@ -105,14 +107,16 @@ def terms_of(config: RunConfig) -> str:
     if config.edition:
         return config.edition
     overlay = listed_in(config.overlay)
-    if overlay is None or not is_group(overlay) or not config._has.run_identity:
+    if overlay is None or not is_group(overlay):
         return ""
     edges = sorted(map(sorted, overlay.graph.edges))
     return repr((edges, sorted(flat(settings_in(overlay, config.overlay)).items())))
 
 
-def with_group(sources: Sources, say: Say) -> Sources:
+def with_group(sources: Sources, say: Say, out: Path | None = None) -> Sources:
     """Returns `sources` with the settings of their overlay beneath all others, if it has any.
+
+    The keys are in the usual folder, unless only the run directory `out` has one.
 
     Raises:
         ConfigError, OverlayError: if those are invalid, or a group file is given as `--config`.
@@ -132,7 +136,10 @@ def with_group(sources: Sources, say: Say) -> Sources:
             at=at,
             hint="set `privacy.delta` yourself too",
         )
-    keys = {"keys": KEYS_FOLDER} if overlay.public_keys else {}
+    folder = Path(KEYS_FOLDER)
+    if out is not None and not folder.is_dir() and RunDirectory(out).keys.is_dir():
+        folder = RunDirectory(out).keys
+    keys = {"keys": str(folder)} if overlay.public_keys else {}
     merged = replace(sources, _group=({**tables, **keys}, at))
     given = flat(merged.given())
     say(printable(f"settings of {at}: {settings_text(tables)}"))

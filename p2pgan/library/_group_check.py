@@ -13,7 +13,6 @@ from p2pgan.config.toml import config_from, flat
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images.sources import Survey
 from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.library._edition_at_site import check_revision
 from p2pgan.library.paths import data_dir
 from p2pgan.overlay import files
 from p2pgan.overlay._editions import history_of
@@ -49,7 +48,6 @@ def check_group(group: Overlay, last: Overlay | None) -> None:
     check_callable(group)
     tables, history = settings_in(group, group.name), history_of(group)
     config = config_from(tables, at="the group's settings")
-    check_revision(config, group)
     if last is not None and history.continues:
         before = settings_in(last, last.name)
         off = {"masks": False}

@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
-from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from msgspec import UNSET
@@ -22,8 +21,9 @@ from p2pgan.config.toml import flat, tables_of
 from p2pgan.daemon import joining
 from p2pgan.daemon._listening import prepared_address
 from p2pgan.daemon._meeting import READING_PATIENCE, Attendance
-from p2pgan.daemon.network.keys import Keyring, folder_of, is_local
+from p2pgan.daemon.network.keys import Keyring, is_local
 from p2pgan.daemon.network.transport import Transport
+from p2pgan.daemon.startup import key_folder
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images._color import is_color_run
 from p2pgan.data.images._mask_agreement import shortened
@@ -109,7 +109,7 @@ def other_sites(
         return
     neighbors = {peer: at for peer in overlay.neighbors(node) if (at := overlay.address(peer))}
     proposal = Proposal(
-        edition=config.edition if config._has.agreed_start else UNSET,
+        edition=config.edition,
         start=(start and start.offer) or UNSET,
         is_resumed=options.resume or UNSET,
     )
@@ -146,7 +146,7 @@ def _get_start(start: AgreedStart, attendance: Attendance, say: Say) -> None:
 
 def _units(config: RunConfig, own: list[Survey], images: SiteImages) -> tuple[str, ...]:
     """Returns the units that a node tells. One that follows the others tells none."""
-    if not own or images.is_small or not config._has.kept_form:
+    if not own or images.is_small:
         return ()
     return (str(units_of(config.site.units or own[0].units) or ""),)
 
@@ -187,7 +187,7 @@ def _learned(
                 f"warning: `site.fit=crop` crops to the other nodes' proportions, {aspect}; "
                 "for square samples, give it to all nodes"
             )
-    return Others(sites, form if config._has.kept_form else {})
+    return Others(sites, form)
 
 
 def _introduction(
@@ -213,7 +213,7 @@ def _introduction(
                 if kept := labels.keys() - {*classes}:
                     say(f"the names of the classes {names_text(kept)} stay at this node")
             # Classes that are all too small must not cost the other sites theirs.
-            could_be_classes = config._has.checked_classes and len(labels) <= CLASSES_MAX
+            could_be_classes = len(labels) <= CLASSES_MAX
             has_classes = is_wanted and bool(
                 classes or config.classes or is_hub or could_be_classes
             )
@@ -222,7 +222,7 @@ def _introduction(
             rounded_up(count), min(sides), channels > 1, has_classes, is_small=is_small
         )
     told = "rounded number, "
-    if own and config._has.kept_form:
+    if own:
         share = round(_SHARE_STEPS * own[0].color_share) if config.site.color == "auto" else None
         aspect = config.site.aspect or (SQUARE if _crops(config, given) else own[0].aspect)
         log_ratio = round(_LOG_STEPS * math.log(ratio_of(aspect)))
@@ -248,7 +248,7 @@ def _crops(config: RunConfig, given: Collection[str]) -> bool:
 
 
 def _has_open_aspect(config: RunConfig) -> bool:
-    return config._has.kept_form and config.site.aspect is None
+    return config.site.aspect is None
 
 
 def _classes_to_tell(alone: RunConfig, own: Survey) -> tuple[str, ...]:
@@ -320,14 +320,12 @@ def check_classes(config: RunConfig, given: Collection[str]) -> None:
 def _depends_on_others(config: RunConfig, given: Collection[str]) -> bool:
     """Returns whether any default of a new run depends on the other nodes' images."""
     has_sites = config.data is not None or config.dataset == OWN
-    is_tuned = config.defaults == "best" and config._has.tuned_daemons and not config.privacy.is_on
+    is_tuned = config.defaults == "best" and not config.privacy.is_on
     has_open_classes = not config.classes and _wants_classes(config, given)
     has_open_labels = wants_masks(config) and not config.mask_labels
     has_choices = has_open_classes or has_open_labels or _has_open_aspect(config)
     is_open = config.model is None or (model_kind(config.model).is_site_model and has_choices)
-    return (
-        has_sites and is_tuned and is_open and (config._has.agreed_start or not config.start_from)
-    )
+    return has_sites and is_tuned and is_open
 
 
 def _overlay_to_meet(config: RunConfig) -> Overlay | None:
@@ -342,9 +340,14 @@ def _overlay_to_meet(config: RunConfig) -> Overlay | None:
 def _keys(
     config: RunConfig, options: NodeOptions, overlay: Overlay, arrival: Arrival, say: Say
 ) -> Keyring | None:
-    if options.out is None and config.keys == "auto":
-        return None
-    folder = folder_of(config.keys, RunDirectory(options.out or Path()).keys)
+    folder = key_folder(
+        config,
+        options.out,
+        overlay,
+        arrival.node,
+        address=options.address,
+        is_insecure=options.insecure,
+    )
     if folder is None:
         return None
     return Keyring(folder, arrival.node, overlay.public_keys, say, _old=arrival.old_keys)

@@ -6,17 +6,20 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from p2pgan import optional
 from p2pgan.compression.formats import words
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, value_of
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import write_atomic
+from p2pgan.gan.mixture._family import MixtureFamily
+from p2pgan.library.terms import sends_discriminator
 from p2pgan.node.saving import Ledger
 from p2pgan.overlay._group import value_text
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import _guarantee
 from p2pgan.run.experiment import Experiment
+from p2pgan.user_code import is_own
 
 _IS_WEAKER: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "site.min_patients": lambda was, now: now < was,
@@ -33,6 +36,11 @@ _IS_WEAKER: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "daemon.readers": lambda was, now: not {*now} <= {*was},
 }
 """For each setting that protects a site, whether a change from one value to another weakens it."""
+
+TUNED_PROTECTIONS: Final = ("score.shared", "robust.guard", "algorithm")
+"""Those whose defaults are known only after the sites have met. None matters before training."""
+
+_ANEW: Final = "a new group file begins a new account, whose ε adds to this"
 
 _RELEASE: Final = "released.bin"
 _ACCOUNT: Final = (_RELEASE, _guarantee.NAME, _guarantee.LEDGER)
@@ -52,12 +60,32 @@ def weakenings(before: RunConfig, now: RunConfig) -> dict[str, str]:
         is_switched_off = key == "privacy.noise" and not now.privacy.is_on
         if was != value and (is_weaker(was, value) or is_switched_off):
             found[key] = f"`{key}` is {value_text(value)} instead of {value_text(was)}"
+    are_built_in = not (is_own(before.algorithm) or is_own(now.algorithm))
+    if are_built_in and not before.privacy.is_on and _shares_more(before, now):
+        found["algorithm"] = f"`{now.algorithm}` sends the site's discriminator to other sites"
     return found
+
+
+def _shares_more(before: RunConfig, now: RunConfig) -> bool:
+    return sends_discriminator(now) and not sends_discriminator(before)
+
+
+def setting_text(config: RunConfig, key: str) -> str:
+    """Returns a setting as `--set` takes it."""
+    value = value_of(config, key)
+    if key == "privacy.budget":
+        value = value or config.privacy.epsilon
+    return f"{key}={value_text(value)}"
+
+
+def has_account(run: RunDirectory, node: str) -> bool:
+    """Returns whether a node has spent any of its privacy budget in a run."""
+    return bool(_guarantee.read_ledger(run.checkpoint(node).with_name(_guarantee.LEDGER)))
 
 
 def check_not_weaker(config: RunConfig, terms: Mapping[str, Any]) -> None:
     """Raises `ConfigError` if a site's own settings undo a protection in its group's `terms`."""
-    enforced = {*flat(terms)}
+    enforced = {*flat(terms)} - {"algorithm"}
     if "privacy.epsilon" in enforced:
         enforced.add("privacy.budget")
     for key, text in weakenings(config_from(terms, at=config.overlay), config).items():
@@ -102,7 +130,7 @@ def _resized_release(
     experiment: Experiment, ledger: Ledger, before: RunConfig, folder: Path
 ) -> bytes:
     """Returns the statistics of the run in `folder`, fitted to the present number of sites."""
-    family = optional.mixture_family.MixtureFamily(experiment.model)
+    family = MixtureFamily(experiment.model)
     try:
         release = ledger.once(family.blank_release(model_kind(before.model).slots))
     except CheckpointError as error:
@@ -110,12 +138,16 @@ def _resized_release(
     return words(family.resized_release(release))
 
 
-def _checked_ledger(experiment: Experiment, node: str, trial: Path, before: RunConfig) -> Ledger:
-    """Opens the copy of an account in the folder `trial`, if the account allows the new run."""
-    config, anew = experiment.config, "a new group file begins a new account, whose ε adds to this"
+def check_still_private(config: RunConfig) -> None:
+    """Raises `ConfigError` if a site with a privacy account is to train without privacy."""
     if not config.privacy.is_on:
         message = "this site has trained with differential privacy, and this edition has none"
-        raise ConfigError(message=message, at="privacy", hint=f"set `privacy` as before; {anew}")
+        raise ConfigError(message=message, at="privacy", hint=f"set `privacy` as before; {_ANEW}")
+
+
+def _checked_ledger(experiment: Experiment, node: str, trial: Path, before: RunConfig) -> Ledger:
+    """Opens the copy of an account in the folder `trial`, if the account allows the new run."""
+    config = experiment.config
     was, now = (
         (model_kind(one.model).with_slots(0), one.classes, one.train.conditional)
         for one in (before, config)
@@ -125,12 +157,12 @@ def _checked_ledger(experiment: Experiment, node: str, trial: Path, before: RunC
             message="this site has spent its privacy budget on another model or other classes",
             at="privacy",
             hint=f"keep the model `{before.model}` and its classes, and unset any new setting of "
-            f"training that has changed them; {anew}",
+            f"training that has changed them; {_ANEW}",
         )
     try:
         ledger = Ledger(experiment, node, trial / _guarantee.LEDGER)
     except ConfigError as error:
-        raise error.changed(at="privacy", hint=f"set `privacy` as before; {anew}") from None
+        raise error.changed(at="privacy", hint=f"set `privacy` as before; {_ANEW}") from None
     if not ledger.is_once and ledger.left < config.iterations:
         raise ConfigError(
             message=f"earlier editions have spent ε = {ledger.epsilon:.3g} at this site, and the "

@@ -39,7 +39,7 @@ def newcomer_defaults(config: RunConfig, given: Collection[str], member: str) ->
 
 
 def _open(values: dict[str, Any], config: RunConfig, given: Collection[str]) -> dict[str, Any]:
-    is_tuned = config.defaults == "best" and config._has.server_defaults
+    is_tuned = config.defaults == "best"
     return {key: value for key, value in values.items() if is_tuned and key not in given}
 
 

@@ -8,7 +8,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from p2pgan import optional
 from p2pgan._system.folders import entries_of
 from p2pgan.config._inherited import COMMON_KEYS
 from p2pgan.config._told_form import told_form
@@ -21,6 +20,7 @@ from p2pgan.daemon._local import Local, local_of, unshared
 from p2pgan.daemon._meeting import Attendance
 from p2pgan.daemon._progress import plan_line
 from p2pgan.daemon.directory import find_run, join_directory, resumed_config
+from p2pgan.daemon.http import HealthServer
 from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
 from p2pgan.daemon.network._identity import check_member
 from p2pgan.daemon.network.keys import Keyring, folder_of
@@ -35,13 +35,14 @@ from p2pgan.library._arrival import Arrival
 from p2pgan.library._edition_at_site import EditionAtSite
 from p2pgan.library._group import with_group
 from p2pgan.library._other_sites import check_classes, other_sites
-from p2pgan.library._protection import check_not_weaker
+from p2pgan.library._protection import TUNED_PROTECTIONS, check_not_weaker
 from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.library.briefing import Forecast
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
+from p2pgan.library.terms import tell_terms
 from p2pgan.node import roles
 from p2pgan.overlay import files
 from p2pgan.overlay._group import dials_out, is_group, listed_in, settings_in
@@ -83,7 +84,7 @@ def plan_node(
         _brief(experiment, plan.node, say, resumes=plan.resume)
         return plan, experiment
     with ExitStack() as meeting:
-        return _plan(with_group(sources, say), options, say, meeting)
+        return _plan(with_group(sources, say, options.out), options, say, meeting)
 
 
 def _brief(experiment: Experiment, node: str, say: Say, *, resumes: bool) -> None:
@@ -107,6 +108,8 @@ def _plan(
     options = options.named(config)
     edition = EditionAtSite.of(config, composed(options.id or COORDINATOR), options.out)
     there = _run_there(sources, options) if options.resume else None
+    if there is None and options.resume and directories.is_unstored(Path("runs"), options.out):
+        options = options._replace(resume=False)  # it was killed before it had stored its run
     if edition is not None and (edition.replaces_run or edition.follows(there)):
         options, there = options._replace(resume=False), None  # an edition is a run of its own
     options = _in_group(config, options, say)
@@ -133,6 +136,7 @@ def _plan(
     is_hub = COORDINATOR in (options.id, options.role)
     plain = with_model(config)
     given = flat(sources.given())
+    chosen = flat(dataclasses.replace(sources, _group=None).given())
     is_new = there is None and not is_stored(sources)
     if is_new:
         config = with_settings(config, server_defaults(config, given))
@@ -146,9 +150,14 @@ def _plan(
     else:
         given |= (held := edition.held_settings(given) if edition else {})
         config = _in_edition(with_settings(config, held), edition)
+        if edition is not None:
+            edition.check_protection(config, {*chosen, *TUNED_PROTECTIONS})
         arrival = Arrival.new(config, named, edition, say)
     for line in arrival.key_lines(config, options.out):
         say(line)
+    listed = listed_in(config.overlay)
+    receivers = {*listed.nodes} - {named} if listed else ()
+    tell_terms(config, named, receivers, say, resumes=options.resume)
     others = other_sites(config, given, options, arrival, say, is_new=is_new)
     sites, form, waiting = meeting.enter_context(others)
     if arrival.start is not None:
@@ -158,6 +167,8 @@ def _plan(
     facts = {"sites": sites, "has_met": True, "given": form | given} if sites else {"given": given}
     best = resolved(config, sources, "daemon", say, **facts).values if is_new else {}
     config = with_settings(config, best)
+    if arrival.edition is not None:
+        arrival.edition.check_protection(config, chosen)
     if sites:
         check_classes(config, given)
     else:
@@ -190,6 +201,8 @@ def _plan(
         arrival.make_room()
         directories.share_directory(experiment, path, name, node, resume=options.resume)
         arrival.move_in(directory)
+        if edition is not None and data is not None and config.privacy.is_on:
+            edition.note_account(directory)
 
     start_of(experiment)  # it raises if the networks do not fit
     arrival.review(experiment, sites, say)
@@ -239,7 +252,7 @@ def _in_edition(config: RunConfig, edition: EditionAtSite | None) -> RunConfig:
 def _check_before_waiting(config: RunConfig, options: NodeOptions) -> None:
     """Raises now what a taken folder or port would raise once the other sites have come."""
     if config.daemon.http:
-        optional.health.HealthServer(config.daemon.http).close()
+        HealthServer(config.daemon.http).close()
     if options.out is not None:
         claim(RunDirectory(options.out))
 
@@ -283,7 +296,7 @@ def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str])
     repeats what the checkpoint of `--from` brings along.
     """
     values = {key: value_of(plain, key) for key in best}
-    if experiment.config.start_from and plain._has.inherited_settings:
+    if experiment.config.start_from:
         values |= {key: value_of(RunConfig(), key) for key in COMMON_KEYS}
     if "model" in best:
         values["batch_size"] = plain.batch_size or model(plain.model or "").batch_size
@@ -359,7 +372,7 @@ def _with_agreed_classes(
 def _may_read_labels(config: RunConfig) -> bool:
     """Whether a user's task or learner trains on files, which may have classes."""
     is_users = is_own(config.model or "") and task_of(config.model) in ("own", "single")
-    return is_users and config._has.checked_tasks and held_images(config) is None
+    return is_users and held_images(config) is None
 
 
 def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:
@@ -407,6 +420,8 @@ def _joining(
     options = options.named(sources.config())
     charter = joining.ask(member, keys=_keys_to_join(sources.config(), options))
     directory = joining.own_folder(options.out, charter)
+    if options.id and directories.has_only_begun(directory, options.id):
+        options = options._replace(resume=False)
     common = joining.settings_of(charter)
     _warn_of_overrides(_changes_to(told_form(flat(common)), flat(sources.given())), say)
     _check_same_code(flat(sources.given()), flat(common))
@@ -423,6 +438,8 @@ def _joining(
     config = _with_known_data(config, directory, new.node)
     if not options.resume:
         config = with_settings(config, newcomer_defaults(config, flat(sources.given()), member))
+    receivers = {row.node for row in charter.members} - {new.node}
+    tell_terms(config, new.node, receivers, say, resumes=options.resume)
     if line := sources.unread(config, "daemons"):
         say(line)
     try:

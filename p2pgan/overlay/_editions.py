@@ -1,13 +1,13 @@
 """The editions of a group file. Each is made from the last, and lists the codes of all before it.
 
-A first edition has no such list, so every group file of version 0.6.0 is one.
+A first edition has no such list.
 """
 
 import hashlib
 import json
 from collections.abc import Collection, Iterator, Mapping
 from itertools import combinations
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
 import networkx as nx
@@ -20,8 +20,27 @@ from p2pgan.overlay.mending import adjacency_now
 from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 
+Content = TypeVar("Content")
+
 _HISTORY: Final = "group_history"
 """The attribute of the graph that has the `History`."""
+
+_SLOTS: Final = "group_slots"
+"""The attribute of the graph that has the `Slots`."""
+
+CODE: Final = "group_code"
+"""The attribute of the graph that has the code of an edition which no file describes."""
+
+Slot = Annotated[int, msgspec.Meta(ge=0, le=255)]
+
+
+class Slots(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Where the generator keeps each site's part. Only who has the group file can know that."""
+
+    sites: dict[str, Slot] = {}
+    """The slot of each present or former site."""
+    moved_from: dict[str, Slot] = {}
+    """The slots that have followed from the sites' names, if the generator was begun with such."""
 
 
 class History(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,14 +68,29 @@ class History(msgspec.Struct, frozen=True, kw_only=True):
 
 def history_of(overlay: Overlay) -> History:
     """Returns the history of any overlay. Raises `OverlayError` if it is damaged."""
+    return _attribute(overlay, _HISTORY, History, "the list of earlier editions")
+
+
+def slots_of(overlay: Overlay) -> Slots:
+    """Returns the secret slots of any overlay. Raises `OverlayError` if they are damaged."""
+    return _attribute(overlay, _SLOTS, Slots, "the list of slots")
+
+
+def _attribute(overlay: Overlay, name: str, kind: type[Content], words: str) -> Content:
     try:
-        return msgspec.convert(overlay.graph.graph.get(_HISTORY, {}), History)
+        return msgspec.convert(overlay.graph.graph.get(name, {}), kind)
     except msgspec.ValidationError as error:
         raise OverlayError(
-            message=f"the list of earlier editions is damaged: {error}",
-            at=f"overlay `{overlay.name}`: {_HISTORY}",
+            message=f"{words} is damaged: {error}",
+            at=f"overlay `{overlay.name}`: {name}",
             hint="use the JSON file that `p2pgan overlay new` has made",
         ) from None
+
+
+def with_slots(group: Overlay, slots: Slots) -> Overlay:
+    graph = nx.Graph(group.graph)
+    graph.graph[_SLOTS] = msgspec.to_builtins(slots)
+    return Overlay(group.name, graph)
 
 
 def code_of(group: Overlay) -> str:
@@ -64,15 +98,14 @@ def code_of(group: Overlay) -> str:
 
     Addresses do not count, so a site can move within an edition.
     """
+    about = group.graph.graph
+    if CODE in about:
+        return str(about[CODE])
     history, edges = history_of(group), sorted(map(sorted, group.graph.edges))
     members = {node: group.public_keys.get(node) for node in group.nodes}
-    terms = edges, group.graph.graph.get(SETTINGS), msgspec.to_builtins(history)
+    terms = [edges, about.get(SETTINGS), msgspec.to_builtins(history)]
+    terms += [about[_SLOTS]] if _SLOTS in about else []
     return f"{history.number}-{_digest(members)}-{_digest(terms)}"
-
-
-def have_same_members(code: str, other: str) -> bool:
-    """Returns whether two codes differ at most in their terms."""
-    return code.rpartition("-")[0] == other.rpartition("-")[0]
 
 
 def _digest(value: object) -> str:
@@ -80,9 +113,10 @@ def _digest(value: object) -> str:
 
 
 def with_terms_of(overlay: Overlay, group: Overlay) -> Overlay:
-    """Returns `overlay` with the settings and the history of `group`, if that has any."""
+    """Returns `overlay` with the settings, history and slots of `group`, if that has any."""
     graph, about = nx.Graph(overlay.graph), group.graph.graph
-    graph.graph |= {key: about[key] for key in (SETTINGS, _HISTORY) if key in about}
+    graph.graph |= {key: about[key] for key in (SETTINGS, _HISTORY, _SLOTS) if key in about}
+    graph.graph.pop(CODE, None)
     return Overlay(overlay.name, graph)
 
 
@@ -151,7 +185,7 @@ def changes(last: Overlay, group: Overlay) -> Iterator[str]:
             yield f"`{node}` {'only dials out' if dials_out(address) else f'moves to {address}'}"
         if (group.adjacency[node] ^ last.adjacency[node]) & {*staying}:
             yield f"`{node}` now has the neighbors {names_text(group.neighbors(node))}"
-    if is_group(last):  # version 0.6.0 stores a coordinator's star without the settings
+    if is_group(last):
         old, new = (flat(settings_in(one, one.name)) for one in (last, group))
         for key in old | new:
             if old.get(key) != new.get(key):

@@ -1,5 +1,6 @@
 """A group file: an overlay that also holds the settings which its daemons share."""
 
+import hashlib
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -11,9 +12,10 @@ from p2pgan.config._editions import DIALS_OUT
 from p2pgan.config.toml import flat
 from p2pgan.errors import OverlayError
 from p2pgan.overlay import files
-from p2pgan.overlay.addresses import host_of
+from p2pgan.overlay.addresses import address_at, host_of
 from p2pgan.overlay.graph import Overlay, RawGraph, RawNode, assemble, json_text
 from p2pgan.overlay.resolve import file_of, is_family
+from p2pgan.stored.settings import current
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import names_text
 
@@ -36,6 +38,11 @@ def is_group(overlay: Overlay) -> bool:
 def dials_out(address: str | None) -> bool:
     """Returns whether this is the address of a site that takes no calls."""
     return (host_of(address or "") or "").endswith(DIALS_OUT)
+
+
+def caller_address(public_key: str) -> str:
+    """Returns the address that stands for a site which only dials out. Nobody can call it."""
+    return address_at(f"{hashlib.sha256(public_key.encode()).hexdigest()[:12]}{DIALS_OUT}", "")
 
 
 def check_callable(group: Overlay) -> None:
@@ -61,7 +68,7 @@ def settings_in(overlay: Overlay, at: str) -> Mapping[str, Any]:
             at=at,
             hint="use the JSON file that `p2pgan overlay new` has made",
         )
-    return tables
+    return current(tables, at)
 
 
 def settings_text(tables: Mapping[str, Any]) -> str:

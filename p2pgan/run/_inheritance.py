@@ -59,7 +59,7 @@ def earlier_config(checkpoint: str | Path | None) -> RunConfig | None:
 def inherited(earlier: RunConfig, config: RunConfig, given: Collection[str]) -> dict[str, Any]:
     """Returns the `earlier` run's settings that `config` takes, unless they are `given`."""
     keys = [*OF_CLASSES, *_changed(earlier, MASK_KEYS)]
-    if config._has.inherited_settings and earlier.site.aspect:  # that run has read users' images
+    if earlier.site.aspect:  # that run has read users' images
         keys += ["site.fit", "site.aspect"]
         rest = {*COMMON_READING, *OF_PATIENTS} - {"site.together", *keys}
         if {*given} & {"site.window", "site.axis"}:  # the plan and the units follow from these

@@ -46,7 +46,7 @@ def notice(
         lines.append("warning: ε does not cover the images on which `--from` was trained")
     if not model_kind(config.model).traits.is_private:
         how = f"it trains by DP-SGD with the loss `{config.train.loss}`, without the tuned defaults"
-        better = "`train`, `simulate` and `study new` do far better if you leave `model` unset"
+        better = "`train` and `simulate` do far better if you leave `model` unset"
         return [*lines, f"{how}; expect poor images. With `privacy.epsilon`, {better}"]
     counts = []
     for one in nodes:

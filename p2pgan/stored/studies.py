@@ -8,8 +8,10 @@
 A site verified each signature before it wrote the file. Nothing here changes these files.
 """
 
+import base64
 import hashlib
 import tomllib
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -21,9 +23,19 @@ from p2pgan.errors import RecordError
 
 Content = TypeVar("Content")
 
-_SITES_MAX: Final = 64
-_HASHES: Final = 256
+RECORD: Final = "study"
+"""The folder of the signed record."""
+
+SLOTS: Final = 256
 """The number of places at which the search for a site's slot could begin."""
+
+_SITES_MAX: Final = 64
+
+_TO_Z85: Final = bytes.maketrans(
+    b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz!#$%&()*+-;<=>?@^_`{|}~",
+    b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#",
+)
+"""ZeroMQ's notation of keys is base 85 with another alphabet."""
 
 
 class _Signed(msgspec.Struct):
@@ -59,6 +71,21 @@ class _Entry(msgspec.Struct):
 
 class _Site(msgspec.Struct):
     name: str
+    data: str = ""
+    address: str = ""
+    contacts: dict[str, str] = {}
+
+
+class _Status(msgspec.Struct):
+    address: str = ""
+
+
+class _Own(msgspec.Struct):
+    status: _Status
+
+
+class _Others(msgspec.Struct):
+    statuses: list[_Signed] = []
 
 
 @dataclass(frozen=True)
@@ -70,6 +97,11 @@ class Member:
     """Its public CURVE key."""
     is_steward: bool
 
+    @property
+    def public_key(self) -> str:
+        """That key as a group file has it."""
+        return base64.b85encode(self.curve).translate(_TO_Z85).decode()
+
 
 @dataclass(frozen=True, kw_only=True)
 class Study:
@@ -78,6 +110,8 @@ class Study:
     id: str
     site: str
     """The site whose folder this is."""
+    data: str
+    """The path of its images."""
     admitted: dict[str, Member]
     """Every site that was ever admitted, in that order."""
     removed: frozenset[str]
@@ -105,7 +139,7 @@ class Study:
         slots: dict[str, int] = {}
         for name, member in [*self.admitted.items()][: _room(self.settings)]:
             hashed = member.signing_key.hex() if self.has_keyed_slots else name
-            first = int.from_bytes(hashlib.sha256(hashed.encode()).digest()[:4]) % _HASHES
+            first = int.from_bytes(hashlib.sha256(hashed.encode()).digest()[:4]) % SLOTS
             places = [(first + step) % count for step in range(count)]
             free = (place for place in places if place not in slots.values())
             slots[name] = min(free, key=self.terms.withdrawn_slots.__contains__, default=places[0])
@@ -118,21 +152,38 @@ def study_in(run: Path) -> Study | None:
     Raises:
         RecordError: if a file of the study is damaged.
     """
-    folder = run / "study"
+    folder = run / RECORD
     if not (folder / "site.json").is_file():
         return None
     founding = _read(folder / "terms.msgpack", _Signed)
     terms = _decoded(founding.body, _Terms, folder / "terms.msgpack")
     settings = tomllib.loads(terms.settings)
     admitted, removed = _members(folder, founding.key, terms, _room(settings))
+    site = _read(folder / "site.json", _Site)
     return Study(
         id=founding.id,
-        site=_read(folder / "site.json", _Site).name,
+        site=site.name,
+        data=site.data,
         admitted=admitted,
         removed=frozenset(removed - {terms.founder}),
         settings=settings,
         terms=terms,
     )
+
+
+def addresses_in(run: Path, study: Study) -> dict[str, str]:
+    """Returns the last known address of each site that has taken calls."""
+    folder, site = run / RECORD, _read(run / RECORD / "site.json", _Site)
+    known = site.contacts | {site.name: site.address}
+    names = {member.signing_key: name for name, member in study.admitted.items()}
+    with suppress(RecordError):  # a study that has not begun lacks these files
+        known[site.name] = _read(folder / "own.msgpack", _Own).status.address or site.address
+        for signed in _read(path := folder / "others.msgpack", _Others).statuses:
+            if signed.key in names and (address := _decoded(signed.body, _Status, path).address):
+                known[names[signed.key]] = address
+    with suppress(RecordError):
+        known |= _read(folder / "contacts.json", dict[str, str])
+    return {name: address for name, address in known.items() if address not in ("", "none")}
 
 
 def _room(settings: dict[str, Any]) -> int:

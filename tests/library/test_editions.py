@@ -1,5 +1,6 @@
 """The next edition of a group file: what the organizer gets, and what holds on at a site."""
 
+import itertools
 import os
 import shutil
 from contextlib import nullcontext
@@ -8,6 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
+from PIL import Image
 
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon._local import keep_local
@@ -15,6 +17,8 @@ from p2pgan.daemon.network._site_lines import read_sites
 from p2pgan.daemon.startup import keyring_of
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
+from p2pgan.library._agreed_start import AgreedStart
+from p2pgan.library._edition_at_site import EditionAtSite
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
 from p2pgan.library.sources import Sources
@@ -31,6 +35,8 @@ NEXT = "overlay new group.json --out group.json"
 DIGITS = "--set dataset=digits --set daemon.wait_s=1"
 """With `daemon.wait_s`, a node that begins a new generator opens no socket while it plans."""
 
+OWN = "--set daemon.wait_s=1 --set classes=x,y --set train.conditional=true"
+
 RUN = RunDirectory(Path("run"))
 
 
@@ -45,13 +51,22 @@ def _sites(tmp_path, monkeypatch):
     Path("e.txt").write_text(line_of("e"))
 
 
-def begun(*settings, said=None, file="group.json", resume=False):
+def write_scans():
+    rng = np.random.default_rng(0)
+    for name, number in itertools.product("xy", range(40)):
+        Path("scans", name).mkdir(parents=True, exist_ok=True)
+        Image.fromarray(rng.integers(256, size=(8, 8), dtype=np.uint8)).save(
+            f"scans/{name}/{number}.png"
+        )
+
+
+def begun(*settings, said=None, file="group.json", resume=False, run=RUN):
     """Plans the node `a`, and leaves what its start would."""
     sources = Sources({"overlay": file, "keys": "a"}, None, settings)
-    options = NodeOptions(None, Role.auto, None, None, None, RUN.path, resume, None, False)
+    options = NodeOptions(None, Role.auto, None, None, None, run.path, resume, None, False)
     plan, experiment = plan_node(sources, options, None, ([] if said is None else said).append)
-    keep_local(RUN, "a", plan.local, print)
-    RUN.node_events("a").touch()
+    keep_local(run, "a", plan.local, print)
+    run.node_events("a").touch()
     return plan, experiment
 
 
@@ -107,12 +122,11 @@ def test_no_newcomer_takes_the_slot_of_an_earlier_site():
         ("--set size=64", "cannot change its size: `size` was 32, and is now 64"),
         ("--set masks=true", "cannot change whether it makes masks"),
         ("--set privacy.epsilon=3", "cannot change whether it has differential privacy"),
-        ("--set revision=8", "has no later editions"),
         ("--remove z", "a site of the group"),
         ("--remove a --remove b --remove c", "at least two sites"),
         ("--add sites.txt --remove a", "cannot both add and remove `a`"),
         ("--keep-images a", "with `--remove` too"),
-        ("--remove a --keep-images a --set model=pixel-32", "takes a `joint-` model"),
+        ("--remove a --keep-images a --set model=res-32", "takes a `joint-` model"),
         ("--unset seed", "a setting of the group"),
         ("--sites e.txt", "`--add` takes only"),
     ],
@@ -126,7 +140,7 @@ def test_a_wrong_change_leaves_the_last_edition(change, told):
         assert "begins a new generator" in done(f"{NEXT} {change} --fresh")
 
 
-@pytest.mark.parametrize(("model", "adds"), [("pixel-32", False), ("joint-32", True)])
+@pytest.mark.parametrize(("model", "adds"), [("res-32", False), ("joint-32", True)])
 def test_only_a_joint_model_gets_an_edition_with_more_classes(model, adds):
     done(f"{FIRST} --set model={model} --set classes=x,y")
     done(f"{NEXT} --set classes=y,x")
@@ -197,7 +211,7 @@ def test_old_key_files_in_the_runs_own_folder_admit_nobody_either():
     assert "may connect: `b`, `c` and `d`" in said
 
 
-def test_a_sites_limit_on_patients_holds_and_a_weaker_one_is_told():
+def test_a_sites_limit_on_patients_holds_and_a_weaker_one_needs_its_consent():
     done(f"{FIRST} {DIGITS}")
     begun("site.min_patients=20")
     done(f"{NEXT} --fresh")
@@ -205,8 +219,85 @@ def test_a_sites_limit_on_patients_holds_and_a_weaker_one_is_told():
     done(f"{NEXT} --fresh --set site.min_patients=18")
     with pytest.raises(P2PGanError, match="stricter than its group file, but not weaker"):
         begun("site.min_patients=17")
-    begun(said=(said := []))
-    assert "less protected than in edition 2: `site.min_patients` is 18 instead of 20" in str(said)
+    with pytest.raises(P2PGanError, match=r"18 instead of 20.*`--set site\.min_patients=18`"):
+        begun()
+    assert begun("site.min_patients=18")[0].config.site.min_patients == 18
+
+
+WEAKER = {
+    "site.min_patients=8": "site.min_patients=16",
+    "site.together=none": "site.together=patient",
+    "score.shared=true": "score.shared=false",
+    "robust.guard=false": "robust.guard=true",
+    "algorithm=gossip": "algorithm=gossip-sites",
+}
+"""A setting that protects less, and one that protects more."""
+
+
+@pytest.mark.parametrize(("weak", "strong"), [*WEAKER.items()])
+def test_no_edition_weakens_a_site_that_has_not_agreed(weak, strong):
+    done(f"{FIRST} {DIGITS} --set {strong}")
+    begun()
+    before = RUN.run_toml.read_bytes()
+    done(f"{NEXT} --fresh --set {weak}")
+    with pytest.raises(P2PGanError, match=f"less protected.*`--set {weak}`"):
+        begun()
+    assert RUN.run_toml.read_bytes() == before
+    begun(weak)
+    done(f"{NEXT} --fresh")
+    begun()
+    done(f"{NEXT} --fresh --set {strong}")
+    begun()
+
+
+def test_a_site_stops_if_the_generator_to_continue_is_not_found():
+    done(f"{FIRST} {DIGITS}")
+    done(NEXT)
+    edition = EditionAtSite(files.read("group.json"), "a", RUN.path)
+    with pytest.raises(P2PGanError, match=r"no site has found it.*--fresh"):
+        AgreedStart(RunConfig(), edition, print).agree("", ())
+
+
+def test_the_terms_are_told_first_and_again_only_if_they_change():
+    def told():
+        begun("data=scans", said=(said := []))
+        return "\n".join(said)
+
+    write_scans()
+    done(f"{FIRST} {OWN} --set model=mlp-digits --set algorithm=gossip-sites")
+    first = told()
+    assert "for `b`, `c` and `d`: the weights of the generator, " in first
+    assert first.index("stays here: images") < first.index("plan: ")
+    done(f"{NEXT} --fresh -i 7")
+    assert "terms" not in told()
+    done(f"{NEXT} --fresh --add e.txt")
+    assert "have changed:\n  leaves this machine, for `b`, `c`, `d` and `e`" in told()
+
+
+@pytest.mark.parametrize("mishap", ["other folder", "moved", "deleted"])
+@pytest.mark.parametrize("is_next", [False, True])
+def test_no_start_spends_a_sites_budget_twice(mishap, is_next):
+    def sent(run):
+        _, experiment = begun("data=scans", run=run)
+        generator = experiment.model.family.layer.module
+        offered = torch.rand(generator.rows * (1 + sum(generator.parts))) + 1
+        return ledger_of(experiment, "a", run.checkpoint("a")).once(offered)
+
+    write_scans()
+    done(f"{FIRST} {OWN} --set privacy.epsilon=3 --set size=8")
+    first, far = sent(RUN), RunDirectory(Path("far/away"))
+    if is_next:
+        done(f"{NEXT} --fresh")
+    far.path.parent.mkdir()
+    if mishap == "moved":
+        RUN.path.rename(far.path)
+    elif mishap == "deleted":
+        shutil.rmtree(RUN.path)
+    if is_next and mishap != "deleted":
+        assert torch.equal(sent(far), first)
+    else:
+        with pytest.raises(P2PGanError, match="is lost" if mishap == "deleted" else "--resume"):
+            sent(far)
 
 
 def test_a_folder_takes_only_a_file_that_was_made_from_its_own():
@@ -223,8 +314,8 @@ def test_a_folder_takes_only_a_file_that_was_made_from_its_own():
 
 @pytest.mark.slow
 def test_one_privacy_budget_covers_all_editions():
-    def ledger():
-        return ledger_of(begun()[1], "a", RUN.checkpoint("a"))
+    def ledger(*own):
+        return ledger_of(begun(*own)[1], "a", RUN.checkpoint("a"))
 
     done(f"{FIRST} {DIGITS} -i 20 --set model=mlp-digits --set privacy.epsilon=3")
     ledger().spend(20)
@@ -232,7 +323,7 @@ def test_one_privacy_budget_covers_all_editions():
     with pytest.raises(P2PGanError, match="earlier editions have spent"):
         begun()
     done(f"{NEXT} --fresh --set privacy.budget=6")
-    assert ledger().epsilon == pytest.approx(3, abs=0.05)
+    assert ledger("privacy.budget=6").epsilon == pytest.approx(3, abs=0.05)
     done(f"{NEXT} --fresh --unset privacy.budget --unset privacy.epsilon")
     with pytest.raises(P2PGanError, match="this edition has none"):
         begun()
@@ -243,7 +334,7 @@ def test_the_organizer_is_told_of_a_budget_above_the_last_epsilon():
     assert "weaker" not in p2pgan(f"{NEXT} --set privacy.budget=3").output
     done(f"{NEXT} --unset privacy.budget")
     told = p2pgan(f"{NEXT} --set privacy.budget=6").output
-    assert "weaker protection: `privacy.budget` is 6 instead of 3" in told
+    assert "weaker protection when it starts: `privacy.budget` is 6 instead of 3" in told
 
 
 @pytest.mark.parametrize(

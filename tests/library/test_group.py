@@ -326,7 +326,6 @@ WAN, WAIT = "membership.preset", "daemon.start_wait_s"
         ("a.test,b.test", {"daemon.wait_s": 30}, {WAN}),
         ("a.test,b.test", {WAN: "lan"}, {WAIT}),
         ("a.test,b.test", {"algorithm": "standalone"}, {WAN}),
-        ("a.test,b.test", {"revision": 7}, set()),
         ("a.test,b.test", {"defaults": "plain"}, set()),
     ],
 )

@@ -14,6 +14,8 @@ from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
+from p2pgan.overlay._editions import slots_of
+from p2pgan.run.results.saved import Run
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done
 from tests.released.archives import unpack
@@ -41,6 +43,7 @@ def next_edition(iterations, data=None):
     with start("a") as a, start("b") as b:
         for node in (a, b):
             assert node.wait() == 0, node.output
+    assert len({re.search(r"fingerprint: (\w+)", node.output)[1] for node in (a, b)}) == 1
     return a.output, b.output
 
 
@@ -87,3 +90,11 @@ def test_a_group_goes_on_with_its_third_edition(tmp_path, monkeypatch):
         assert f"start: the generator {fingerprint}" in output
     assert fingerprint in done("logs summary run-a/earlier/edition-2")
     assert fingerprint not in done("logs summary run-a/earlier/edition-1")
+    run, slots = Run.open(Path("run-a")), slots_of(files.read("group.json"))
+    sizes = run.model.family.sizes(run.checkpoint("a").generator)
+    assert {*sizes.sum((0, 2)).nonzero().flatten().tolist()} == {*slots.sites.values()}
+    assert not {*slots.sites.values()} & {*slots.moved_from.values()}
+    done("sample run-a/earlier/edition-2 --count 4 --out kept.npy")
+    np.testing.assert_allclose(np.load("kept.npy"), np.load("run-a.npy"), atol=1e-3)
+    done("score run-a/earlier/edition-2 --data ../images/a")
+    done("audit run-a/earlier/edition-1 --data ../images/a")
