@@ -4,6 +4,7 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
@@ -20,11 +21,9 @@ from p2pgan.comparison.cluster.options import Cluster, cluster_from
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value
 from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.library.grids import DEFAULTS as DEFAULTS
-from p2pgan.library.grids import SEEDS_MAX as SEEDS_MAX
-from p2pgan.library.grids import GivenAxes, base_of, grid_from
+from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from
 from p2pgan.text.escaping import printable, shell_word
-from p2pgan.text.numbers import GROUPED, ambiguous
+from p2pgan.text.numbers import GROUPED, ambiguous, readings
 from p2pgan.text.wording import count_text, names_text
 
 if TYPE_CHECKING:
@@ -54,7 +53,7 @@ SbatchOption = Annotated[
 ]
 
 
-@with_sources("algorithm", "nodes", "minutes")
+@with_sources("algorithm", "nodes", "minutes", "overlay")
 def compare(
     sources: Sources,
     recipe: RecipeArgument = None,
@@ -64,7 +63,23 @@ def compare(
         float | None,
         typer.Option(
             help="Processor time that each run trains for, all its nodes together, instead of "
-            "equal iterations."
+            "equal iterations; virtual time under that clock."
+        ),
+    ] = None,
+    clock: Annotated[
+        Literal["lockstep", "virtual"] | None,
+        typer.Option(
+            help="As for `simulate`. In virtual time, faults can be axes: --vary "
+            "virtual.loss=0,0.3.  [default: lockstep]"
+        ),
+    ] = None,
+    overlay: Annotated[
+        str | None,
+        typer.Option(
+            metavar="A,B,…",
+            help="Families (ring, watts-strogatz:4,0.1), names of `p2pgan overlay list`, or "
+            "files.  [default: complete]",
+            autocompletion=values_of("overlay"),
         ),
     ] = None,
     algorithms: Annotated[
@@ -116,8 +131,8 @@ def compare(
 
     Each run gets the settings that `simulate` would give it, and the table names those that differ.
     Finished runs are kept, so the same command resumes after an interrupt. If you give only
-    --algorithms, --nodes, --seeds or --vary, it extends an existing comparison and keeps its other
-    settings. A run with one node uses the `centralised` algorithm, which trains on all the data.
+    --algorithms, --nodes, --seeds, --vary or several overlays, it extends an existing comparison
+    and keeps its other settings. A run with one node is `centralised`, which has all the data.
 
     Example: p2pgan compare --data ./north --data ./south --data ./east --minutes 5
     """
@@ -128,13 +143,18 @@ def compare(
     place = out or Path("runs") / "-".join(["compare", *([named.name] if named else [])])
     directory, interrupted, failed = ComparisonDirectory(place), False, 0
     spread = cluster_from(cluster, jobs, _sbatch_options(sbatch or []))
-    axes: Axes = (algorithms, nodes, seeds, vary or [])
+    vary = [*(vary or ())]
+    if len(overlays := _overlays(overlay)) > 1:
+        vary.append(f"overlay={';'.join(overlays)}")
+    elif overlays:
+        sources = replace(sources, options={**sources.options, "overlay": overlay})
+    axes: Axes = (algorithms, nodes, seeds, vary)
     if draw_only:
-        _check_nothing_said(sources, (*axes, track, cluster, data, minutes is not None))
+        _check_nothing_said(sources, (*axes, track, cluster, data, minutes is not None, clock))
     else:
         sources = sources.with_data(data or ())
         base, usual = base_of(sources, named, directory)
-        grid = grid_of(base, sources.given(), usual, axes)
+        grid = grid_of(base, sources.given(), usual, axes, clock_for(directory, clock))
         base, design = Planner(sources, directory, say, say).design(base, grid, minutes)
         interrupted, failed = _train(base, design, directory, track, spread)
     _show(directory, json=json)
@@ -222,6 +242,7 @@ def _check_nothing_said(sources: Sources, own: Sequence[object]) -> None:
         "--cluster",
         "--data",
         "--minutes",
+        "--clock",
     )
     given += [name for name, value in zip(names, own, strict=True) if value]
     if given:
@@ -232,7 +253,13 @@ def _check_nothing_said(sources: Sources, own: Sequence[object]) -> None:
         )
 
 
-def grid_of(base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: Axes) -> "Grid":
+def grid_of(
+    base: RunConfig,
+    given: Mapping[str, Any],
+    named: "Grid | None",
+    axes: Axes,
+    clock: str | None = None,
+) -> "Grid":
     """Returns the grid of runs to compare, from the options as typed on the command line.
 
     Args:
@@ -240,6 +267,7 @@ def grid_of(base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axe
         given: the settings that the user gave explicitly.
         named: the grid of the recipe or of the existing comparison, if there is one.
         axes: the values of `--algorithms`, `--nodes`, `--seeds` and `--vary`.
+        clock: the clock of the runs; `None`: that of `named`, or lockstep.
 
     Raises:
         ConfigError: if one of these values cannot be parsed.
@@ -247,7 +275,20 @@ def grid_of(base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axe
     algorithms, nodes, seeds, vary = axes
     names = None if algorithms is None else _parts(algorithms, ",", "--algorithms")
     sizes = None if nodes is None else [_whole(text) for text in _parts(nodes, ",", "--nodes")]
-    return grid_from(base, given, named, GivenAxes(names, sizes, seeds, _all_varied(vary)))
+    return grid_from(base, given, named, GivenAxes(names, sizes, seeds, _all_varied(vary), clock))
+
+
+def _overlays(text: str | None) -> list[str]:
+    """Splits `--overlay` into overlays. A number after a comma is a parameter of the one before."""
+    if text is None or os.path.isfile(text):
+        return [] if text is None else [text]
+    overlays: list[str] = []
+    for part in _parts(text, ";" if ";" in text else ",", "--overlay"):
+        if overlays and ":" in overlays[-1] and readings(part):
+            overlays[-1] += f",{part}"
+        else:
+            overlays.append(part)
+    return overlays
 
 
 def _all_varied(vary: Sequence[str]) -> dict[str, tuple[Any, ...]]:

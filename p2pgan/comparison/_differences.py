@@ -5,8 +5,8 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from p2pgan.comparison._cells import aligned_table, value_text
-from p2pgan.comparison.directory import ComparisonDirectory, decides_runs
-from p2pgan.comparison.grid import AXES
+from p2pgan.comparison.directory import Clock, ComparisonDirectory, decides_runs
+from p2pgan.comparison.grid import AXES, irrelevant
 from p2pgan.comparison.read import GridResults, Group
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys, value_of
@@ -43,7 +43,7 @@ def differences_of(comparison: GridResults, directory: ComparisonDirectory) -> l
         for row in group.whole[:1]:
             with suppress(ConfigError):  # the results report a damaged run
                 config = stored_config(directory.run(row.cell))
-                found.append(Difference(group, _read_settings(config, axes)))
+                found.append(Difference(group, _read_settings(config, axes, manifest.clock)))
     differing = [
         key
         for key in keys()
@@ -56,10 +56,10 @@ def differences_of(comparison: GridResults, directory: ComparisonDirectory) -> l
     ]
 
 
-def _read_settings(config: RunConfig, axes: set[str]) -> dict[str, Any]:
+def _read_settings(config: RunConfig, axes: set[str], clock: Clock) -> dict[str, Any]:
     """Returns the settings that affect a run, except for `axes`. Own algorithms are like gossip."""
     chosen = ALGORITHMS.get(config.algorithm, ALGORITHMS["gossip"])
-    left_out = axes | chosen.unread(config)
+    left_out = axes | irrelevant(chosen, config, clock)
     values = {key: value_of(config, key) for key in keys() if decides_runs(key)}
     values["score.scorer"] = config.scorer
     return {key: value for key, value in values.items() if key not in left_out}

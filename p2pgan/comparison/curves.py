@@ -10,9 +10,10 @@ import msgspec
 
 from p2pgan.record.recognition import Classes, Recognitions, recognition_statistics
 from p2pgan.record.rundir import Log, records_of
-from p2pgan.record.schema import Consensus, Quality, Recognition, Scores, Traffic, VectorSent
+from p2pgan.record.schema import Body, Consensus, Quality, Recognition, Scores, Traffic, VectorSent
 from p2pgan.record.scores import mean_fid
 from p2pgan.record.traffic import UNRECORDED
+from p2pgan.types import COORDINATOR
 
 Score = Literal["fid", "ms"]
 FinalRecord = Literal["quality", "scores"]
@@ -20,9 +21,10 @@ FinalRecord = Literal["quality", "scores"]
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
-    """The metrics of a run after one round."""
+    """The metrics of a run at one scoring."""
 
     round: int
+    """In virtual time, where nodes are in different rounds, the number of the scoring."""
     iterations: int
     """Iterations per node."""
     is_trained: bool = True
@@ -30,6 +32,8 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     train."""
     bytes_per_node: float
     """The bytes sent so far per node, including a coordinator's."""
+    time_s: float | None = None
+    """The virtual time, in a run on that clock."""
     fid: float | None = None
     """The mean over nodes; `None` if this round was not scored or the value is not finite."""
     ms: float | None = None
@@ -91,11 +95,8 @@ def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
             case Consensus() as body:
                 distances[body.round] = body
                 trained[body.round] = body.iterations or 0
-            case VectorSent() as body:
-                bytes_sent[body.round] += body.bytes
-            case Traffic() as body:
-                others = (body.sent[kind] for kind in UNRECORDED if kind in body.sent)
-                bytes_sent[body.round] += sum(tally.payload_bytes for tally in others)
+            case VectorSent() | Traffic() as body:
+                bytes_sent[body.round] += _bytes_sent(body)
             case Quality() as body:
                 quality[record.node] = body
             case Recognition():
@@ -125,6 +126,52 @@ def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
                 forgotten=_forgotten(looks.get(trained[round_], {})),
             )
         )
+    return _curve(points, last)
+
+
+def read_virtual_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
+    """Does what `read_curve` does for a run in virtual time, where each node has its own pace.
+
+    A point holds the scores since the one before, and the mean of those nodes' iterations.
+    """
+    points: list[Point] = []
+    fresh: dict[str, Scores] = {}
+    last: dict[str, Scores | Quality] = {}
+    sent = 0
+    for record in records_of(log):
+        body = record.body
+        sent += _bytes_sent(body)
+        if isinstance(body, Scores):
+            fresh[record.node] = body
+        if isinstance(body, Quality if judged == "quality" else Scores):
+            last[record.node] = body
+        if fresh and (isinstance(body, Consensus) or COORDINATOR in fresh):
+            done = round(statistics.mean(one.iterations for one in fresh.values()))
+            point = Point(
+                round=len(points) + 1,
+                iterations=done,
+                bytes_per_node=sent / nodes,
+                time_s=record.time_s,
+                fid=_mean([one.fid for one in fresh.values()]),
+                ms=_mean([one.ms for one in fresh.values()]),
+                g=body.g if isinstance(body, Consensus) else None,
+                d=body.d if isinstance(body, Consensus) else None,
+            )
+            points.append(point)
+            fresh = {}
+    if points:  # counts of messages are logged after the scores of their round
+        points[-1] = msgspec.structs.replace(points[-1], bytes_per_node=sent / nodes)
+    return _curve(points, last)
+
+
+def _bytes_sent(body: Body) -> int:
+    """Returns the bytes of networks, images and feedback that a record reports as sent."""
+    if isinstance(body, Traffic):
+        return sum(body.sent[kind].payload_bytes for kind in UNRECORDED if kind in body.sent)
+    return body.bytes if isinstance(body, VectorSent) else 0
+
+
+def _curve(points: Sequence[Point], last: Mapping[str, Scores | Quality]) -> Curve:
     return Curve(
         points=tuple(points),
         at_end={
@@ -159,6 +206,11 @@ def iterations(point: Point) -> float | None:
 def rounds(point: Point) -> float | None:
     """Returns a point's x position in rounds, or `None` once training is over."""
     return float(point.round) if point.is_trained else None
+
+
+def seconds(point: Point) -> float | None:
+    """Returns a point's x position in virtual time, or `None` if its run has none."""
+    return point.time_s
 
 
 def megabytes(point: Point) -> float:

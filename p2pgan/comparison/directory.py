@@ -8,7 +8,7 @@ DIR/table.md, table.csv, table.json, figures/    the results
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 import tomli_w
@@ -16,15 +16,23 @@ import tomli_w
 from p2pgan.config.toml import read_tables
 from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory, check_node_id, write_text_atomic
+from p2pgan.stored import comparisons as stored
 
-MACHINE_TABLES = ("device", "daemon", "engine", "keys", "log", "virtual")
+Clock = Literal["lockstep", "virtual"]
+
+MACHINE_TABLES = ("device", "daemon", "engine", "keys", "log")
 """Sections of the configuration that control how the machine is used, not what is computed."""
+
+_DECIDING = (
+    *("engine.precision", "daemon.wait_s", "daemon.drain_s", "daemon.chunk_bytes"),
+    *("daemon.checkpoint_every", "daemon.final_"),
+)
+"""The beginnings of the keys in those sections that change the rounding, or virtual time."""
 
 
 def decides_runs(key: str) -> bool:
     """Returns whether a setting affects a run's result, and not only where it runs."""
-    is_rounding = key == "engine.precision"  # it may round to 10 bits
-    return is_rounding or key.partition(".")[0] not in MACHINE_TABLES
+    return key.startswith(_DECIDING) or key.partition(".")[0] not in MACHINE_TABLES
 
 
 class Cell(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,6 +53,8 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
     """Whether its algorithm is the one that a run gets if none is named."""
     minutes: float = 0.0
     """The processor time that it trains for; 0 if `iterations` sets its length."""
+    clock: Clock = "lockstep"
+    """That of the comparison, except that a run of one node has no network, and is in lockstep."""
 
     @property
     def name(self) -> str:
@@ -55,6 +65,8 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The content of `compare.toml`: a comparison's shared settings and the list of its runs."""
 
+    format: int = stored.FORMAT
+    clock: Clock = "lockstep"
     vary: tuple[str, ...] = ()
     """Keys of the configuration that differ between cells, beside algorithm, nodes and seed."""
     cells: tuple[Cell, ...] = ()
@@ -67,7 +79,9 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The algorithms and variants as they were named, which may include `default`."""
     given: tuple[str, ...] = ()
     """The keys that the user has set, which get no default. If it is empty, no key gets one, and
-    `base` holds all settings, as in the comparisons of releases before 0.4."""
+    `base` holds all settings, as when they come from a `run.toml`."""
+    is_sized_by_overlay: bool = False
+    """Whether each run has the number of nodes of its overlay."""
     left_out: Mapping[str, str] = {}
     """Why some combinations of the axes cannot be trained, by their description."""
 
@@ -127,8 +141,9 @@ class ComparisonDirectory:
                 got="a folder without that file" if self.path.is_dir() else "no such folder",
                 at=str(self.path),
             )
+        tables = stored.current(read_tables(self.compare_toml), self.compare_toml)
         try:
-            manifest = msgspec.convert(read_tables(self.compare_toml), Manifest)
+            manifest = msgspec.convert(tables, Manifest)
         except msgspec.ValidationError as error:
             at = str(self.compare_toml)
             raise RecordError(

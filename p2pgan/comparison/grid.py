@@ -15,13 +15,16 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from p2pgan.comparison.directory import Cell, Manifest
+from p2pgan.comparison.directory import Cell, Clock, Manifest
 from p2pgan.config._aliases import canonical
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, keys, merge, nested, unknown_key, value_of
 from p2pgan.config.values import check
+from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.mixing.algorithms import ALGORITHMS, PERIODS, Algorithm, algorithm
+from p2pgan.overlay.resolve import is_family, resolve
+from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.numbers import readings
 from p2pgan.user_code import is_own
 
@@ -34,6 +37,11 @@ batches. It keeps the load of MD-GAN's coordinator constant (thesis, figure 5.4)
 
 DEFAULT = "default"
 """Among a grid's algorithms, it stands for the one that a run gets if none is named."""
+
+OF_OVERLAY = 0
+"""Among a grid's numbers of nodes, it stands for that of each run's overlay."""
+
+_OF_A_NETWORK = ("virtual.", "membership.", "gate.")
 
 VALUE_CHARACTERS_MAX = 60
 """The maximum length of a value in a cell's name; file systems allow 255 bytes per name."""
@@ -51,6 +59,7 @@ class Grid(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     variants: Mapping[str, Mapping[str, Any]] = {}
     """Each variant's overrides of the base, by name. They are tables as in a file, with `algorithm`
     and optionally `TOTAL_BATCH`."""
+    clock: Clock = "lockstep"
 
 
 class Method(NamedTuple):
@@ -98,15 +107,15 @@ def plan(
     for name, seed in itertools.product(grid.algorithms, grid.seeds):
         chosen = method_of(grid, name)
         is_pooled = chosen.algorithm.is_pooled
-        for nodes in (1,) if is_pooled else grid.nodes:
-            if nodes == 1 and not is_pooled:
+        for count in (1,) if is_pooled else grid.nodes:
+            if count == 1 and not is_pooled:
                 continue
             for values in _combinations(grid.vary):
-                method = chosen
+                method, nodes = chosen, count or overlay_nodes(varied(base, values))
                 if is_default := name == DEFAULT and name not in grid.variants:
                     unnamed = {"algorithm": chosen.name, "nodes": nodes, "seed": grid.seeds[0]}
                     method = method_of(grid, default(varied(base, unnamed | values), values))
-                planned = _planned(base, method, (nodes, seed), values)
+                planned = _planned(base, method, (nodes, seed), values, grid.clock)
                 if is_default:
                     defaults.add(planned.cell.run)
                 first = runs.setdefault(planned.cell.run, planned)
@@ -120,6 +129,16 @@ def plan(
     ordered = in_order([planned.cell for planned in runs.values()], list(grid.vary))
     marked = (msgspec.structs.replace(cell, is_default=cell.run in defaults) for cell in ordered)
     return [PlannedRun(cell, runs[cell.run].config) for cell in marked]
+
+
+def overlay_nodes(config: RunConfig) -> int:
+    """Returns the number of nodes that the settings name, or else that of their overlay.
+
+    Raises:
+        OverlayError: for an overlay that cannot be read.
+    """
+    rng = stream(config.seed, EVERYONE, "overlay")
+    return len(resolve(config.overlay, config.nodes, rng, allow_disconnected=True).nodes)
 
 
 def method_of(grid: Grid, name: str) -> Method:
@@ -164,10 +183,11 @@ def grid_there(manifest: Manifest) -> Grid:
     several = {cell.nodes for cell in cells if cell.nodes > 1}  # pooled algorithms have one
     return Grid(
         algorithms=manifest.algorithms or tuple(dict.fromkeys(cell.name for cell in cells)),
-        nodes=tuple(sorted(several or {1})),
+        nodes=(OF_OVERLAY,) if manifest.is_sized_by_overlay else tuple(sorted(several or {1})),
         seeds=tuple(sorted({cell.seed for cell in cells})),
         vary=vary,
         variants=manifest.variants,
+        clock=manifest.clock,
     )
 
 
@@ -206,9 +226,15 @@ def in_order(cells: Sequence[Cell], vary: Sequence[str]) -> list[Cell]:
     return sorted(cells, key=place)
 
 
-def irrelevant(chosen: Algorithm, config: RunConfig) -> set[str]:
+def irrelevant(chosen: Algorithm, config: RunConfig, clock: Clock = "lockstep") -> set[str]:
     """Returns the names of the settings that have no effect on the algorithm `chosen`."""
-    return chosen.unread(config)
+    unread = chosen.unread(config)
+    if clock == "lockstep":
+        return unread
+    if chosen.is_pooled:
+        return unread | {key for key in keys() if key.startswith(_OF_A_NETWORK)}
+    of_machines = set() if is_family(config.overlay) else {"overlay"}  # a file may state speeds
+    return {key for key in unread if not chosen.daemons_read(key)} - of_machines
 
 
 def _combinations(vary: Mapping[str, Sequence[Any]]) -> Iterator[dict[str, Any]]:
@@ -217,7 +243,7 @@ def _combinations(vary: Mapping[str, Sequence[Any]]) -> Iterator[dict[str, Any]]
 
 
 def _planned(
-    base: RunConfig, method: Method, size: tuple[int, int], values: Mapping[str, Any]
+    base: RunConfig, method: Method, size: tuple[int, int], values: Mapping[str, Any], clock: Clock
 ) -> PlannedRun:
     """Builds the run for one method, one `size` (node count and seed), and the varied `values`."""
     nodes, seed = size
@@ -233,12 +259,14 @@ def _planned(
                 hint="change `--nodes`, or copy the recipe file and change the total batch size",
             )
     config = varied(base, {**own, **values})
-    spared = irrelevant(chosen, config) & values.keys()
+    spared = irrelevant(chosen, config, clock) & values.keys()
     kept = {key: value for key, value in values.items() if key not in spared}
     if spared:
         config = varied(base, {**own, **kept})
     if not chosen.reads("final"):  # one generator has no other to agree with
         config = msgspec.structs.replace(config, final="none")
+    if chosen.is_pooled and clock == "virtual":  # one machine has no links to simulate
+        config, clock = msgspec.structs.replace(config, virtual=VirtualConfig()), "lockstep"
     normal = {key: value_of(config, key) for key in kept}
     varied_parts = (f"{key}-{_plain(value)}" for key, value in normal.items())
     cell = Cell(
@@ -248,6 +276,7 @@ def _planned(
         nodes=nodes,
         seed=seed,
         vary=normal,
+        clock=clock,
     )
     return PlannedRun(cell, config)
 

@@ -26,6 +26,7 @@ from p2pgan.comparison.curves import (
     iterations,
     megabytes,
     over_seeds,
+    seconds,
 )
 from p2pgan.comparison.panels import (
     COLOR_OF,
@@ -229,8 +230,11 @@ def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
     for combination in comparison.combinations():
         for figure in (_scores, _nodes, _scaling, _traffic, frontier, _consensus, _forgotten):
             paths.append(figure(drawn, combination))
-    if len(comparison.values("partition")) > 1:
-        paths += [p for rest in comparison.combinations("partition") for p in _splits(drawn, rest)]
+        if comparison.manifest.clock == "virtual":
+            paths.append(_time(drawn, combination))
+    for key in ("partition", "overlay"):
+        if len(comparison.values(key)) > 1:
+            paths += [p for rest in comparison.combinations(key) for p in _splits(drawn, key, rest)]
     for key in comparison.manifest.vary:
         if len(comparison.values(key)) > 1:
             paths += [_varied(drawn, key, rest) for rest in comparison.combinations(key)]
@@ -258,6 +262,18 @@ def _scores(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
         title = f"MS (higher is better) and {title}"
     title += on_samples(drawn) + band(drawn)
     return finish_figure(drawn, figure, "scores", title, combination)
+
+
+def _time(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
+    """Plots FID against virtual time."""
+    figure, panels = panels_of(drawn, 1)
+    for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
+        groups = drawn.groups(nodes, combination)
+        for group in groups:
+            _line(axes, drawn.colors[group.name], over_seeds(drawn.of(group), seconds, _fid))
+        finish_panel(axes, "FID", nodes, groups, x="virtual seconds", log=True)
+    title = f"FID against virtual time{on_samples(drawn)}{band(drawn)}"
+    return finish_figure(drawn, figure, "time", title, combination)
 
 
 def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
@@ -391,39 +407,46 @@ def _forgotten(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | No
     return finish_figure(drawn, figure, "discriminators", title, combination)
 
 
-def _splits(drawn: FigureInputs, rest: Mapping[str, Any]) -> Iterator[Path]:
-    """Plots the training curves under each data partition (such as `iid`), and yields the files.
+def _splits(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Iterator[Path]:
+    """Plots the training curves under each value of the setting `key`, and yields the files.
 
-    Each partition gets its own line style, so a figure holds at most four.
+    Each value gets its own line style, so a figure holds at most four.
     """
-    values, most = drawn.comparison.values("partition"), len(STYLES)
+    values, most = drawn.comparison.values(key), len(STYLES)
     for start in range(0, len(values), most):
-        what = f"partitions-{start // most + 1}" if start else "partitions"
-        yield _split(drawn, what, values[start : start + most], rest)
+        what = f"{key}s-{start // most + 1}" if start else f"{key}s"
+        yield _split(drawn, what, key, values[start : start + most], rest)
 
 
 def _split(
-    drawn: FigureInputs, what: str, partitions: Sequence[Any], rest: Mapping[str, Any]
+    drawn: FigureInputs, what: str, key: str, values: Sequence[Any], rest: Mapping[str, Any]
 ) -> Path:
-    """Plots the score curves of several data partitions in one figure, each in its own style."""
+    """Plots the score curves of several `values` of `key` in one figure, each in its own style."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
         groups: list[Group] = []
-        for partition, style in zip(partitions, STYLES, strict=False):
-            explain(top, str(partition), style)
-            for group in drawn.groups(nodes, {**rest, "partition": partition}):
-                if "partition" not in group.vary and style != STYLES[0]:
-                    continue  # it has all the data, and is drawn already
+        for value, style in zip(values, STYLES, strict=False):
+            explain(top, _label(key, value), style)
+            for group in drawn.groups(nodes, {**rest, key: value}):
+                if key not in group.vary and style != STYLES[0]:
+                    continue  # it ignores the setting, and is drawn already
                 groups.append(group)
-                for axes, value in ((top, _ms), (bottom, _fid)):
-                    _curve(axes, drawn, group, iterations, value, style)
+                for axes, score in ((top, _ms), (bottom, _fid)):
+                    _curve(axes, drawn, group, iterations, score, style)
         finish_panel(top, "MS", nodes, groups)
         finish_panel(bottom, "FID", nodes, groups, log=True)
     from_zero([top for top, _ in panels])
     words = {"-": "solid", "--": "dashed", ":": "dotted", "-.": "dash-dotted"}
-    title = "MS and FID by partition; "
-    title += ", ".join(f"{words[s]}: {p}" for p, s in zip(partitions, STYLES, strict=False))
+    title = f"MS and FID by {key}; "
+    title += ", ".join(
+        f"{words[s]}: {_label(key, v)}" for v, s in zip(values, STYLES, strict=False)
+    )
     return finish_figure(drawn, figure, what, f"{title}{on_samples(drawn)}{band(drawn)}", rest)
+
+
+def _label(key: str, value: object) -> str:
+    """Returns a varied value as a figure names it; an overlay's file without its folder."""
+    return Path(str(value)).name if key == "overlay" else str(value)
 
 
 def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | None:
@@ -452,7 +475,7 @@ def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | No
                 _tell_diverged(axes, at + aside, group, drawn.colors[name])
         finish_panel(axes, "FID", nodes, spared, x=key, log=True)
         axes.xaxis.set_visible(True)
-        axes.set_xticks(range(len(values)), [short(str(value), 24) for value in values])
+        axes.set_xticks(range(len(values)), [short(_label(key, value), 24) for value in values])
         if max(len(str(value)) for value in values) * len(values) > 30:
             axes.tick_params(axis="x", rotation=25)
         axes.set_xlim(-0.4, len(values) - 0.6)

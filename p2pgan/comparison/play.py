@@ -14,8 +14,17 @@ from p2pgan.comparison._usefulness import add_usefulness
 from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.cluster.spread import JobWatcher, Spread, check_no_jobs
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs
-from p2pgan.comparison.grid import AXES, Grid, PlannedRun, grid_there, in_order, plan, varied
+from p2pgan.comparison.grid import (
+    AXES,
+    OF_OVERLAY,
+    Grid,
+    PlannedRun,
+    grid_there,
+    in_order,
+    plan,
+)
 from p2pgan.comparison.locks import try_lock
+from p2pgan.comparison.training import Step, prepared, train
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -30,9 +39,6 @@ from p2pgan.errors import ConfigError, RecordError, unknown_name
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run.start import commit, versions
-from p2pgan.sim.lockstep._time_limit import ProcessorLimit
-from p2pgan.sim.lockstep.run import prepared, simulate
-from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import Finished
 from p2pgan.user_code import identity, is_own
 
@@ -59,8 +65,8 @@ class Watcher(JobWatcher, Protocol):
     def started(self, planned: PlannedRun) -> None:
         """Called when a run starts training."""
 
-    def on_round(self, simulation: Simulation) -> None:
-        """Called after each round of the current run."""
+    def on_round(self, step: Step) -> None:
+        """Called whenever the current run has advanced."""
 
     def on_interrupt(self) -> None:
         """Reports a Ctrl-C. The current round will still be finished."""
@@ -96,7 +102,7 @@ def compare(
     """
     resolve = _resolved if cluster is None else _resolved_for_job
     design = grid if isinstance(grid, Design) else Design(grid, plan(base, grid))
-    all_planned = [resolve(planned, data_dir) for planned in _planned(design.runs, directory)]
+    all_planned = [resolve(planned, data_dir) for planned in design.runs]
     spread = cluster and Spread(cluster, all_planned, directory, data_dir, watcher)
     _state(base, design, all_planned, directory)  # errors come before a file is made
     with _locked(directory):
@@ -127,30 +133,6 @@ def compare(
             return True
 
 
-def _planned(runs: Sequence[PlannedRun], directory: ComparisonDirectory) -> list[PlannedRun]:
-    """Returns the runs of a comparison, consistent with the runs that `directory` already has.
-
-    If stored MD-GAN runs derived their number of generated batches with the natural logarithm, as
-    version 0.1.0 did, new runs do the same.
-    """
-    cells, before = list(runs), _earlier_manifest(directory)
-    if before is None or "md.logarithm" in flat(before.base):
-        return cells
-    stored = {cell.algorithm for cell in before.cells if _is_natural(cell, directory)}
-    return [
-        PlannedRun(one.cell, varied(one.config, {"md.logarithm": "natural"}))
-        if one.cell.algorithm in stored
-        else one
-        for one in cells
-    ]
-
-
-def _is_natural(cell: Cell, directory: ComparisonDirectory) -> bool:
-    with suppress(ConfigError):  # it was not begun
-        return flat(read_settings(directory.run(cell).run_toml)).get("md.logarithm") == "natural"
-    return False
-
-
 def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
     """Returns the planned run with the automatic settings in its configuration filled in.
 
@@ -158,7 +140,7 @@ def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
         P2PGanError: if it cannot be run.
     """
     with in_run(planned.cell):
-        return PlannedRun(planned.cell, prepared(planned.config, data_dir).config)
+        return PlannedRun(planned.cell, prepared(planned, data_dir).config)
 
 
 def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:
@@ -202,14 +184,9 @@ def _run(
     path = directory.run(planned.cell).path
     _clear(planned.cell, directory, watcher)
     watcher.started(planned)
-    limit = ProcessorLimit(planned.cell.minutes)
-
-    def on_round(simulation: Simulation) -> None:
-        limit.after_round(simulation)
-        watcher.on_round(simulation)
-
-    done = simulate(planned.config, data_dir, path, on_round, watcher.on_interrupt)
-    done.directory.state.unlink(missing_ok=True)  # comparisons restart stopped runs
+    done = train(
+        planned.cell, planned.config, data_dir, path, watcher.on_round, watcher.on_interrupt
+    )
     watcher.ended(planned, done.summary)
     return done
 
@@ -254,7 +231,15 @@ def _joined(before: Manifest | None, base: RunConfig, design: Design, at: str) -
     vary = list(grid.vary)
     if before is None:
         tables = {key: value for key, value in to_tables(base).items() if key not in AXES}
-        before = Manifest(vary=tuple(vary), base=tables, given=design.given)
+        before = Manifest(
+            clock=grid.clock,
+            vary=tuple(vary),
+            base=tables,
+            given=design.given,
+            is_sized_by_overlay=OF_OVERLAY in grid.nodes,
+        )
+    if before.clock != grid.clock:
+        raise _another(f"the existing comparison runs with `--clock {before.clock}`", at)
     if odd := sorted(set(vary) ^ set(before.vary)):
         verb = "varies" if odd[0] in before.vary else "does not vary"
         raise _another(f"the existing comparison {verb} `{odd[0]}`", at)

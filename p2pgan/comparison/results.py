@@ -10,7 +10,7 @@ from p2pgan.comparison._differences import differences_of, differences_text
 from p2pgan.comparison._pooling import with_pools
 from p2pgan.comparison._ranking import ranking_text
 from p2pgan.comparison.costs import costs_document, costs_text
-from p2pgan.comparison.curves import Curve, FinalRecord, read_curve
+from p2pgan.comparison.curves import Curve, FinalRecord, read_curve, read_virtual_curve
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.read import GridResults, Group, Row, read
 from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
@@ -105,8 +105,11 @@ class _Readable:
     def _read(self, group: Group, row: Row, judged: FinalRecord) -> None:
         run = self._directory.run(row.cell)
         try:
-            curve = read_curve(run, group.nodes, judged)
-            _check_whole(curve, row, str(run))
+            if row.cell.clock == "virtual":  # faults may end such a run at any iteration
+                curve = read_virtual_curve(run, group.nodes, judged)
+            else:
+                curve = read_curve(run, group.nodes, judged)
+                _check_whole(curve, row, str(run))
             opened = Run.open(run.path)
         except P2PGanError as error:
             self.leave_out(row, error)

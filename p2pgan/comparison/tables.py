@@ -10,9 +10,8 @@ from typing import Any
 
 import msgspec
 
-from p2pgan.comparison._cells import OF_SEVERAL as OF_SEVERAL
-from p2pgan.comparison._cells import ONE_GENERATOR as ONE_GENERATOR
 from p2pgan.comparison._cells import (
+    ONE_GENERATOR,
     counted,
     escaped,
     is_telling,
@@ -218,6 +217,8 @@ def _shared_words(comparison: GridResults) -> str:
         _put("an exchange every {}", shared("exchange_every")),
         _put("scored by {}", shared("scorer"), markdown_code),
     ]
+    if comparison.manifest.clock == "virtual":
+        parts.append("in virtual time")
     usual = RunConfig()
     for key in keys():
         value = reduce(lambda table, name: table.get(name, {}), key.split("."), base)

@@ -1,7 +1,7 @@
 """Plans the runs of a comparison, each with the settings that `simulate` would give it."""
 
-from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, Final
 
@@ -19,14 +19,16 @@ from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.comparison.grid import AXES, TOTAL_BATCH, Grid, PlannedRun, plan, without_a_run
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import RANDOM
-from p2pgan.config.toml import config_from, flat, value_of
+from p2pgan.config.toml import config_from, flat, keys, value_of
+from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
 from p2pgan.library._comparing_time import checked_minutes, length_line, shortness_lines, timed
 from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library.paths import data_dir
-from p2pgan.library.sources import Sources
+from p2pgan.library.sources import Sources, check_clock
 from p2pgan.run import compatibility
 from p2pgan.run._known_failures import foreseen_failure
+from p2pgan.run._overlay_defaults import with_overlay_properties
 from p2pgan.run.defaults import KEYS, with_settings
 from p2pgan.run.images import Say, unheard
 from p2pgan.run.prepare import prepare_all, with_model
@@ -38,8 +40,8 @@ _SCORING: Final = {
 }
 """The keys in which runs on the same images must agree, with their values without a default."""
 
-_KEPT: Final = ("defaults", "revision", "score.final_samples")
-"""Keys besides the tuned ones whose defaults differ between releases."""
+_KEPT: Final = ("defaults", "score.final_samples")
+"""Keys besides the tuned ones for which an existing comparison's values are the defaults."""
 
 Groups = dict[str, PlannedRun]
 """One run for each group of runs that differ in their seed only, by `_group_of`."""
@@ -53,8 +55,8 @@ def as_stored(
         return base
     given = {*flat(sources.given()), *grid.vary, "algorithm"}
     there = config_from(directory.read().base, at=str(directory.compare_toml))
-    keys = (*_KEPT, *(KEYS if base.defaults == "best" else ()))
-    return with_settings(base, {key: value_of(there, key) for key in keys if key not in given})
+    kept = (*_KEPT, *(KEYS if base.defaults == "best" else ()))
+    return with_settings(base, {key: value_of(there, key) for key in kept if key not in given})
 
 
 @dataclass(frozen=True)
@@ -66,6 +68,7 @@ class Planner:
     warn: Say
     say: Say | None
     """Is told how the user's images are read, and how long a new comparison of them will take."""
+    _warned: set[str] = field(default_factory=set)
 
     def design(
         self, base: RunConfig, grid: Grid, minutes: float | None
@@ -73,7 +76,8 @@ class Planner:
         """Returns the settings that all runs start from, and the runs.
 
         Args:
-            minutes: the processor time of each run; `None`: as stored, or else iterations count.
+            minutes: the processor time of each run, or its virtual time under that clock; `None`:
+                as stored, or else iterations count.
         Raises:
             P2PGanError: for settings that cannot be run, or that differ from the stored ones.
         """
@@ -81,16 +85,19 @@ class Planner:
         of_variants = [key for name in grid.algorithms for key in grid.variants.get(name, ())]
         named = {*self.sources.given(), *grid.vary, *of_variants}
         minutes = checked_minutes(minutes, self._stored, named)
+        if grid.clock == "virtual" and minutes:
+            base, minutes = with_settings(base, {"minutes": minutes}), 0.0
         if grid.algorithms == WAYS and not self._given:  # no single model trains in all these ways
             grid = replace(grid, algorithms=Grid().algorithms)
         runs = plan(base, grid, self._default_algorithm)
+        self._check_applied(runs, grid)
         cells = {_group_of(cell): cell for cell in self._stored.cells}
         new: Groups = {}
         for run in runs:
             if (group := _group_of(run.cell)) not in cells and group not in new:
-                new[group] = self._tuned(run, grid)
+                new[group] = self._on_its_network(self._tuned(run, grid), grid)
         new, left_out = self._scored_alike(new), dict[str, str]()
-        if makes_own_images(base):
+        if makes_own_images(base) or grid.clock == "virtual":
             new, left_out = _possible(new, [*cells.values()], grid)
         self._tell([*new.values()], grid, left_out, minutes)
         for group, run in new.items():
@@ -124,13 +131,46 @@ class Planner:
         given = {*self._given, *varied} - {"algorithm"}
         return resolved(config, self.sources, "all nodes", unheard, given=given).config.algorithm
 
+    def _check_applied(self, runs: Sequence[PlannedRun], grid: Grid) -> None:
+        """Raises `ConfigError` for settings that the clock or the tables cannot do justice to."""
+        for cell, config in runs:
+            check_clock(config, cell.clock)
+            with in_run(cell):
+                is_trained = config.virtual.train == "networks"
+                expected = "`networks`, since a comparison ranks their scores"
+                check(is_trained, "virtual.train", expected, config.virtual.train)
+            if config.minutes and cell.clock != grid.clock:
+                raise ConfigError(
+                    message=f"`{cell.name}` runs on one machine, which has no virtual time",
+                    at="--minutes",
+                    hint="leave it out of `--algorithms`, or use `--iterations`",
+                )
+
+    def _warn_once(self, line: str) -> None:
+        if line not in self._warned:
+            self._warned.add(line)
+            self.warn(line)
+
+    def _given_in(self, run: PlannedRun, grid: Grid) -> set[str]:
+        """Returns the keys that the user has chosen for a run."""
+        given = {*self._given, *run.cell.vary, *flat(grid.variants.get(run.cell.variant, {}))}
+        return given | {"batch_size"} if TOTAL_BATCH in given else given
+
+    def _on_its_network(self, run: PlannedRun, grid: Grid) -> PlannedRun:
+        """Returns a new run in virtual time with the links and machines of its overlay."""
+        if run.cell.clock != "virtual":
+            return run
+        given, before = self._given_in(run, grid), run.config
+        with in_run(run.cell):
+            after = with_overlay_properties(before, given, self._warn_once)
+        changed = (key for key in keys() if value_of(after, key) != value_of(before, key))
+        return with_defaults(run, {key: value_of(after, key) for key in changed})
+
     def _tuned(self, run: PlannedRun, grid: Grid) -> PlannedRun:
         """Returns a new run with the resolver's defaults."""
         if not self._given:
             return run
-        given = {*self._given, *run.cell.vary, *flat(grid.variants.get(run.cell.variant, {}))}
-        if TOTAL_BATCH in given:
-            given.add("batch_size")
+        given = self._given_in(run, grid)
 
         def warn(line: str) -> None:
             self.warn(line.replace("this run", label_of(run.cell), 1))
@@ -141,15 +181,15 @@ class Planner:
             config = with_settings(run.config, {"iterations": shortest})
             found = resolved(config, self.sources, "all nodes", warn, given=given)
         tuned = with_defaults(run, found.values)
-        if line := foreseen_failure(tuned.config, run.config, "lockstep", data_dir()):
+        if line := foreseen_failure(tuned.config, run.config, run.cell.clock, data_dir()):
             warn(line.replace("--set algorithm=", "--algorithms "))
         return tuned
 
     def _scored_alike(self, new: Groups) -> Groups:
         """Gives all runs on a user's images the scoring of the stored ones, or else the best."""
         cells = self._stored.cells or [run.cell for run in new.values()]
-        keys = ("score.scorer", "score.all_sites")
-        best = next((one.defaults for key in keys for one in cells if key in one.defaults), None)
+        chosen = ("score.scorer", "score.all_sites")
+        best = next((one.defaults for key in chosen for one in cells if key in one.defaults), None)
         if best is None:
             return new
 
@@ -182,19 +222,37 @@ class Planner:
             self.warn(f"warning: {label} is left out: {why}")
         if self._stored.cells:
             return
-        if unread := self.sources.unread_by_all(run.config for run in new):
+        for key in grid.vary:
+            _check_effect(key, new, grid)
+        on_clock = [run.config for run in new if run.cell.clock == grid.clock]
+        if unread := self.sources.unread_by_all(on_clock or [new[0].config], grid.clock):
             self.warn(f"warning: {unread}")
         shown = max(new, key=lambda run: (run.cell.is_default, run.cell.nodes))
         if self.say is not None and makes_own_images(shown.config):
             with in_run(shown.cell):
                 prepare_all(shown.config, data_dir(), self.say)
-            if minutes or "iterations" not in {*self._given, *grid.vary}:
+            is_open = "iterations" not in {*self._given, *grid.vary} and not shown.config.minutes
+            if minutes or is_open:
                 self.say(length_line(new, len(grid.seeds), minutes))
 
 
 def _group_of(cell: Cell) -> str:
     """Returns the name of a run without its seed."""
     return cell.run.removesuffix(f"-s{cell.seed}")
+
+
+def _check_effect(key: str, runs: Sequence[PlannedRun], grid: Grid) -> None:
+    """Raises `ConfigError` if the values of a varied setting cannot change any run."""
+    usual = value_of(RunConfig(), key)
+    changed = [run for run in runs if run.cell.vary.get(key, usual) != usual]
+    reasons = [[*compatibility.idle(run.config, run.cell.clock, [key])] for run in changed]
+    if len(grid.vary[key]) > 1 and all(reasons):
+        why = reasons[0][0] if reasons else "none of the algorithms uses it"
+        raise ConfigError(
+            message=f"`{key}` cannot change any of these runs, as {why}",
+            at=f"--vary {key}",
+            hint="leave it out, or choose an algorithm or a `--clock` that uses it",
+        )
 
 
 def _possible(new: Groups, stored: Iterable[Cell], grid: Grid) -> tuple[Groups, dict[str, str]]:
@@ -207,7 +265,7 @@ def _possible(new: Groups, stored: Iterable[Cell], grid: Grid) -> tuple[Groups, 
     for group, run in new.items():
         config = with_model(run.config)
         try:
-            compatibility.check(config, "lockstep")
+            compatibility.check(config, run.cell.clock)
         except ConfigError as error:
             errors[group] = error
     kept = {group: run for group, run in new.items() if group not in errors}

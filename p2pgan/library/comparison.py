@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Unpack
+from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 from p2pgan.comparison import play
 from p2pgan.comparison._cells import named_settings
@@ -19,7 +19,7 @@ from p2pgan.library._comparing import Planner
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import plain, read_arguments, with_settings
 from p2pgan.library.grid_progress import grid_progress
-from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, grid_from, recipe_named
+from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from, recipe_named
 from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.library.progress import stderr_lines
 from p2pgan.library.remarks import warn
@@ -104,7 +104,8 @@ def compare(
     seeds: int | Sequence[int] | None = None,
     vary: Mapping[str, Iterable[Any]] | None = None,
     minutes: float | None = None,
-    overlay: OverlayLike | None = None,
+    clock: Literal["lockstep", "virtual"] | None = None,
+    overlay: OverlayLike | Sequence[OverlayLike] | None = None,
     data: Data | None = None,
     model: ModelLike | None = None,
     out: PathLike | None = None,
@@ -137,24 +138,32 @@ def compare(
         seeds: the number of seeds, counted up from `seed`, or a list of seeds.
         vary: more axes, such as `{"train.loss": ["hinge", "lsgan"]}`.
         minutes: the processor time that each run trains for, all its nodes together, instead of
-            equal `iterations`.
+            equal `iterations`; virtual time under that clock.
+        clock: as for `simulate`. By default that of the recipe or of `out`, or else `lockstep`.
+        overlay: as for `simulate`, or a list of overlays to compare. A list of nothing but
+            networkx graphs is one schedule; compare those with `vary={"overlay": graphs}`.
         out: a new directory, or one to resume. By default, a temporary one that is removed when
             Python exits.
         cluster: train each run as a job, on `slurm` or in `local` processes. Images and your own
             code must be files.
         jobs: the number of jobs that run at once.
         sbatch: options of `sbatch`, such as `{"partition": "gpu", "time": "4:00:00", "gpus": 1}`.
-        overlay, data, model, config, progress, track, settings: as for `simulate`.
+        data, model, config, progress, track, settings: as for `simulate`.
     Raises:
         P2PGanError: for settings that cannot be run, before anything is trained.
     """
     spread = cluster_from(cluster, plain("jobs", jobs), plain("sbatch", sbatch))
     check(cluster != "slurm" or out is not None, "out", "a folder that all machines share", out)
     axes = _axes(algorithms, plain("nodes", nodes), plain("seeds", seeds), vary or {})
+    if isinstance(overlay, list | tuple) and any(isinstance(one, str | Path) for one in overlay):
+        check("overlay" not in axes.vary, "overlay", "one list, here or in `vary`", overlay)
+        axes = axes._replace(vary={**axes.vary, "overlay": _values("overlay", overlay)})
+        overlay = None
     given = read_arguments({**settings, "overlay": overlay, "data": data, "model": model}, config)
     directory = ComparisonDirectory(temporary("compare") if out is None else absolute(out))
     named = recipe_named(None if recipe is None else str(recipe))
     base, usual = base_of(given.sources, named, directory)
+    axes = axes._replace(clock=clock_for(directory, clock))
     grid = grid_from(base, given.sources.given(), usual, axes)
     planner = Planner(given.sources, directory, warn, stderr_lines() if progress else None)
     base, design = planner.design(base, grid, plain("minutes", minutes))

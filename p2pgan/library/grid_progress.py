@@ -13,13 +13,15 @@ from rich.console import Console
 from p2pgan.comparison.cluster.spread import Failure
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
+from p2pgan.comparison.training import Step
 from p2pgan.config.scorers import titles_of
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.library._resolving import only_warnings
 from p2pgan.library._where import device_lines
-from p2pgan.library.progress import STOPPING, RoundBar, print_line
+from p2pgan.library.progress import STOPPING, STOPPING_ALL, RoundBar, VirtualBar, print_line
 from p2pgan.library.tracking import Tracking
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.sim.virtual.run import Progress
 from p2pgan.text.wording import count_text, number_text
 
 GOES_ON = "run the same command to resume; the interrupted run restarts from the beginning"
@@ -37,7 +39,7 @@ class GridProgress:
         self._tracking = tracking
         self._notes: set[str] = set()
         self._console = console
-        self._bar: RoundBar | None = None
+        self._bar: RoundBar | VirtualBar | None = None
         self._works: dict[str, int] = {}
         self._done = self._left = 0
         self._number = self._count = 0
@@ -65,22 +67,30 @@ class GridProgress:
 
     def started(self, planned: PlannedRun) -> None:
         say = only_warnings if self._console.quiet else self._say
-        for line in device_lines(planned.config, "lockstep"):
+        for line in device_lines(planned.config, planned.cell.clock):
             if line not in self._notes:
                 self._notes.add(line)
                 say(line)
         self._number += 1
-        self._bar = RoundBar(self._console, f"[{self._number}/{self._count}] {planned.cell.run}: ")
+        head = f"[{self._number}/{self._count}] {planned.cell.run}: "
+        if planned.cell.clock == "virtual":
+            self._say(f"{head}training")
+            self._bar = VirtualBar(self._console)
+        else:
+            self._bar = RoundBar(self._console, head)
         self._bar.start()
 
-    def on_round(self, simulation: Simulation) -> None:
-        if self._tracking:
-            self._tracking.follow(simulation.directory.path)
-        if self._bar is not None:
-            self._bar.show(simulation)
+    def on_round(self, step: Step) -> None:
+        if self._tracking and step.directory:
+            self._tracking.follow(step.directory.path)
+        match self._bar, step:
+            case RoundBar() as rounds, Simulation() as simulation:
+                rounds.show(simulation)
+            case VirtualBar() as seconds, Progress() as progress:
+                seconds.show(progress)
 
     def on_interrupt(self) -> None:
-        self._console.print(STOPPING)
+        self._console.print(STOPPING_ALL if isinstance(self._bar, VirtualBar) else STOPPING)
 
     def ended(self, planned: PlannedRun, summary: Mapping[str, Any]) -> None:
         self.close()
@@ -94,7 +104,7 @@ class GridProgress:
             self._say(f"{head} interrupted; {GOES_ON}")
             return
         left_s = (time.monotonic() - self._start_s) / self._done * self._left
-        quality, scored = summary.get("quality"), summary["scores"].get("fid", {})
+        quality, scored = summary.get("quality"), (summary["scores"] or {}).get("fid", {})
         fid = quality["fid"] if quality else scored
         samples = (quality or scored).get("samples")
         on = f" on {samples:,} samples" if samples else ""

@@ -2,17 +2,17 @@
 
 from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
-from p2pgan.errors import ConfigError
-from p2pgan.library.sources import Layer, Sources
+from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.library.sources import CLOCKS, Layer, Sources
 from p2pgan.run.own_code.loading import admit
 from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
-    from p2pgan.comparison.directory import ComparisonDirectory
+    from p2pgan.comparison.directory import Clock, ComparisonDirectory
     from p2pgan.comparison.grid import Grid
     from p2pgan.comparison.recipes import Recipe
 
@@ -59,11 +59,22 @@ def usual_nodes(config: RunConfig) -> int:
         from p2pgan.data.own import site_places
 
         return len(held(path).sites if is_held(path) else site_places(Path(path)))
-    from p2pgan.overlay.resolve import resolve
-    from p2pgan.seeds import EVERYONE, stream
+    from p2pgan.comparison.grid import overlay_nodes
 
-    rng = stream(config.seed, EVERYONE, "overlay")
-    return len(resolve(config.overlay, config.nodes, rng, allow_disconnected=True).nodes)
+    return overlay_nodes(config)
+
+
+def _nodes_for(base: RunConfig, overlays: Sequence[str]) -> int:
+    """Returns the number of nodes of runs on several overlays, if the user names none.
+
+    Families get the size of the files among them. If those differ, each overlay keeps its own.
+    """
+    from p2pgan.comparison.grid import OF_OVERLAY, varied
+    from p2pgan.overlay.resolve import is_family
+
+    files = [overlay for overlay in overlays if not is_family(overlay)]
+    sizes = {usual_nodes(varied(base, {"overlay": one})) for one in files or overlays}
+    return sizes.pop() if len(sizes) == 1 else OF_OVERLAY
 
 
 DEFAULTS: Layer = ({"score": {"final_samples": 10_000}}, "defaults of compare")
@@ -87,6 +98,7 @@ class GivenAxes(NamedTuple):
     seeds: int | Sequence[int] | None
     """The number of seeds, or a list of them."""
     vary: Mapping[str, Sequence[Any]]
+    clock: str | None = None
 
 
 def base_of(
@@ -122,6 +134,11 @@ def base_of(
     return sources.config(layer), there
 
 
+def clock_for(directory: "ComparisonDirectory", asked: str | None) -> str | None:
+    """Returns the clock that the user names, or else that of the existing comparison, if any."""
+    return directory.read().clock if asked is None and directory.is_there else asked
+
+
 def grid_from(
     base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: GivenAxes
 ) -> "Grid":
@@ -141,7 +158,9 @@ def grid_from(
     from p2pgan.comparison._design import WAYS, makes_own_images
     from p2pgan.comparison.grid import DEFAULT, Grid
 
-    algorithms, nodes, seeds, vary = axes
+    algorithms, nodes, seeds, vary, clock = axes
+    if clock not in (None, *CLOCKS):
+        raise unknown_name(ConfigError, "a clock", str(clock), CLOCKS, "--clock")
     usual = named or (Grid(algorithms=WAYS) if makes_own_images(base) else Grid())
     chosen, sizes, all_seeds = usual.algorithms, usual.nodes, usual.seeds
     if algorithms is not None:
@@ -153,7 +172,8 @@ def grid_from(
     elif "nodes" in given:
         sizes = (base.nodes or 1,)
     elif named is None:
-        sizes = (usual_nodes(base),)
+        overlays = vary.get("overlay")
+        sizes = (_nodes_for(base, overlays) if overlays else usual_nodes(base),)
     if isinstance(seeds, Sequence):
         all_seeds = tuple(seeds)
     elif seeds is not None or "seed" in given:
@@ -165,6 +185,7 @@ def grid_from(
         seeds=all_seeds,
         vary=kept | {key: _admitted(key, vary[key]) for key in vary},
         variants=usual.variants,
+        clock=cast("Clock", clock or usual.clock),
     )
 
 

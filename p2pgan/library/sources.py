@@ -5,8 +5,7 @@ file, the environment, options, `--set`, and arguments in Python.
 """
 
 import functools
-import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -33,6 +32,15 @@ Layer = tuple[Mapping[str, Any], str]
 
 NOT_CONFIGURATION = frozenset({"P2PGAN_DATA_DIR", "P2PGAN_WEIGHTS_DIR"})
 """Environment variables that have the prefix but are not configuration keys."""
+
+_OF_MACHINES = ("daemon.", "engine.", "keys")
+"""The beginnings of keys that say how a machine is used, and not what is trained."""
+
+_WHERE: "Mapping[Clock, str]" = {
+    "virtual": "`--clock virtual`",
+    "lockstep": "a simulation in lockstep",
+    "daemons": "daemons",
+}
 
 _LENGTHS = {"iterations", "minutes"}
 _PERIODS = {"exchange_every", "exchange_epochs"}
@@ -107,30 +115,54 @@ class Sources:
         return replace(self, options={**self.options, "dataset": dataset})
 
     def unread(self, config: RunConfig, clock: "Clock | None" = None) -> str:
-        """Returns a line that names the given settings that have no effect; empty if none."""
+        """Returns a line that names the given settings that have no effect; empty if none.
+
+        Raises:
+            ConfigError: for a typed setting that only another clock can apply.
+        """
         from p2pgan.run.compatibility import idle
 
+        if clock is not None:
+            self._check_clock_applies([config], clock)
         return "; ".join(
             f"without effect, as {reason}: {', '.join(f'`{key}`' for key in keys)}"
             for reason, keys in idle(config, clock, flat(self.given())).items()
         )
 
-    def unread_by_all(self, configs: "Iterable[RunConfig]") -> str:
-        """Returns a line that names the given settings that no run of a comparison reads."""
+    def unread_by_all(self, configs: Sequence[RunConfig], clock: "Clock") -> str:
+        """Returns a line that names the given settings that no run of a comparison reads.
+
+        Raises:
+            ConfigError: for a typed setting that only another clock can apply.
+        """
         from p2pgan.run.compatibility import idle
 
+        self._check_clock_applies(configs, clock)
         given = flat(self.given())
-        unread = [set().union(*idle(one, "lockstep", given).values()) for one in configs]
+        unread = [set().union(*idle(one, clock, given).values()) for one in configs]
         keys = ", ".join(f"`{key}`" for key in given if all(key in one for one in unread))
         return keys and f"without effect in every run: {keys}"
 
-    def tell_unread(self, config: RunConfig) -> None:
-        """Prints on stderr which of the user's settings have no effect on the run, if any.
+    def _check_clock_applies(self, configs: Sequence[RunConfig], clock: "Clock") -> None:
+        """Refuses a typed setting that `clock` would ignore in all `configs`, unlike another clock.
 
-        Under `torchrun`, only rank 0 prints.
+        A file or the environment may serve several commands, so their settings are only reported.
         """
-        if (line := self.unread(config)) and self.environment.get("RANK", "0") == "0":
-            sys.stderr.write(f"{line}\n")
+        from p2pgan.run.compatibility import idle
+
+        def is_read(key: str, by: "Clock") -> bool:
+            return any(not idle(config, by, [key]) for config in configs)
+
+        typed = flat(merge(*(tables for tables, at in self._typed if at != "environment")))
+        for key in typed:
+            if key.startswith(_OF_MACHINES) or is_read(key, clock):
+                continue
+            if places := [words for other, words in _WHERE.items() if is_read(key, other)]:
+                raise ConfigError(
+                    message=f"this run cannot apply `{key}`, which needs {' or '.join(places)}",
+                    at=key,
+                    hint="leave it out",
+                )
 
     @functools.cached_property
     def _typed(self) -> list[Layer]:

@@ -22,7 +22,7 @@ FEW = ["--set", "score.final_samples=20"]
 SMALL = [*TINY, *FEW, *GRID]
 
 OWN = {"--track", "--algorithms", "--nodes", "--seeds", "--vary", "--out", "--json", "--draw-only"}
-OWN |= {"--cluster", "--jobs", "--sbatch", "--data", "--minutes"}
+OWN |= {"--cluster", "--jobs", "--sbatch", "--data", "--minutes", "--clock"}
 """Beyond the options of `simulate`, of which `--algorithm` and `--nodes` are left out."""
 
 
@@ -140,12 +140,6 @@ def test_axes_alone_extend_what_is_there(app: typer.Typer, tmp_path: Path) -> No
     gossip = {f"gossip-n2-exchange.fanout-1-s{seed}" for seed in (3, 4)}
     assert runs == {"centralised-n1-s3", "centralised-n1-s4", *gossip}
     assert "0 runs to train; 4 runs already there" in run(app, "--out", "here").stderr
-
-
-@pytest.mark.slow
-def test_a_comparison_of_an_older_revision_goes_on(app: typer.Typer) -> None:
-    run(app, *SMALL, "--set", "revision=3")
-    assert "0 runs to train; 2 runs already there" in run(app, *SMALL).stderr
 
 
 @pytest.mark.slow

@@ -108,16 +108,6 @@ def test_stored_runs_keep_their_defaults_when_the_table_of_defaults_changes(monk
     assert stored() == {name: first, name.replace("-s0", "-s1"): first | {"seed": 1}}
 
 
-def test_the_default_may_differ_between_revisions(monkeypatch):
-    row = _Row(("own images",), {"algorithm": "gosgd"}, "it is old", unless=("parts_by_default",))
-    monkeypatch.setattr(_resolver, "TABLE", (row, *_resolver.TABLE))
-    done(f"compare {DATA} --algorithms default --vary revision=4,6 -i 2 {QUICK}")
-    done("compare --out c --seeds 2")
-    old, new = ({c.algorithm for c in cells() if c.vary["revision"] == n} for n in (4, 6))
-    assert (old, len(new), len(cells())) == ({"gosgd"}, 1, 4)
-    assert old != new
-
-
 @pytest.mark.usefixtures("pretrained")
 def test_models_share_a_scorer_and_impossible_runs_are_named():
     words = "--algorithms gossip,md-gan --vary model=mlp-digits,pixel-8-gray -i 2"

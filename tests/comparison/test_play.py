@@ -381,9 +381,9 @@ def stops(monkeypatch):
         directory.state.touch()
         return Finished(directory, summary, False)
 
-    monkeypatch.setattr(compare_module, "simulate", pretend)
+    monkeypatch.setattr(compare_module, "train", lambda cell, *rest: pretend(*rest))
     monkeypatch.setattr(
-        compare_module, "prepared", lambda config, _: types.SimpleNamespace(config=config)
+        compare_module, "prepared", lambda planned, _: types.SimpleNamespace(config=planned.config)
     )
     monkeypatch.setattr(compare_module, "commit", lambda: "abc")
     return names

@@ -43,6 +43,6 @@ def test_unusable_paths_of_sites_are_refused(tmp_path, options, name, kind, told
 def test_a_comparison_reports_only_settings_that_no_run_reads():
     sources = Sources({}, assignments=["fl.fraction=0.5", "md.moves=false"])
     line = sources.unread_by_all(
-        replace(sources.config(), algorithm=name) for name in ("gossip", "fl-gan")
+        [replace(sources.config(), algorithm=name) for name in ("gossip", "fl-gan")], "lockstep"
     )
     assert line == "without effect in every run: `md.moves`"

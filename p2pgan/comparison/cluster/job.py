@@ -15,16 +15,15 @@ from typing import Final
 import msgspec
 import torch
 
+from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.locks import try_lock
+from p2pgan.comparison.training import Step, prepared, train
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.run.images import held_images
 from p2pgan.run.own_code.loading import admit, sources_of
-from p2pgan.sim.lockstep._time_limit import ProcessorLimit
-from p2pgan.sim.lockstep.run import prepared, simulate
-from p2pgan.sim.lockstep.simulation import Simulation
 
 EXIT_STOPPED: Final = 130
 
@@ -47,6 +46,7 @@ class Code(msgspec.Struct, frozen=True):
 class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The content of a job file: the settings, code and paths that a job needs to train one run."""
 
+    cell: Cell
     config: RunConfig
     code: tuple[Code, ...]
     out: str
@@ -55,8 +55,6 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The working directory, for relative paths in the settings."""
     is_local: bool
     """Whether the job holds a lock while it lives, and stops when its order is deleted."""
-    minutes: float = 0.0
-    """The processor time that the run trains for; 0 if `iterations` sets its length."""
 
     @property
     def threads(self) -> int:
@@ -86,13 +84,13 @@ def order_of(planned: PlannedRun, out: Path, data_dir: Path, *, is_local: bool) 
             )
         code += [Code(key, source, _digest(source)) for _, source in sources]
     return Order(
+        cell=planned.cell,
         config=planned.config,
         code=tuple(code),
         out=str(out.absolute()),
         data_dir=str(data_dir.absolute()),
         folder=str(Path.cwd()),
         is_local=is_local,
-        minutes=planned.cell.minutes,
     )
 
 
@@ -127,13 +125,11 @@ def main(path: str) -> int:
 
 
 def _train(path: Path) -> bool:
-    def on_round(simulation: Simulation) -> None:
-        limit.after_round(simulation)
+    def on_step(step: Step) -> None:
         if order.is_local and not path.exists():
             raise KeyboardInterrupt
 
     order = _read(path)
-    limit = ProcessorLimit(order.minutes)
     with ExitStack() as stack:
         if order.is_local:
             is_ours = try_lock(stack.enter_context(lock_of(path).open("wb")))
@@ -148,10 +144,9 @@ def _train(path: Path) -> bool:
                     message="this file has changed since the job was submitted", at=code.source
                 )
             admit(code.key, code.source)
-        experiment = prepared(order.config, Path(order.data_dir))
+        experiment = prepared(PlannedRun(order.cell, order.config), Path(order.data_dir))
         sys.stderr.writelines(f"{line}\n" for line in experiment._place.lines())
-        done = simulate(experiment, Path(order.data_dir), Path(order.out), on_round)
-        done.directory.state.unlink(missing_ok=True)  # comparisons restart stopped runs
+        done = train(order.cell, experiment, Path(order.data_dir), Path(order.out), on_step)
     return not done.summary["interrupted"]
 
 

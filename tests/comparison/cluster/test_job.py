@@ -70,14 +70,14 @@ def test_the_exit_status_says_whether_the_run_is_whole(
         directory=RunDirectory(tmp_path), summary={"interrupted": is_interrupted}
     )
     done.directory.state.touch()
-    monkeypatch.setattr(job, "simulate", lambda *_: done)
+    monkeypatch.setattr(job, "train", lambda *_: done)
     assert job.main(str(plain_order)) == status
     assert capsys.readouterr().err.splitlines()[-1] == said
     assert not done.directory.state.exists()
 
 
 def test_an_order_that_another_job_holds_is_not_trained_twice(plain_order, monkeypatch):
-    monkeypatch.setattr(job, "simulate", lambda *_: pytest.fail("it has trained"))
+    monkeypatch.setattr(job, "train", lambda *_: pytest.fail("it has trained"))
     with job.lock_of(plain_order).open("wb") as file:
         assert try_lock(file)
         assert job.main(str(plain_order)) == job.EXIT_STOPPED

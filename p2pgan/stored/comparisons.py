@@ -1,0 +1,48 @@
+"""Converts the `compare.toml` of a comparison that an earlier version wrote."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from p2pgan.config.toml import flat, keys, read_settings
+from p2pgan.errors import ConfigError, RecordError
+from p2pgan.stored import settings
+
+FORMAT: Final = 2
+"""The version of `compare.toml`, stored as `format`. Up to 0.7.0, the file had no such key."""
+
+
+def current(tables: Mapping[str, Any], path: Path) -> dict[str, Any]:
+    """Returns the tables of the `compare.toml` at `path` in today's form.
+
+    Raises:
+        RecordError: if a newer version wrote them.
+    """
+    version = tables.get("format", 1)
+    if isinstance(version, int) and version > FORMAT:
+        raise RecordError(
+            message=f"a newer version of p2pgan wrote this comparison, in format {version}; "
+            f"this one reads up to format {FORMAT}",
+            at=str(path),
+            hint="upgrade p2pgan",
+        )
+    converted = {**tables, "format": FORMAT}
+    with suppress(TypeError, AttributeError, KeyError):  # the caller reports a damaged file
+        base, variants = tables.get("base", {}), tables.get("variants", {})
+        converted["base"] = settings.current(base, str(path))
+        converted["variants"] = {name: settings.current(variants[name]) for name in variants}
+        if version == 1:
+            converted["cells"] = [_cell(cell, base, path) for cell in tables.get("cells", ())]
+    return converted
+
+
+def _cell(cell: Mapping[str, Any], base: Mapping[str, Any], path: Path) -> dict[str, Any]:
+    """Returns a run's entry with the defaults that it was trained with, as far as they exist."""
+    defaults = {key: value for key, value in cell.get("defaults", {}).items() if key in keys()}
+    if "md.logarithm" not in flat(base):  # 0.1.0 had no such setting
+        with suppress(ConfigError):  # the run was not begun
+            own = flat(read_settings(path.parent / "runs" / cell["run"] / "run.toml"))
+            if own.get("md.logarithm") == "natural":
+                defaults["md.logarithm"] = "natural"
+    return {**cell, "defaults": defaults}

@@ -1,0 +1,214 @@
+"""A comparison runs on either clock, and applies each setting as `simulate` does or refuses it."""
+
+import math
+from collections.abc import Iterator
+from pathlib import Path
+
+import networkx as nx
+import pytest
+import tomli_w
+from msgspec import inspect
+
+import p2pgan
+from p2pgan.cli.compare import _overlays
+from p2pgan.comparison.curves import read_virtual_curve
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import nested, read_tables, value_of
+from p2pgan.errors import ConfigError, P2PGanError, RecordError
+from p2pgan.library._comparing import Planner
+from p2pgan.library.grids import GivenAxes, grid_from
+from p2pgan.library.sources import Sources
+from p2pgan.library.starting import new_config
+from p2pgan.overlay import files
+from p2pgan.overlay.graph import Overlay
+from p2pgan.run.compatibility import idle
+
+SMALL = {"iterations": 40, "score": {"samples": 20, "final_samples": 0}, "progress": False}
+
+
+def other_values(kind: inspect.Type, usual: object) -> list[object]:
+    match kind:
+        case inspect.Metadata():
+            return other_values(kind.type, usual)
+        case inspect.UnionType():
+            return [value for one in kind.types for value in other_values(one, usual)]
+        case inspect.LiteralType():
+            return [value for value in kind.values if value != usual]
+        case inspect.BoolType():
+            return [not usual]
+        case inspect.IntType():
+            return [usual + 1 if isinstance(usual, int) else 2]
+        case inspect.FloatType():
+            return [usual / 2 if usual and isinstance(usual, float) else 0.25]
+    return []
+
+
+def changes(kind: inspect.Type | None = None, table: str = "") -> Iterator[tuple[str, object]]:
+    """Yields each setting that is a number, a switch or a choice, with a value besides its own."""
+    for field in (kind or inspect.type_info(RunConfig)).fields:
+        key = table + field.encode_name
+        if isinstance(field.type, inspect.StructType):
+            yield from changes(field.type, f"{key}.")
+        elif key not in ("minutes", "nodes", "revision"):
+            for value in other_values(field.type, value_of(RunConfig(), key))[:1]:
+                yield key, value
+
+
+def planned(tmp_path, settings, *, algorithms=("gossip",), nodes=(4,), vary=None, clock=None):
+    sources = Sources({}, arguments=settings)
+    base = sources.config()
+    grid = grid_from(
+        base, sources.given(), None, GivenAxes(algorithms, nodes, 1, vary or {}, clock)
+    )
+    planner = Planner(sources, ComparisonDirectory(tmp_path / "new"), print, None)
+    return planner.design(base, grid, None)[1].runs
+
+
+@pytest.mark.parametrize("clock", ["lockstep", "virtual"])
+def test_a_planned_run_has_the_settings_of_its_simulation(tmp_path, clock):
+    refused, applied = set(), set()
+    for key, value in changes():
+        sources = Sources({"algorithm": "gossip", "nodes": 4}, arguments=nested(key, value))
+        try:
+            ((_, config),) = planned(tmp_path, nested(key, value), clock=clock)
+        except P2PGanError:
+            refused.add(key)
+            continue
+        try:
+            alone = new_config(sources.config(), sources, clock, print)
+        except ConfigError:  # a comparison finds conflicts when it prepares its runs
+            with pytest.raises(ConfigError):
+                p2pgan.compare(algorithms=["gossip"], nodes=4, clock=clock, **nested(key, value))
+        else:
+            assert config == alone, key
+            applied.add(key)
+    assert len(applied) > 100
+    of_faults = {"virtual.loss", "virtual.crash", "membership.preset", "exchange.staleness"}
+    assert of_faults <= (refused if clock == "lockstep" else applied)
+
+
+@pytest.mark.parametrize("clock", ["lockstep", "virtual", "daemons"])
+def test_no_command_drops_a_setting_that_another_clock_applies(clock):
+    checked = 0
+    for key, value in changes():
+        sources = Sources({}, arguments=nested(key, value))
+        try:
+            config = sources.config()
+        except ConfigError:
+            continue
+        unread = [
+            bool(idle(config, one, [key])) for one in (clock, "lockstep", "virtual", "daemons")
+        ]
+        if unread[0] and not all(unread) and not key.startswith(("daemon.", "engine.")):
+            checked += 1
+            with pytest.raises(ConfigError, match=key):
+                sources.unread(config, clock)
+    assert checked
+
+
+@pytest.mark.parametrize(
+    "vary",
+    [
+        {"virtual.loss": [0.0, 0.9]},
+        {"membership.preset": ["lan", "wan"]},
+        {"fl.fraction": [0.5, 1.0]},
+    ],
+)
+def test_an_axis_that_changes_no_run_is_refused(tmp_path, vary):
+    with pytest.raises(ConfigError, match=next(iter(vary)).partition(".")[0]):
+        planned(tmp_path, {}, vary=vary)
+
+
+def test_virtual_time_varies_what_only_a_coordinator_at_its_own_pace_reads(tmp_path):
+    vary = {"coordinator.lost_after_s": [5.0, 50.0]}
+    runs = planned(tmp_path, {}, algorithms=["fl-gan", "centralised"], vary=vary, clock="virtual")
+    found = sorted((cell.algorithm, cell.clock) for cell, _ in runs)
+    assert found == [("centralised", "lockstep"), *[("fl-gan", "virtual")] * 2]
+
+
+def ring_file(path: Path, nodes: int) -> str:
+    graph = nx.cycle_graph(nodes)
+    nx.set_edge_attributes(graph, 20, "latency_ms")
+    files.write(Overlay(path.stem, graph), path)
+    return str(path)
+
+
+def test_families_take_the_size_of_the_files_beside_them_and_files_keep_their_own(tmp_path):
+    five, six = (ring_file(tmp_path / f"{nodes}.json", nodes) for nodes in (5, 6))
+    for overlays, sizes in (([five, "complete"], [5, 5]), ([five, six], [5, 6])):
+        runs = planned(tmp_path, {}, nodes=None, vary={"overlay": overlays}, clock="virtual")
+        assert [cell.nodes for cell, _ in runs] == sizes
+        assert runs[0].config.virtual.latency_s == "overlay"
+
+
+@pytest.mark.parametrize(
+    ("text", "overlays"),
+    [
+        ("ring", ["ring"]),
+        ("grid:5,8", ["grid:5,8"]),
+        ("ring,watts-strogatz:4,0.1,a.gml", ["ring", "watts-strogatz:4,0.1", "a.gml"]),
+        ("a,b.json;ring", ["a,b.json", "ring"]),
+    ],
+)
+def test_a_list_of_overlays_is_split_between_overlays(text, overlays):
+    assert _overlays(text) == overlays
+
+
+def test_a_comparison_of_a_newer_version_is_refused(tmp_path):
+    (tmp_path / "compare.toml").write_text("format = 99")
+    with pytest.raises(RecordError, match="newer version"):
+        ComparisonDirectory(tmp_path).read()
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:.*left out")
+@pytest.mark.parametrize("cluster", [None, "local"])
+def test_each_run_is_the_simulation_with_its_faults(tmp_path, cluster):
+    grid = {"algorithms": ["gossip"], "nodes": 3, "vary": {"virtual.loss": [0.0, 0.4]}}
+    found = p2pgan.compare(
+        **grid, **SMALL, clock="virtual", out=tmp_path / "c", cluster=cluster, engine={"threads": 1}
+    )
+    alone = p2pgan.simulate(
+        nodes=3, clock="virtual", virtual={"loss": 0.4}, engine={"threads": 1}, **SMALL
+    )
+    calm, lossy = found.scores
+    assert calm["virtual.messages_lost"] == 0 < lossy["virtual.messages_lost"]
+    assert lossy["scores.fid.mean"] == alone.summary["scores"]["fid"]["mean"]
+    assert {"time", "by-virtual.loss"} <= {
+        name.partition("-virtual.loss-")[0] for name in found.figures
+    }
+
+
+@pytest.mark.slow
+def test_curves_end_at_the_summary_and_the_clock_is_kept(tmp_path):
+    out = tmp_path / "c"
+    faults = {"speeds": "lognormal:0.5", "latency_s": 0.01}
+    found = p2pgan.compare(
+        algorithms=["gossip", "fl-gan", "md-gan"],
+        nodes=3,
+        overlay=["ring", "star"],
+        clock="virtual",
+        virtual=faults,
+        out=out,
+        **SMALL,
+    )
+    assert "overlays" in found.figures
+    for run in found.runs.values():
+        end = read_virtual_curve(run.path / "events.jsonl", 3).points[-1]
+        assert math.isclose(end.bytes_per_node, run.summary["traffic"]["bytes_per_node"])
+        assert math.isclose(end.fid, run.summary["scores"]["fid"]["mean"])
+    logs = {path: path.read_bytes() for path in out.rglob("events.jsonl")}
+    assert p2pgan.compare(out=out, progress=False).scores == found.scores
+    assert logs == {path: path.read_bytes() for path in out.rglob("events.jsonl")}
+    with pytest.raises(P2PGanError, match="clock"):
+        p2pgan.compare(out=out, clock="lockstep", progress=False)
+
+
+def test_settings_that_no_longer_exist_do_not_keep_a_comparison_from_opening(tmp_path):
+    cell = {"run": "gossip-n2-s0", "algorithm": "gossip", "nodes": 2, "seed": 0}
+    tables = {"base": {"revision": 5}, "cells": [cell | {"defaults": {"gone": 1, "batch_size": 8}}]}
+    (tmp_path / "compare.toml").write_text(tomli_w.dumps(tables))
+    manifest = ComparisonDirectory(tmp_path).read()
+    assert (manifest.base, manifest.cells[0].defaults) == ({}, {"batch_size": 8})
+    assert read_tables(tmp_path / "compare.toml") == tables
