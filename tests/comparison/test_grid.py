@@ -11,7 +11,6 @@ from p2pgan.comparison.grid import (
     in_order,
     irrelevant,
     plan,
-    unread,
     varied,
     without_a_run,
 )
@@ -20,8 +19,14 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.run import compatibility
 
 BASE = RunConfig()
+
+
+def unread(config: RunConfig, given: dict[str, Any]) -> list[str]:
+    idle = {key for keys in compatibility.idle(config, None, given).values() for key in keys}
+    return sorted(idle - {"overlay"})
 
 
 def names(base: RunConfig = BASE, **axes: Any) -> list[str]:
