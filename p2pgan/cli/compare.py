@@ -176,13 +176,13 @@ def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
     if json:
         sys.stdout.write(results.json)
     else:
-        typer.echo("\n".join([results.overview, *map(str, results.paths)]))
+        typer.echo(results.overview)
         typer.echo("\n".join(map(printable, _outcome_lines(directory))))
 
 
 def _outcome_lines(directory: "ComparisonDirectory") -> list[str]:
     """Returns how the runs have ended. A failed run is a result, and fails no comparison."""
-    from p2pgan.inspect._stored_outcome import outcome_in
+    from p2pgan.stored.summaries import outcome_in
 
     runs: dict[str, list[str]] = {}
     for cell in directory.read().cells:
@@ -195,7 +195,8 @@ def _outcome_lines(directory: "ComparisonDirectory") -> list[str]:
     )
     others = (f"; {state}: {names_text(runs[state])}" for state in runs if state != "finished")
     following = f"next: p2pgan dashboard {shell_word(directory.path)}"
-    return ["", f"outcome: {finished} finished{''.join(others)}", following]
+    written = f"tables and figures: {directory.table('md')}, .csv, .json and {directory.figures}"
+    return ["", f"outcome: {finished} finished{''.join(others)}", written, following]
 
 
 def _unfinished(failed: int, directory: "ComparisonDirectory") -> P2PGanError:

@@ -60,7 +60,7 @@ def _read_settings(config: RunConfig, axes: set[str], clock: Clock) -> dict[str,
     """Returns the settings that affect a run, except for `axes`. Own algorithms are like gossip."""
     chosen = ALGORITHMS.get(config.algorithm, ALGORITHMS["gossip"])
     left_out = axes | irrelevant(chosen, config, clock)
-    values = {key: value_of(config, key) for key in keys() if decides_runs(key)}
+    values = {key: value_of(config, key) for key in keys() if decides_runs(key, clock)}
     values["score.scorer"] = config.scorer
     return {key: value for key, value in values.items() if key not in left_out}
 

@@ -10,9 +10,17 @@ import msgspec
 
 from p2pgan.record.recognition import Classes, Recognitions, recognition_statistics
 from p2pgan.record.rundir import Log, records_of
-from p2pgan.record.schema import Body, Consensus, Quality, Recognition, Scores, Traffic, VectorSent
+from p2pgan.record.schema import (
+    UNRECORDED,
+    Body,
+    Consensus,
+    Quality,
+    Recognition,
+    Scores,
+    Traffic,
+    VectorSent,
+)
 from p2pgan.record.scores import mean_fid
-from p2pgan.record.traffic import UNRECORDED
 from p2pgan.types import COORDINATOR
 
 Score = Literal["fid", "ms"]

@@ -23,16 +23,18 @@ Clock = Literal["lockstep", "virtual"]
 MACHINE_TABLES = ("device", "daemon", "engine", "keys", "log")
 """Sections of the configuration that control how the machine is used, not what is computed."""
 
-_DECIDING = (
-    *("engine.precision", "daemon.wait_s", "daemon.drain_s", "daemon.chunk_bytes"),
+_OF_VIRTUAL_NODES = (
+    *("daemon.wait_s", "daemon.drain_s", "daemon.chunk_bytes"),
     *("daemon.checkpoint_every", "daemon.final_"),
 )
-"""The beginnings of the keys in those sections that change the rounding, or virtual time."""
+"""The beginnings of the keys in those sections that change what happens in virtual time."""
 
 
-def decides_runs(key: str) -> bool:
+def decides_runs(key: str, clock: Clock) -> bool:
     """Returns whether a setting affects a run's result, and not only where it runs."""
-    return key.startswith(_DECIDING) or key.partition(".")[0] not in MACHINE_TABLES
+    is_rounding = key == "engine.precision"  # it may round to 10 bits
+    is_timing = clock == "virtual" and key.startswith(_OF_VIRTUAL_NODES)
+    return is_rounding or is_timing or key.partition(".")[0] not in MACHINE_TABLES
 
 
 class Cell(msgspec.Struct, frozen=True, kw_only=True):

@@ -36,8 +36,10 @@ from p2pgan.config.toml import (
     value_of,
 )
 from p2pgan.errors import ConfigError, RecordError, unknown_name
+from p2pgan.files import make_private
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.run.private_folder import is_private
 from p2pgan.run.start import commit, versions
 from p2pgan.sim.output import Finished
 from p2pgan.user_code import identity, is_own
@@ -106,6 +108,8 @@ def compare(
     spread = cluster and Spread(cluster, all_planned, directory, data_dir, watcher)
     _state(base, design, all_planned, directory)  # errors come before a file is made
     with _locked(directory):
+        if any(is_private(planned.config) for planned in all_planned):
+            make_private(directory.path)
         if spread is None:
             check_no_jobs(directory)
         manifest, todo = _state(base, design, all_planned, directory)
@@ -243,7 +247,7 @@ def _joined(before: Manifest | None, base: RunConfig, design: Design, at: str) -
     if odd := sorted(set(vary) ^ set(before.vary)):
         verb = "varies" if odd[0] in before.vary else "does not vary"
         raise _another(f"the existing comparison {verb} `{odd[0]}`", at)
-    shared = [key for key in keys() if key not in {*AXES, *vary}]
+    shared = [key for key in keys() if key not in {*AXES, *vary} and decides_runs(key, grid.clock)]
     _check_equal(config_from(before.base, at=at), base, shared, at)
     for name in sorted(before.variants.keys() & grid.variants.keys()):
         there, asked = before.variants[name], grid.variants[name]
@@ -278,7 +282,8 @@ def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: 
         if not is_known:
             return False
     else:
-        fixed = [key for key in keys() if key != "iterations" or not planned.cell.minutes]
+        deciding = (key for key in keys() if decides_runs(key, planned.cell.clock))
+        fixed = [key for key in deciding if key != "iterations" or not planned.cell.minutes]
         _check_equal(config, planned.config, fixed, at)
     try:
         there.summary.read_bytes()
@@ -321,12 +326,12 @@ def _is_stale(planned: PlannedRun, directory: ComparisonDirectory) -> bool:
 def _check_equal(there: RunConfig, asked: RunConfig, of: Sequence[str], at: str) -> None:
     """Raises `RecordError` if the stored configuration `there` differs from the requested one.
 
-    Only the settings named in `of` are compared, and only if they affect the results.
+    Only the settings named in `of` are compared.
     """
     odd = [
         (key, value_of(there, key), value_of(asked, key))
         for key in of
-        if decides_runs(key) and _unlabelled(there, key) != _unlabelled(asked, key)
+        if _unlabelled(there, key) != _unlabelled(asked, key)
     ]
     if odd:
         changes = (f"`{key}` from `{old}` to `{new}`" for key, old, new in odd)

@@ -222,7 +222,8 @@ def _shared_words(comparison: GridResults) -> str:
     usual = RunConfig()
     for key in keys():
         value = reduce(lambda table, name: table.get(name, {}), key.split("."), base)
-        is_said = key in (*TOLD, *vary, "samples.nodes", "score.scorer") or not decides_runs(key)
+        is_said = key in (*TOLD, *vary, "samples.nodes", "score.scorer")
+        is_said |= not decides_runs(key, comparison.manifest.clock)
         is_replaced = key == "exchange_epochs" and "exchange_every" in vary
         if not (is_said or is_replaced) and value not in ({}, _plain_value(value_of(usual, key))):
             parts.append(f"`{key}` {value_text(value)}")

@@ -73,12 +73,10 @@ class GridProgress:
                 say(line)
         self._number += 1
         head = f"[{self._number}/{self._count}] {planned.cell.run}: "
-        if planned.cell.clock == "virtual":
-            self._say(f"{head}training")
-            self._bar = VirtualBar(self._console)
-        else:
-            self._bar = RoundBar(self._console, head)
-        self._bar.start()
+        if self._console.is_interactive or self._console.is_jupyter:  # a file gets a line per run
+            is_virtual = planned.cell.clock == "virtual"
+            self._bar = VirtualBar(self._console) if is_virtual else RoundBar(self._console, head)
+            self._bar.start()
 
     def on_round(self, step: Step) -> None:
         if self._tracking and step.directory:

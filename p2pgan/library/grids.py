@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
-from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.errors import ConfigError, OverlayError, unknown_name
 from p2pgan.library.sources import CLOCKS, Layer, Sources
 from p2pgan.run.own_code.loading import admit
 from p2pgan.user_code import is_own
@@ -73,7 +73,10 @@ def _nodes_for(base: RunConfig, overlays: Sequence[str]) -> int:
     from p2pgan.overlay.resolve import is_family
 
     files = [overlay for overlay in overlays if not is_family(overlay)]
-    sizes = {usual_nodes(varied(base, {"overlay": one})) for one in files or overlays}
+    try:
+        sizes = {usual_nodes(varied(base, {"overlay": one})) for one in files or overlays}
+    except OverlayError:  # planning names the value or the run that is at fault
+        return usual_nodes(base)
     return sizes.pop() if len(sizes) == 1 else OF_OVERLAY
 
 
@@ -119,7 +122,8 @@ def base_of(
     from p2pgan.gan.models import is_single
 
     given = sources.given()
-    is_more = any(decides_runs(key) for key in flat(given) if key not in AXES)
+    clock = directory.read().clock if directory.is_there else "lockstep"
+    is_more = any(decides_runs(key, clock) for key in flat(given) if key not in AXES)
     if named is not None or sources.file is not None or is_more or not directory.is_there:
         layers = (DEFAULTS, *([] if named is None else [(named.settings, named.at)]))
         if is_single(sources.config(*layers).model):  # a single network generates no samples

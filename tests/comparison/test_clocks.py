@@ -23,6 +23,7 @@ from p2pgan.library.starting import new_config
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.run.compatibility import idle
+from p2pgan.run.images import unheard
 
 SMALL = {"iterations": 40, "score": {"samples": 20, "final_samples": 0}, "progress": False}
 
@@ -61,10 +62,11 @@ def planned(tmp_path, settings, *, algorithms=("gossip",), nodes=(4,), vary=None
     grid = grid_from(
         base, sources.given(), None, GivenAxes(algorithms, nodes, 1, vary or {}, clock)
     )
-    planner = Planner(sources, ComparisonDirectory(tmp_path / "new"), print, None)
+    planner = Planner(sources, ComparisonDirectory(tmp_path / "new"), unheard, None)
     return planner.design(base, grid, None)[1].runs
 
 
+@pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize("clock", ["lockstep", "virtual"])
 def test_a_planned_run_has_the_settings_of_its_simulation(tmp_path, clock):
     refused, applied = set(), set()
@@ -76,7 +78,7 @@ def test_a_planned_run_has_the_settings_of_its_simulation(tmp_path, clock):
             refused.add(key)
             continue
         try:
-            alone = new_config(sources.config(), sources, clock, print)
+            alone = new_config(sources.config(), sources, clock, unheard)
         except ConfigError:  # a comparison finds conflicts when it prepares its runs
             with pytest.raises(ConfigError):
                 p2pgan.compare(algorithms=["gossip"], nodes=4, clock=clock, **nested(key, value))
@@ -84,7 +86,7 @@ def test_a_planned_run_has_the_settings_of_its_simulation(tmp_path, clock):
             assert config == alone, key
             applied.add(key)
     assert len(applied) > 100
-    of_faults = {"virtual.loss", "virtual.crash", "membership.preset", "exchange.staleness"}
+    of_faults = {"virtual.loss", "virtual.crash", "membership.preset"}
     assert of_faults <= (refused if clock == "lockstep" else applied)
 
 

@@ -381,7 +381,7 @@ def stops(monkeypatch):
         directory.state.touch()
         return Finished(directory, summary, False)
 
-    monkeypatch.setattr(compare_module, "train", lambda cell, *rest: pretend(*rest))
+    monkeypatch.setattr("p2pgan.sim.lockstep.run.simulate", pretend)
     monkeypatch.setattr(
         compare_module, "prepared", lambda planned, _: types.SimpleNamespace(config=planned.config)
     )

@@ -70,7 +70,7 @@ def test_the_exit_status_says_whether_the_run_is_whole(
         directory=RunDirectory(tmp_path), summary={"interrupted": is_interrupted}
     )
     done.directory.state.touch()
-    monkeypatch.setattr(job, "train", lambda *_: done)
+    monkeypatch.setattr("p2pgan.sim.lockstep.run.simulate", lambda *_: done)
     assert job.main(str(plain_order)) == status
     assert capsys.readouterr().err.splitlines()[-1] == said
     assert not done.directory.state.exists()
