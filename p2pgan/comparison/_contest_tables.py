@@ -72,7 +72,9 @@ def _table(comparison: GridResults, contest: Contest) -> str:
         ]
         for place, one in enumerate(contest.entries)
     ]
-    return aligned_table(["", "FID", *["copies"] * has_copies, "above the first", "verdict"], rows)
+    return aligned_table(
+        ["", "FID", *["copies"] * has_copies, "above the first, by seed", "verdict"], rows
+    )
 
 
 def _gap_text(gap: Gap) -> str:

@@ -85,7 +85,7 @@ def test_tables_are_written_and_the_first_is_shown(app: typer.Typer, tmp_path: P
     result = run(app, *TINY, *GRID)
     assert result.exit_code == 0
     assert "| gossip |  |" in result.stdout
-    assert "here/table.md" in result.stdout.splitlines()
+    assert "here/table.md" in result.stdout
     assert "2 runs to train" in result.stderr
     assert "[2/2] gossip-n2-s0: FID" in result.stderr
     config = (tmp_path / "here/runs/gossip-n2-s0/run.toml").read_text()

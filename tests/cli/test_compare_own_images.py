@@ -110,9 +110,9 @@ def test_stored_runs_keep_their_defaults_when_the_table_of_defaults_changes(monk
 
 @pytest.mark.usefixtures("pretrained")
 def test_models_share_a_scorer_and_impossible_runs_are_named():
-    words = "--algorithms gossip,md-gan --vary model=mlp-digits,pixel-8-gray -i 2"
+    words = "--algorithms gossip,gossip-swap --vary model=mlp-digits,joint-8-gray -i 2"
     result = p2pgan(f"compare {DATA} {words} {QUICK}")
-    why = "`md-gan` with `model=pixel-8-gray` is left out: "
+    why = "`gossip-swap` with `model=joint-8-gray` is left out: "
     assert why in result.stderr
     assert why in result.stdout
     assert len(stored()) == 3
@@ -120,13 +120,14 @@ def test_models_share_a_scorer_and_impossible_runs_are_named():
     assert "0 runs to train; 3 runs already there" in p2pgan("compare --out c").stderr
 
 
+@pytest.mark.usefixtures("pretrained")
 def test_a_model_of_another_image_size_gets_its_own_row_of_real_images():
     for shade in ("dark", "light"):
         write_shaded(Path(shade), shade, 120, side=12)
-    words = "--algorithms gossip --vary model=pixel-8-gray,pixel-12-gray --set score.scorer=random"
+    words = "--algorithms gossip --vary model=joint-8-gray,joint-12-gray --set score.scorer=random"
     shown = done(f"compare --data dark --data light {words} -i 2 {QUICK}")
     assert shown.count("| real images") == 2
-    assert "as for pixel-12-gray" in shown
+    assert "as for joint-12-gray" in shown
 
 
 def test_only_a_diverged_run_is_called_so():

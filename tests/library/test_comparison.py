@@ -9,7 +9,7 @@ import torch
 
 import p2pgan
 from p2pgan.comparison import pictures
-from p2pgan.library.progress import Bar
+from p2pgan.library.grid_progress import GridProgress
 from tests.gan.modules.pairs import Function
 from tests.library.given import QUICK, pair, pixels
 
@@ -31,7 +31,7 @@ def test_the_same_call_goes_on_after_an_interrupt(tmp_path, monkeypatch, capsys)
 
     moves = iter(range(100))
     monkeypatch.setattr(
-        Bar, "move", lambda *_: next(moves) == 2 and signal.raise_signal(signal.SIGINT)
+        GridProgress, "on_round", lambda *_: next(moves) == 2 and signal.raise_signal(signal.SIGINT)
     )
     monkeypatch.setattr(pictures, "draw", lambda *_: [])
     with pytest.warns(UserWarning, match="out="):
