@@ -24,9 +24,7 @@ from p2pgan.record.schema import PeerRefused, RunOutcome
 from p2pgan.sim.virtual.faults import Outage
 from tests.daemon.forked import Forked
 from tests.daemon.logs import bodies
-from tests.docs.terminal import done, wait_until
 from tests.sites import write_sites
-from tests.study.processes import free_address
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::UserWarning")]
 
@@ -67,7 +65,7 @@ WITH_NODES = "virtual daemons nodes"
 SIMULATORS = "virtual lockstep compare"
 
 SITUATIONS = {
-    "healthy": Situation(set(), (0, 0), f"{EVERYWHERE} nodes study"),
+    "healthy": Situation(set(), (0, 0), f"{EVERYWHERE} nodes"),
     "alone": Situation({"alone", "absent"}, (3, 3), WITH_NODES, nodes=2, absent=("1",)),
     "alone without a last step": Situation(
         {"alone", "absent"}, (3, 3), nodes=2, settings={"final": "none"}, absent=("1",)
@@ -194,30 +192,6 @@ def as_python_nodes(situation, settings, sites, folder):
     return outcome.status, f"outcome: {outcome.state}"
 
 
-def as_study(settings, paths, run):
-    founding = [
-        "--name",
-        "a",
-        "--data",
-        paths[0],
-        "--address",
-        free_address(),
-        "--sites",
-        len(paths),
-    ]
-    status, said = command("study", "new", run, *founding, *options(settings))
-    assert status == 0, said
-    tickets = [done(f"study invite {run} site{path.name}").strip() for path in paths[1:]]
-    with ExitStack() as stack:
-        founder = stack.enter_context(Forked("-m", "p2pgan", "study", "run", run))
-        wait_until(lambda: "listens at" in founder.output, founder)
-        sites = [founder]
-        for ticket, path in zip(tickets, paths[1:], strict=True):
-            words = ["join", f"{path}-study", ticket, "--data", path, "--address", "none", "--yes"]
-            sites.append(stack.enter_context(Forked("-m", "p2pgan", "study", *words)))
-        return max(site.wait() for site in reversed(sites)), founder.output
-
-
 def as_comparison(settings, data, folder):
     """Returns the only run of a comparison, and the state that the command gives it."""
     settings = settings | {"score.final_samples": 0}
@@ -245,7 +219,7 @@ CASES = [
     for name, situation in SITUATIONS.items()
     for way in situation.ways.split()
     for is_own in (False, True)
-    if is_own or way not in ("train", "study")
+    if is_own or way != "train"
 ]
 
 
@@ -266,9 +240,6 @@ def test_every_command_and_view_tells_the_same(tmp_path, monkeypatch, name, way,
             status, said = command("simulate", *words, *in_virtual_time(situation, monkeypatch))
         case "nodes":
             status, said = as_python_nodes(situation, settings, sites, tmp_path)
-        case "study":
-            run = tmp_path / "studies" / "run"
-            status, said = as_study(settings, paths, run)
         case "compare":
             run, state = as_comparison(settings, data, tmp_path)
             status, said = int(state == "failed"), f"outcome: {state}"

@@ -25,30 +25,26 @@ PLACES = ("P2PGAN_DATA_DIR", "P2PGAN_WEIGHTS_DIR")
 """The only variables of p2pgan that the commands get, because the others change settings."""
 
 SITES = {"a": "east", "b": "north", "c": "south"}
-"""The example site whose images each machine of a study has in its folder `scans`."""
+"""The example site whose images each machine has in its folder `scans`."""
 
 DEADLINE_S = 1800
 
 
 class Terminal(ExitStack):
-    """Runs a guide's commands in an empty folder, with a subfolder for each machine of a study.
+    """Runs a guide's commands in an empty folder, with a subfolder for each machine.
 
-    A study's founder listens on the loopback address, and a site that joins declines the terms.
     Nodes in the background get free ports, and the next other command waits for their progress.
     """
 
     def __init__(self) -> None:
         super().__init__()
         self.folder = Path(self.enter_context(TemporaryDirectory()))
-        self._tickets: list[str] = []
         self._starting: list[subprocess.Popen[str]] = []
 
     def run(self, machine: str, command: str, *, with_stderr: bool = False) -> str:
         """Returns what the command prints, and ends the script if it fails."""
         if machine and not (self.folder / machine).exists():
             self._make_machines()
-        if "TICKET" in command:
-            command = command.replace("TICKET", self._tickets.pop(0))
         command = re.sub(r"\d+(\.\d+){3}:\d+", lambda _: free_address(), command)
         if command.endswith(" &"):
             self._starting.append(self._start(machine, command[:-2], with_stderr=True))
@@ -57,15 +53,9 @@ class Terminal(ExitStack):
             if not any(line.startswith("iteration ") for line in self._starting.pop().stdout or ()):
                 sys.exit(f"a node has ended before `{command}`")
         process = self._start(machine, command, with_stderr=with_stderr)
-        if command.startswith("p2pgan study run "):
-            return ""
-        is_asked = command.startswith("p2pgan study join ")
-        printed, errors = process.communicate("no\n" if is_asked else "", timeout=DEADLINE_S)
-        is_declined = is_asked and "the ticket stays valid" in (errors or printed)
-        if process.returncode and not is_declined:
+        printed, errors = process.communicate("", timeout=DEADLINE_S)
+        if process.returncode:
             sys.exit(f"`{command}` has failed:\n{printed}{errors or ''}")
-        if command.startswith("p2pgan study invite "):
-            self._tickets.append(printed.strip())
         return printed
 
     def _start(self, machine: str, command: str, *, with_stderr: bool) -> subprocess.Popen[str]:

@@ -50,11 +50,8 @@ PARTS: Final = {
         _IN_PAIRS,
     ),
     "guard": (
-        "mixing/_guard.py protocol/_suspicions.py study/_watch.py",
-        (
-            "mixing/test_guard.py protocol/test_suspicions.py study/test_watch.py "
-            "sim/virtual/test_guard.py"
-        ),
+        "mixing/_guard.py protocol/_suspicions.py",
+        ("mixing/test_guard.py protocol/test_suspicions.py sim/virtual/test_guard.py"),
     ),
     "outcome": (
         "record/_outcome.py record/_problems.py record/_closing.py record/_result.py",

@@ -20,7 +20,6 @@ from p2pgan.run import compatibility
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import with_model
 from tests.docs.parsing import leaf_commands
-from tests.released.archives import unpack
 from tests.sites import write_shaded, write_sites
 
 COMMANDS = leaf_commands()
@@ -52,7 +51,6 @@ SCORED_SITES = "--data larger/a --data larger/b"
 """Sites with enough test images for scores."""
 NODE = "node start --overlay two.json --id 0 --set daemon.wait_s=0 -i 2"
 OVERLAY = "overlay new complete -n 2 --address-base tcp://127.0.0.1:1 --out two.json"
-STUDY = "study new s --address 127.0.0.1:1 -i 2"
 FIVE = "--data five --set site.min_patients=3"
 PRIVATE = "--set privacy.noise=1"
 
@@ -61,13 +59,12 @@ SITUATIONS = [
     Situation("train five -i 2 --set site.min_patients=3", "--set batch_size=…",
               "--set batch_size=2"),
     Situation(f"train five -i 2 {PRIVATE}", "at batch_size", "--set batch_size=2"),
-    Situation("train wide -i 2 --set revision=6", "--set site.fit=pad"),
     Situation("train wide -i 2 --set site.aspect=1:1", "--set site.fit=pad"),
     Situation("train up-to-1 up-to-4 -i 2", "--set site.window=0..4"),
     Situation(f"train sites/a --set batch_size=8 {PRIVATE}", "-i 3000", "-i 2"),
     Situation("train sites/a -i 2 --set exchange_epochs=1", "--set exchange_every=…",
               "--set exchange_every=2", "--set exchange_epochs=1"),
-    Situation("train sites/a -i 2 --model pixel-8-gray --set score.scorer=random",
+    Situation("train sites/a -i 2 --model joint-8-gray --set score.scorer=random",
               "--set train.conditional=false"),
     Situation("train sites/a -i 2 --lr 0.1", "--set train.learning_rate=RATE",
               "--set train.learning_rate=0.1", "--lr 0.1"),
@@ -95,7 +92,6 @@ SITUATIONS = [
               "--iterations", "--iterations 2", "--minutes 1"),
     Situation("compare --algorithms gossip -n 2 -i 4", "--out", "--out other",
               before="compare --algorithms gossip -n 2 -i 2"),
-    Situation("config --for study --data sites/a --data sites/b", "--for train"),
     Situation(f"config {SITES} --set exchange_epochs=1", "--set exchange_every=…",
               "--set exchange_every=2", "--set exchange_epochs=1"),
     Situation(f"up {FIVE} --data wide -i 2", "--batch-size", "--batch-size 2"),
@@ -104,22 +100,7 @@ SITUATIONS = [
     Situation(f"{NODE} --dataset own", "--data ./scans", "--data sites/a", before=OVERLAY),
     Situation(f"{NODE} --dataset folder:sites/a --batch-size 4", "`--data`", "--data sites/a",
               "--dataset folder:sites/a", OVERLAY),
-    Situation(f"{NODE} --data wide --set revision=6", "--set site.fit=pad", before=OVERLAY),
-    Situation(f"{STUDY} --data five", "--set site.min_patients=3"),
-    Situation(f"{STUDY} {FIVE}", "--set batch_size=…", "--set batch_size=2"),
-    Situation(f"{STUDY} --data sites/a", "study new --set classes=A,B",
-              "--set classes=digit-0,digit-1"),
-    Situation("study run s", "`batch_size=…` in a new study",
-              f"study new t --address none -i 2 {FIVE} --set batch_size=2",
-              before=f"{STUDY} {FIVE}"),
-    Situation("study run finished/a --data finished/images/a --set iterations=40",
-              "p2pgan study extend DIR -i MORE",
-              "study extend finished/a --data finished/images/a -i 4"),
-    Situation("study run finished/a -i 40", "p2pgan study extend",
-              "study extend finished/a --data finished/images/a -i 40"),
-    Situation("study invite s north", "--data IMAGES --model FILE.py:NAME",
-              "study run s --model nets.py:pair",
-              before=f"{STUDY} --data sites/a --model nets.py:pair"),
+    Situation(f"{NODE} --data wide --set site.aspect=1:1", "--set site.fit=pad", before=OVERLAY),
     Situation("score r --data wide", "`site.fit=pad` in a new run",
               "train wide -i 2 --set site.fit=pad", before="train sites/a -i 2 --out r"),
     Situation("score r --node 0", "--copies", before="train sites/a -i 2 --out r"),
@@ -178,8 +159,6 @@ def run(inputs, tmp_path, monkeypatch, capsys, no_forecasts):
     monkeypatch.setattr("p2pgan.comparison.results.publish", lambda figure, path: None)
     monkeypatch.setattr("p2pgan.daemon.process.run_node", accepted)
     monkeypatch.setattr("p2pgan.daemon.up.processes.NodeProcesses.start", accepted)
-    monkeypatch.setattr("p2pgan.study.site.run_site", accepted)
-    monkeypatch.setattr("p2pgan.cli.study.signal.signal", lambda *arguments: None)
 
     def run(line):
         with monkeypatch.context() as patch:
@@ -208,10 +187,8 @@ def foreign_options(command, said):
 @pytest.mark.parametrize("situation", SITUATIONS, ids=lambda one: one.command)
 def test_the_advice_is_accepted(situation, run, request):
     command, advice, remedy, replaces, before = situation
-    if "dinov2" in advice:
+    if "dinov2" in advice or "joint" in command:
         request.getfixturevalue("pretrained")
-    if "finished/" in command:
-        unpack("0.3.0-sites", "finished")
     if before:
         assert run(before)[0] == 0
     _, said = run(command)
@@ -219,8 +196,6 @@ def test_the_advice_is_accepted(situation, run, request):
     assert not foreign_options(command_of(command), said)
     if not command_of(remedy):
         remedy = f"{command.replace(replaces, '')} {remedy or advice}"
-    if command.startswith("study new"):
-        remedy = remedy.replace("study new s ", "study new t ")
     status, said = run(remedy)
     assert status == 0, said
     assert advice not in said

@@ -45,7 +45,7 @@ def test_help_lists_daily_commands_first() -> None:
     assert re.findall(r"(?m)^(\w[\w ]+):$", result.stdout)[1:3] == ["Train", "Results"]
     assert " ".join(re.findall(r"(?m)^  ([a-z]+)  ", result.stdout)) == (
         "train simulate compare up runs dashboard sample score audit export personalise "
-        "withdraw logs recipes config data overlay doctor study keys node"
+        "withdraw logs recipes config data overlay doctor keys node"
     )
     assert Path(result.stdout.partition("The manual: ")[2].strip(), "reference").is_dir()
 
@@ -67,12 +67,6 @@ def test_a_commands_own_options_come_first_and_the_shared_ones_in_sections() -> 
 def test_config_lists_every_setting_with_its_meaning() -> None:
     text = " ".join(CliRunner().invoke(app, ["config", "--meanings"]).stdout.split())
     assert all(one.key in text and one.meaning in text for one in settings())
-
-
-@pytest.mark.slow
-def test_topology_is_another_name_of_overlay() -> None:
-    old, new = (CliRunner().invoke(app, [name, "new", "ring"]) for name in ("topology", "overlay"))
-    assert (old.exit_code, old.output) == (0, new.output)
 
 
 def test_personalize_is_another_name_of_personalise() -> None:
@@ -229,7 +223,7 @@ def test_an_interrupt_saves_and_is_status_130(tmp_path: Path) -> None:
 def test_no_room_for_the_output_is_one_line() -> None:
     with open("/dev/full", "w") as full:
         result = subprocess.run(
-            [sys.executable, "-m", "p2pgan", "topology", "new", "ring"],
+            [sys.executable, "-m", "p2pgan", "overlay", "new", "ring"],
             stdout=full,
             stderr=subprocess.PIPE,
             text=True,

@@ -9,7 +9,7 @@ import torch
 
 from tests.docs.parsing import leaf_commands
 from tests.docs.terminal import Terminal, wait_for_mixing, wait_until
-from tests.sites import write_shaded, write_sites
+from tests.sites import write_shaded
 
 pytestmark = pytest.mark.always
 
@@ -122,31 +122,3 @@ def test_commands_that_run_daemons(terminal):
     terminal.run("p2pgan node stop --run two")
     terminal.run("wait")
     assert len(list(Path("two").rglob("checkpoint.safetensors"))) == 2
-
-
-def test_commands_of_a_study(terminal):
-    def status(site):
-        return json.loads(terminal.run(f"p2pgan study status {site} --json"))
-
-    write_sites(Path("images"), count=40)
-    site = "--data images/a --name a --address 127.0.0.1:1"
-    terminal.run(f"p2pgan study new a {site} --sites 3 -i 20 {SMALL}")
-    ticket = terminal.run("p2pgan study invite a b").strip()
-    terminal.run("p2pgan study invite a c")
-    terminal.run("p2pgan study remove a c")
-    terminal.run("p2pgan study run a &")
-    terminal.run(f"p2pgan study join b {ticket} --data images/b --address none --yes &")
-    wait_until(lambda: len(status("a")["members"]) == 2, *terminal.jobs)
-    terminal.run("p2pgan study start a")
-    terminal.run("wait")
-    first = status("a")["digest"]
-    assert first == status("b")["digest"] is not None
-
-    terminal.run("p2pgan study address b a 127.0.0.1:1")
-    terminal.run("p2pgan study extend a -i 1000000 &")
-    wait_until(lambda: status("a")["is_running"], *terminal.jobs)
-    terminal.run("p2pgan study run b &")
-    wait_until(lambda: all("iterations of" in job.output for job in terminal.jobs), *terminal.jobs)
-    terminal.run("p2pgan study end a")
-    terminal.run("wait")
-    assert status("a")["digest"] == status("b")["digest"] != first

@@ -25,8 +25,7 @@ def test_a_hint_names_only_options_of_the_command(name):
         flag = f"--{key.replace('_', '-')}"
         hint = for_command(leaf_commands()[name], f"lower `{flag}`, or use `{flag} 3`")
         assert set(re.findall("--[a-z-]+", hint)) <= FLAGS[name]
-        is_fixed = name.startswith("study ") and name != "study new"
-        setting = f"`{key}=3` in a new study" if is_fixed else f"`--set {key}=3`"
+        setting = f"`--set {key}=3`"
         assert (f"`{flag} 3`" if flag in FLAGS[name] else setting) in hint
 
 

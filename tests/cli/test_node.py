@@ -365,7 +365,7 @@ def refused_role(tmp_path: Path, *arguments: str) -> P2PGanError:
     path = tmp_path / "hub.json"
     made = CliRunner().invoke(
         app,
-        [*("topology", "new", "complete", "-n", "2", "--hub", "--force", "--out", str(path)),
+        [*("overlay", "new", "complete", "-n", "2", "--hub", "--force", "--out", str(path)),
          *("--address-base", "tcp://127.0.0.1:5550")],
     )  # fmt: skip
     assert made.exit_code == 0

@@ -97,7 +97,7 @@ def follow(guide):
             if language == "python" and not FILE_NAME.match(text):
                 exec(text, names)
             for machine, command, shown in prompts(text):
-                if guide == "README" and machine:  # `test_three_hospitals.py` runs a study
+                if guide == "README" and machine:  # `test_three_servers.py` runs a group
                     continue
                 if not command.startswith(tuple(NOT_RUN)):
                     printed[command] = terminal.run(command)
@@ -154,9 +154,7 @@ class Terminal(ExitStack):
 
 
 def _begins_a_run(command):
-    """False if it takes the settings of a run, a study or a comparison that exists."""
-    if command.startswith("p2pgan study "):
-        return command.startswith("p2pgan study new ")
+    """False if it takes the settings of a run or a comparison that exists."""
     out = re.search(r"--out (\S+)", command)
     is_extension = out and Path(out[1], "compare.toml").exists()
     return not (is_extension or "--resume" in command or "--join" in command)

@@ -1,36 +1,23 @@
 """The manual's table of what leaves a site agrees with the messages that nodes really send."""
 
 import re
-from contextlib import suppress
 from pathlib import Path
 
-import msgspec
 import numpy as np
 import pytest
 
 from p2pgan.compression.formats import numbers
 from p2pgan.gan.sites.groups import SIZE_UNIT
-from p2pgan.library._study_settings import resolved_study
-from p2pgan.library.sources import Sources
-from p2pgan.node.saving import NodePlace
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.network import Endpoint
-from p2pgan.study._families import first_contribution
-from p2pgan.study.replica import Replica
-from p2pgan.study.training import Means, SiteTrainer, codec_of
 from p2pgan.types import COORDINATOR
 from tests.docs.terminal import done
-from tests.study.world import founded, signer
 
 PAGE = (Path(__file__).parents[2] / "docs" / "security.md").read_text()
 SECTION = PAGE.partition("## What leaves a site")[2].partition("\n## ")[0]
 ROWS = [line.strip("| ").split(" | ") for line in SECTION.splitlines() if line.startswith("| `")]
-OF_STUDIES = [row for row in ROWS if row[1] == "`study`"]
-OF_DAEMONS = [row for row in ROWS if row not in OF_STUDIES]
 
 COUNTS, ROUNDED = (17, 20), (16, 2**4.25)
-MODELS = {"`parts-`": "parts-8-gray-x3", "`mixture-`": "mixture-8-gray-x3", "`mlp-`": "mlp-digits"}
+MODELS = {"`mixture-`": "mixture-8-gray-x3", "`mlp-`": "mlp-digits"}
 WORDS = {"G": "generator", "D": "discriminator", "masked": "blinded update", "shares": "key shares"}
 
 
@@ -68,21 +55,9 @@ def count_among(told):
     return next((form for number, form in forms.items() if number in told), "no")
 
 
-def leaves(value):
-    """Yields all values in a message, also those inside its signed statements."""
-    if isinstance(value, bytes):
-        with suppress(ValueError):
-            value = msgspec.msgpack.decode(value)
-    if isinstance(value, dict | list):
-        for one in value.values() if isinstance(value, dict) else value:
-            yield from leaves(one)
-    else:
-        yield value
-
-
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
-@pytest.mark.parametrize("row", OF_DAEMONS, ids=lambda row: f"{row[0]} {row[1]}")
+@pytest.mark.parametrize("row", ROWS, ids=lambda row: f"{row[0]} {row[1]}")
 def test_a_row_lists_what_its_messages_hold(tmp_path, monkeypatch, row):
     models, settings, receivers, payloads, total, classes, _ = row
     for site in range(3):
@@ -116,32 +91,3 @@ def test_a_row_lists_what_its_messages_hold(tmp_path, monkeypatch, row):
         any(has_class_sizes(data) for _, _, data in sent),
     )
     assert found == ({*receivers.split(", ")}, {*payloads.split(", ")}, total, classes == "rounded")
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("pretrained")
-@pytest.mark.parametrize("row", OF_STUDIES, ids=lambda row: row[0])
-def test_a_row_lists_what_the_letters_of_a_study_hold(tmp_path, row):
-    models, _, _, payloads, total, classes, _ = row
-    write_site(path := tmp_path / "secret-name.npz", 0)
-    words = f"model={model_of(models)} classes=0,1 train.conditional=true score.scorer=random"
-    config = resolved_study(Sources({}, None, (*words.split(),), {}), str(path), 2, print).config
-    plan = prepare(with_settings(config, {"nodes": 1, "batch_size": 2}), tmp_path)
-    members, letters = founded("01"), []
-    own, other = (Replica(members, signer(n), codec_of(plan), lambda: None, print) for n in "01")
-    own.start(0)
-    other.start(0)
-    own.contribute(first_contribution(members.terms, plan, "0"), 0, is_exact=True)
-    trainer = SiteTrainer(plan, NodePlace(node="0", run="", checkpoint=tmp_path / "saved", boot=""))
-    start_P, _ = Means(plan, {})._start(own, {"0"})
-    own.contribute(trainer.train(start_P, 1, [], 1, 1)[0], 1)
-    for _ in range(4):
-        letters.append(own.answer("1", other.letter("0", 0), 0))
-        other.read("0", letters[-1], 0)
-    sent = msgspec.msgpack.encode(letters)
-    (weights,) = {letter.parcel.whole for letter in letters if letter.parcel}
-    both = plan.model.generator.parameters + plan.model.discriminator.parameters
-    assert "Status" in leaves(sent)
-    assert path.stem.encode() not in sent
-    assert payloads == ("generator, discriminator" if len(weights) >= 4 * both else "generator")
-    assert (count_among([*leaves(sent)]), has_class_sizes(weights)) == (total, classes == "rounded")

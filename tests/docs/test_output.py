@@ -15,7 +15,6 @@ SHOWN = {
     "generators": "p2pgan sample ",
     "images": "p2pgan data check ",
     "release": "p2pgan audit ",
-    "three-hospitals": "p2pgan study join ",
 }
 """The command whose output each guide shows first."""
 

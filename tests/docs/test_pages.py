@@ -49,7 +49,7 @@ def test_it_is_understood(page: Path, words: tuple[str, ...]) -> None:
 
 @pytest.mark.parametrize(
     "words",
-    [("simulate", "--nodess", "3"), ("simulate", "-n", "x"), ("simulat",), ("topology", "nww")],
+    [("simulate", "--nodess", "3"), ("simulate", "-n", "x"), ("simulat",), ("overlay", "nww")],
 )
 def test_what_is_wrong_would_be_found(words: tuple[str, ...]) -> None:
     with pytest.raises(Exception, match=r"(?i)no such|valid integer|whole number"):

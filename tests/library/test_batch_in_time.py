@@ -10,13 +10,11 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
-from p2pgan.config.toml import config_from
 from p2pgan.library._comparing_time import timed
 from p2pgan.library.briefing import Forecast, brief
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.study.folder import StudyFolder
 from tests.sites import write_shaded
 
 pytestmark = pytest.mark.usefixtures("pretrained")
@@ -25,7 +23,6 @@ COMMANDS = {
     "train": "train north",
     "simulate": "simulate --data north --nodes 2",
     "compare": "compare --data north --nodes 2 --algorithms gossip --set engine.threads=1 --out c",
-    "study": "study new s --data north --address 127.0.0.1:1",
 }
 ITERATION_S = {6: 0.1, 24: 0.3}
 
@@ -55,11 +52,6 @@ def begun(tmp_path, monkeypatch):
     def settings(words):
         result = CliRunner().invoke(app, [*words.split(), "--set", "score.scorer=random"])
         settings.output = result.output
-        if words.startswith("study"):
-            assert result.exit_code == 0, result.output
-            return config_from(
-                tomllib.loads(StudyFolder.open(Path("s")).members().terms.settings), at="s"
-            )
         assert configs, result.exception
         return configs[0]
 
@@ -123,7 +115,7 @@ def test_only_a_site_that_cannot_fill_the_small_batch_is_warned(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", ["train", "simulate", "study"])
+@pytest.mark.parametrize("command", ["train", "simulate"])
 def test_a_short_run_names_at_its_start_a_time_that_suffices(begun, command):
     minutes = np.random.default_rng(len(command)).uniform(0.1, 1.4)
     begun(f"{COMMANDS[command]} --minutes {minutes} --set batch_size=24")

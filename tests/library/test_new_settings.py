@@ -1,8 +1,5 @@
 """The settings that each command would store for a new run."""
 
-import pytest
-
-from p2pgan.errors import ConfigError
 from p2pgan.library._new_settings import settings_of_new_run
 from p2pgan.library.sources import Sources
 
@@ -19,8 +16,3 @@ def test_only_a_comparison_measures_the_final_quality_for_its_own_sake():
     for command in ("simulate", "compare"):
         _, reasons = settings_of_new_run(Sources({}), command, (), print)
         assert ("a comparison" in reasons.get("score.final_samples", "")) == (command == "compare")
-
-
-def test_a_study_takes_the_images_of_one_site():
-    with pytest.raises(ConfigError, match="2 paths were given"):
-        settings_of_new_run(Sources({}), "study", ["north", "south"], print)

@@ -8,9 +8,8 @@ from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images.sources import Survey
-from p2pgan.errors import ConfigError, DataError
+from p2pgan.errors import ConfigError
 from p2pgan.library._other_sites import _introduction, _losses, _surveys, check_classes
-from p2pgan.library._study_settings import check_may_drop_classes
 from p2pgan.protocol.links._meeting import Meeting
 from p2pgan.protocol.messages import SiteImages
 from p2pgan.run._min_patients import NoLargeClassError
@@ -119,9 +118,6 @@ def test_only_a_site_that_reaches_the_limit_changes_what_the_others_get(tmp_path
     _, own = _surveys(replace(findings, sites=(other, introduced(given)[0])), ())
     follows = patients < LEAST
     assert (own.shape, bool(own.labels)) == ((1, 17, 17) if follows else (3, 20, 20), follows)
-    if follows and way == "pool":
-        with pytest.raises(DataError, match="the study has classes"):
-            check_may_drop_classes(in_run(given, "xy"))
 
 
 @pytest.mark.usefixtures("pretrained")
