@@ -143,6 +143,7 @@ SHORTENED = {
     "WARM_UP": 2,
     "_UNPAIRED_FROM": 4,
     "_UNPAIRED_BY": 8,
+    "_WHITENING_BATCHES": 1,
 }
 """Constants of the site models, with values at which six iterations reach every loss."""
 

@@ -130,7 +130,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
     `cuda:1`. `auto` takes a GPU that passes a check against the CPU."""
     keys: Annotated[str, LOCAL] = "auto"
     """A folder made by `p2pgan keys new`, with which daemons encrypt and authenticate, or `none`.
-    `auto`: the run's `keys` folder if it exists; `p2pgan up` creates it."""
+    `auto`: the run's `keys` folder, which `p2pgan up` creates. Without one, a node on your own
+    images that only this machine can reach makes keys in your state folder."""
     defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here."""

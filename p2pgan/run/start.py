@@ -28,6 +28,7 @@ from p2pgan.record.writer import exclusive
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.private_folder import keep_private
 from p2pgan.run.promise import recorded
 from p2pgan.stored.settings import FORMAT
 
@@ -52,9 +53,11 @@ def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> 
     directory = RunDirectory.create(out, name=name)
     with exclusive(directory.path):
         RunDirectory.create(directory.path, name=name)  # another job may have filled it just now
+        keep_private(config, directory)
         if start is not None:
             save(directory.start, start, design.model)
         _describe(design, overlay, directory, about)
+        keep_private(config, directory)
     return directory
 
 
