@@ -46,8 +46,7 @@ from p2pgan.overlay import files, generate
 from p2pgan.protocol import phases
 from p2pgan.protocol.vectors import gate
 from p2pgan.run import compatibility, defaults
-from p2pgan.run.compatibility import Refusal
-from p2pgan.run.components import ALL, ALWAYS, COMPONENTS, PROPERTIES, Component
+from p2pgan.run.components import Choices, readers
 
 FOLDER = Path(__file__).parents[1] / "docs" / "reference"
 
@@ -100,8 +99,7 @@ COMPATIBILITY_HEAD = """\
 You do not need this page before a run: p2pgan refuses a bad combination at the start and explains
 why. Use it to plan an experiment. It leaves out limits that depend on sizes, networks or images.
 "Own draw" and "own mixer" are [your own algorithms](../guides/own-code.md) with that function.
-A key without a value stands for any value but its default. `table.{a,b}` stands for either key,
-`/` separates alternative values, and `*` stands for any ending.
+`table.{a,b}` stands for either key, and `*` for any ending.
 
 ## Features by algorithm
 
@@ -110,18 +108,6 @@ is accepted but has no effect. On your own images, a feature that the `joint-` m
 plain model, such as `--model res-64`.
 """
 
-PROPERTIES_HEAD = """
-## Conflicts between features
-
-Each entry names something that some features need, and that others rule out. You cannot combine a
-feature from its first list with one from its second, so leave out one of the two. For example, a
-robust rule needs to see each update, so it cannot be combined with secure aggregation."""
-
-REFUSALS_HEAD = """
-## Other refusals
-
-The rules are grouped by the algorithms that they concern. Each says what is refused, what to use
-in its place, and why."""
 
 READERS_HEAD = """
 ## Settings that only some runs read
@@ -277,51 +263,22 @@ def _line(parameter: Any) -> str:
 
 
 def compatibility_page() -> str:
-    """Which features each algorithm has, what conflicts, and who reads which keys."""
+    """Which features each algorithm has, and who reads which keys."""
     lines = [COMPATIBILITY_HEAD, _row("algorithm", *FEATURES, "daemons")]
     lines.append(_row(*["---"] * (len(FEATURES) + 2)))
     for name in ALGORITHMS:
         cells = [_support(name, settings, "lockstep") for settings in FEATURES.values()]
         lines.append(_row(f"`{name}`", *cells, _support(name, {}, "daemons")))
-    lines.append(PROPERTIES_HEAD)
-    for name, wanted in PROPERTIES.items():
-        needy = [one for one in COMPONENTS if name in one.needs.split()]
-        losers = [one for one in COMPONENTS if name in one.loses.split()]
-        lines.append(f"\n**Some features need {wanted}.**\n")
-        lines.append(_item(f"Needed by: {_features(needy)}."))
-        lines.append(_item(f"Ruled out by: {_features(losers)}."))
-    lines.append(REFUSALS_HEAD)
-    tables = {
-        "": [row for row in compatibility.ROWS if not row.reason],
-        "an overlay with a schedule": compatibility.SCHEDULE,
-        "a schedule with shares (`base`)": compatibility.SHARES,
-        "a coordinator without images": compatibility.WITHOUT_IMAGES,
-    }
-    rules = defaultdict(list)
-    for where, rows in tables.items():
-        for row in rows:
-            rules[_algorithms(row.concerns)].append(_item(_rule(row, where)))
-    for algorithms, items in rules.items():
-        lines += [f"\n**For {'all algorithms' if algorithms == 'all' else algorithms}:**\n", *items]
     lines.append(READERS_HEAD)
     read_by = defaultdict(list)
     for key in keys():
         read_by[_algorithms(partial(Algorithm.reads, key=key)) or "`fl-gan`"].append(key)
     del read_by["all"]
     lines += [_row(", ".join(_by_table(read)), readers) for readers, read in read_by.items()]
-    for reader in {one.reads: one for one in COMPONENTS if one.reads}.values():
-        names = (re.sub(r"([._])$", r"\1*", name) for name in reader.reads.split())
+    for reader in readers(Choices(RunConfig(), ALGORITHMS["gossip"])):
+        names = (re.sub(r"([._])$", r"\1*", name) for name in reader.keys.split())
         lines.append(_row(", ".join(f"`{name}`" for name in names), reader.title))
     return "\n".join([*lines, "", GENERATED, ""])
-
-
-def _rule(row: Refusal, where: str) -> str:
-    """A refusal and its remedy as sentences. Its first condition names the setting to change."""
-    refused, *others = filter(None, (*map(_conditions, row.when.split(" & ")), where))
-    if not _conditions(row.when):
-        refused, others = "the algorithm", [where]
-    start = f"With {', and with '.join(others)}, a run" if others else "A run"
-    return f"{start} refuses {refused}. Use {_expected(row).replace(' because ', ', because ')}."
 
 
 def _item(text: str) -> str:
@@ -342,24 +299,6 @@ def _support(name: str, settings: dict[str, Any], clock: Any) -> str:
     return "idle" if compatibility.idle(config, clock, settings) else "yes"
 
 
-def _features(components: list[Component]) -> str:
-    """The algorithms among the components, then the others by title or by their settings."""
-    kinds = {kind for one in components if one.when == ALWAYS for kind in one.kinds or ()}
-    names = [_algorithms(lambda one: bool(one.kinds & kinds))] if kinds else []
-    for one in components:
-        if one.when != ALWAYS:
-            only = _algorithms(lambda chosen, one=one: bool(chosen.kinds & (one.kinds or ALL)))
-            name = _conditions(one.when) if "this setting" in one.title else one.title
-            named = only if name == "this algorithm" else f"{name} (with {only})"
-            names.append(name if only.startswith("all") else named)
-    return "; ".join(names)
-
-
-def _conditions(when: str) -> str:
-    conditions = (condition for condition in when.split(" & ") if condition != ALWAYS)
-    return " and ".join(" or ".join(_by_table(one.split(" or "))) for one in conditions)
-
-
 def _by_table(terms: list[str]) -> Iterator[str]:
     """Keys of one table as `table.{a,b}`, or as `table.*` if they are all."""
     for table, group in groupby(terms, lambda term: term.partition(".")[0]):
@@ -370,12 +309,6 @@ def _by_table(terms: list[str]) -> Iterator[str]:
             yield f"`{table}.*`"
         else:
             yield f"`{table}.{{{','.join(term.partition('.')[2] for term in found)}}}`"
-
-
-def _expected(row: Refusal) -> str:
-    expected = row.expected.replace(" with `{name}`, whose", ": its").replace(" with `{name}`", "")
-    expected = expected.replace("`{name}`", "this algorithm")
-    return re.sub(r"={config.*?}", "", re.sub("`?{default}`?", "the default", expected))
 
 
 def _algorithms(is_meant: Callable[[Algorithm], bool]) -> str:

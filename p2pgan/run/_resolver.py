@@ -43,9 +43,10 @@ from p2pgan.run._situation import (
     mask_marks_of,
     surveys_of,
 )
-from p2pgan.run.components import Clock
+from p2pgan.run.components import Choices, Clock
 from p2pgan.run.defaults import DIGITS, JOINT_ROW, KEYS, TABLE, Found, Shell, with_settings
 from p2pgan.run.prepare import check_images
+from p2pgan.run.refusals import Conflict
 
 Fetch = Callable[[resnet.HubFile, str], object]
 """Downloads a file of pretrained weights for the named model or scorer, or raises `ConfigError`."""
@@ -94,7 +95,7 @@ class Resolved:
         if config.defaults == "plain" or "pushes" not in self.run.traits:
             return []
         paired = with_settings(config, {"exchange.draw": "pairs"})
-        keys = {key for _, key in _conflicts(paired) - _conflicts(config)}
+        keys = {one.key for one in _new_conflicts(config, paired)}
         if config.membership.views == "partial":
             keys.add("membership.views")
         is_chosen = not keys and "exchange.draw" in self.run.given and config.robust.guard
@@ -357,11 +358,9 @@ def _fetch_weights(values: Mapping[str, Any], fetch: Fetch | None) -> None:
 
 def _check_conflicts(config: RunConfig, changed: RunConfig) -> None:
     """Raises `ConfigError` for the first conflict that `changed` has and `config` has not."""
-    if not (found := _conflicts(changed)):
-        return
-    rules = [compatibility.ROWS[place] for place, _ in sorted(found - _conflicts(config))]
+    run = Choices(changed, algorithm(changed.algorithm), _clock(changed))
     try:
-        compatibility.refuse(rules, changed, algorithm(changed.algorithm), _clock(changed))
+        compatibility.refuse(_new_conflicts(config, changed), run)
     except ConfigError as error:  # its hint is for those who have named the model
         raise error.changed(hint="") from None
 
@@ -452,12 +451,16 @@ def _clock(config: RunConfig) -> Clock | None:
     return "daemons" if config.membership.views == "partial" else None
 
 
-def _conflicts(config: RunConfig) -> set[tuple[int, str]]:
-    """Returns the conflicts between settings that hold however the nodes are run.
-
-    Each is the index of a rule in `compatibility.ROWS`, with the key that it rejects.
-    """
+def _conflicts(config: RunConfig) -> list[Conflict]:
+    """Returns the conflicts between settings that hold however the nodes are run."""
     return compatibility.conflicts(config, _clock(config), algorithm(config.algorithm))
+
+
+def _new_conflicts(config: RunConfig, changed: RunConfig) -> list[Conflict]:
+    """Returns the conflicts that `changed` has and `config` has not."""
+    found = _conflicts(changed)
+    known = _conflicts(config) if found else []
+    return [one for one in found if one not in known]
 
 
 def _of_start(run: Situation) -> dict[str, Any]:

@@ -1,56 +1,29 @@
-"""The features of a run: when each is on, what it needs and loses, and which settings it reads.
+"""The features of a run: what each needs and rules out, and which settings only some runs read.
 
-`p2pgan.run.compatibility` derives its refusals and notes from these declarations. A feature that
-needs a property is refused beside every feature that loses it, so a new feature declares itself
-once and is never compared with the others by hand. An algorithm declares the properties that it
-keeps (`mixing.algorithms.Traits`), and loses every other property of an exchange.
-
-Conditions are text, so that the reference page shows exactly what is checked:
-
-    train.ema                     the key has another value than its default
-    final=agree|average           it has one of these values; `*` stands for any text
-    attack.kind!=none|noise       it has none of these
-    nodes>3000                    it is larger
-    fl.secure or fl.momentum      either holds
-    fl.secure & codec.format      both hold; `or` binds closer
-
-Beside the settings, `clock` is a `Clock`, and `task` is `gan`, `sites` or `single`.
-The values of `model` are families of models, such as `joint`.
+A feature that needs a property conflicts with every feature that loses it. So a new feature
+declares itself once, and is never compared with the others by hand. An algorithm declares the
+properties that it keeps (`mixing.algorithms.Traits`), and loses every other one of an exchange.
 """
 
-from collections.abc import Set
-from typing import Final, Literal, NamedTuple, get_args
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final, Literal, NamedTuple
 
-from p2pgan.config.robust import AIMED, DATA_KINDS
+from p2pgan.config._model_kind import model_kind
+from p2pgan.config.daemon import TABLE_NODES_MAX
+from p2pgan.config.robust import AIMED, DATA_KINDS, SAME, rule_text
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import value_of
 from p2pgan.gan.losses import LOSSES
-from p2pgan.mixing.algorithms import TRAITS, Family
+from p2pgan.gan.models import task_of
+from p2pgan.mixing.algorithms import OPTIONAL, Algorithm
 
 Clock = Literal["lockstep", "torchrun", "virtual", "daemons"]
 """The engine that runs the nodes. `torchrun` is lockstep in several processes."""
 
-AlgorithmKind = Family | Literal["apart", "own draw", "own mixer", "asynchronous"]
-"""A family of algorithms, or a subset of a family that behaves differently."""
-
-ALL: Final[set[AlgorithmKind]] = {*get_args(Family)}
-COORDINATED: Final[set[AlgorithmKind]] = {"federated", "split"}
-HEARING: Final = ALL - {"alone", "pooled"}
-_PEERS: Final = ALL - COORDINATED
-
 RULE_KEYS: Final = ("robust.generator", "robust.discriminator")
 
-ALWAYS: Final = "algorithm=*"
-RULE: Final = " or ".join(RULE_KEYS)
-SPARSE: Final = "codec.sparse!=auto|none"
-ROUNDED: Final = "codec.format or codec.factored"
-TRAVEL: Final = "exchange.moments=travel"
-_POISONED: Final = "|".join(sorted(DATA_KINDS))
-_AIMED: Final = "|".join(sorted(AIMED))
-_EXPLICIT: Final = "|".join(name for name, one in LOSSES.items() if not one.needs_autograd)
-_PAIRED: Final = "|".join(name for name, one in LOSSES.items() if one.is_paired)
-FORGED: Final = f"attack.kind!=none|{_POISONED}"
-_PRIVATE: Final = "privacy.noise or privacy.epsilon"
-_OWN_PACE: Final = "clock=virtual|daemons"
-_LOCKSTEP: Final = "clock=lockstep|torchrun"
+PLAIN: Final = RunConfig()
 
 _OF_EXCHANGES: Final = {
     "individual_updates": "to see each update separately, before any are combined",
@@ -85,177 +58,413 @@ REMEDIES: Final = {
 """Hints that tell the user how to restore a property."""
 
 
-class Component(NamedTuple):
-    """An optional feature of a run, declared so that conflicts with others can be derived.
+@dataclass(frozen=True)
+class Choices:
+    """What the rules of compatibility are about: a run's settings, its algorithm and its clock."""
 
-    `needs` names the `PROPERTIES` that the feature requires, and `loses` those that it takes away
-    from the run. These two and `reads` are lists separated by spaces.
-    """
+    config: RunConfig
+    algorithm: Algorithm
+    clock: Clock | None = None
+    """`None` leaves out the rules that depend on it."""
+
+    def changed(self, *keys: str) -> list[str]:
+        """Returns those of `keys` that have another value than their default."""
+        return [key for key in keys if value_of(self.config, key) != value_of(PLAIN, key)]
+
+    def reads(self, key: str) -> bool:
+        """Whether the algorithm's family reads `key`."""
+        return key.startswith(self.algorithm.traits.reads) or not key.startswith(OPTIONAL)
+
+    def text(self, key: str) -> str:
+        """Returns a setting's value as a user would type it. `clock` and `task` count as keys."""
+        if key in ("clock", "task"):
+            return str(self.clock) if key == "clock" else self.task
+        value = value_of(self.config, key)
+        if key in RULE_KEYS:  # a rule that both networks share is reported once
+            return "mean" if value == SAME else str(rule_text(value, key))
+        if isinstance(value, bool):
+            return str(value).lower()
+        return f"{value:g}" if isinstance(value, float) else str(value)
+
+    @property
+    def family(self) -> str:
+        return self.algorithm.family
+
+    @property
+    def task(self) -> str:
+        """The kind of training step: `gan`, `sites`, `mixture`, `single`, `own` or `autograd`."""
+        return task_of(self.config.model)
+
+    @property
+    def has_joint_model(self) -> bool:
+        return model_kind(self.config.model).is_joint
+
+    @property
+    def has_coordinator(self) -> bool:
+        return self.algorithm.has_coordinator
+
+    @property
+    def exchanges(self) -> bool:
+        """Whether the nodes hear of each other at all."""
+        return self.family not in ("alone", "pooled")
+
+    @property
+    def has_own_pace(self) -> bool:
+        return self.clock in ("virtual", "daemons")
+
+    @property
+    def is_lockstep(self) -> bool:
+        return self.clock in ("lockstep", "torchrun")
+
+    @property
+    def rules(self) -> list[str]:
+        """The keys that name a robust rule."""
+        return [key for key in RULE_KEYS if self.text(key) != "mean"]
+
+    @property
+    def privacy(self) -> list[str]:
+        """The keys that turn differential privacy on."""
+        return self.changed("privacy.noise", "privacy.epsilon")
+
+    @property
+    def rounding(self) -> list[str]:
+        """The keys by which values are rounded on their way."""
+        return self.changed("codec.format", "codec.factored")
+
+    @property
+    def sparse(self) -> list[str]:
+        """The key of a sparse codec, if the run names one."""
+        return [] if self.config.codec.sparse in ("auto", "none") else ["codec.sparse"]
+
+    @property
+    def poisons_images(self) -> bool:
+        return self.config.attack.kind in DATA_KINDS
+
+    @property
+    def forges_vectors(self) -> bool:
+        return self.config.attack.kind != "none" and not self.poisons_images
+
+
+class Feature(NamedTuple):
+    """Something that a run does. `needs` and `loses` list `PROPERTIES`, separated by spaces."""
 
     title: str
-    when: str
-    """The conditions under which it is on."""
-    kinds: Set[AlgorithmKind] | None = None
-    """The algorithms that have it; `None`: those that read the first key of `when`."""
+    keys: tuple[str, ...]
+    """The settings that turn it on. An error asks to change the first."""
     needs: str = ""
     loses: str = ""
-    reads: str = ""
-    """Keys that have no effect unless a component that names them is on. A name that ends in a dot
-    or an underscore stands for all keys that begin with it."""
     hint: str = ""
 
 
-_NEAREST: Final = {
-    "feedback": "`p2pgan simulate` runs it in lockstep; `md-gan` with `judges.rule=odds` is similar"
+def features(run: Choices) -> list[Feature]:
+    """Returns the features that a run has."""
+    groups = _of_algorithm, _of_engine, _of_training, _of_exchange, _of_defense, _of_coordinator
+    return [feature for group in groups for feature in group(run)]
+
+
+def _of_algorithm(run: Choices) -> Iterator[Feature]:
+    chosen, keys = run.algorithm, ("algorithm",)
+    lost = " ".join(name for name in _OF_EXCHANGES if name not in chosen.traits.keeps.split())
+    hint = ""
+    if run.family == "feedback":
+        hint = "`p2pgan simulate` runs it in lockstep; `md-gan` with `judges.rule=odds` is similar"
+    yield Feature("this algorithm", keys, chosen.traits.needs, lost, hint)
+    if run.family == "swap":
+        yield Feature("this algorithm", keys, "explicit_gradients")
+    if run.family == "split" and not run.has_joint_model:
+        yield Feature("this algorithm", ("algorithm", "model"), "explicit_gradients")
+    if chosen.has_own_draw:
+        yield Feature("a schedule or an own draw", keys, "member_table", "plain_mean")
+    if chosen.has_own_mixer:
+        lost = "plain_mean individual_updates averaged_arrivals"
+        yield Feature("an own mixer", keys, "member_table one_process", lost)
+    if chosen.staleness:
+        lost = "plain_mean individual_updates coordinated_rounds"
+        yield Feature("an asynchronous coordinator", keys, "weights_only one_process", lost)
+
+
+_LOST_BY_TASK: Final = {
+    "single": "discriminator",
+    "own": "discriminator explicit_gradients",
+    "autograd": "explicit_gradients",
+    "sites": "explicit_gradients",
+    "mixture": "explicit_gradients individual_updates",
 }
 
 
-def _of_family(family: Family) -> Component:
-    traits = TRAITS[family]
-    lost = " ".join(name for name in _OF_EXCHANGES if name not in traits.keeps.split())
-    hint = _NEAREST.get(family, "")
-    return Component("this algorithm", ALWAYS, {family}, traits.needs, lost, hint=hint)
+def _of_engine(run: Choices) -> Iterator[Feature]:
+    config = run.config
+    if run.has_own_pace:
+        yield Feature("virtual time and daemons", ("clock",), loses="common_clock")
+    if run.clock == "torchrun":
+        yield Feature("`torchrun`", ("clock",), loses="one_process")
+    if run.clock == "virtual" and config.virtual.train != "networks":
+        yield Feature("a stand-in", ("virtual.train", "clock"), loses="real_networks")
+    yield Feature("this kind of model", ("task",), loses=_LOST_BY_TASK.get(run.task, ""))
+    if config.membership.views == "partial" and run.has_own_pace:
+        yield Feature("partial views", ("membership.views", "clock"), loses="member_table")
+    if config.membership.preset == "off":
+        yield Feature("this setting", ("membership.preset",), "member_table")
+    for key in run.changed("membership.mend", "membership.helpers", "membership.rumor_s"):
+        yield Feature("this setting", (key,), "member_table")
+    if config.score.shared is True and _has_sites(config):
+        keys, hint = ("score.shared", "dataset"), "set `score.shared=false`"
+        yield Feature("a shared score", keys, "member_table", hint=hint)
 
 
-_C: Final = Component
+def _has_sites(config: RunConfig) -> bool:
+    return config.dataset == "own" or config.dataset.startswith("sites:")
 
-# fmt: off
-COMPONENTS: Final = (
-    *map(_of_family, get_args(Family)),
-    _C("this algorithm", ALWAYS, {"swap"}, "explicit_gradients"),
-    _C("this algorithm", f"{ALWAYS} & model!=joint", {"split"}, "explicit_gradients"),
-    _C("a schedule or an own draw", ALWAYS, {"own draw"}, "member_table", "plain_mean"),
-    _C("an own mixer", ALWAYS, {"own mixer"}, "member_table one_process",
-       "plain_mean individual_updates averaged_arrivals"),
-    _C("an asynchronous coordinator", ALWAYS, {"asynchronous"}, "weights_only one_process",
-       "plain_mean individual_updates coordinated_rounds"),
-    # Clocks and tasks.
-    _C("virtual time and daemons", _OWN_PACE, loses="common_clock",
-       reads="membership. gate. exchange.staleness swap.wait_s fl.send coordinator.deadline_ "
-       "coordinator.lost_after_s coordinator.wait_s coordinator.checkpoint_every daemon.wait_s "
-       "daemon.drain_s daemon.chunk_bytes daemon.checkpoint_every"),
-    _C("daemons", "clock=daemons",
-       reads="keys daemon.threads daemon.checkpoint_s daemon.stalled_s daemon.http daemon.tape_mb "
-       "daemon.readers daemon.relays daemon.start_wait_s edition start_fingerprint"),
-    _C("simulations", "clock=lockstep|torchrun|virtual", reads="engine.threads engine.block_nodes"),
-    _C("lockstep", _LOCKSTEP, reads="engine.checkpoint_every engine.resumable"),
-    _C("`torchrun`", "clock=torchrun", loses="one_process", reads="engine.rank_timeout_s"),
-    _C("virtual time", "clock=virtual", reads="virtual."),
-    _C("a stand-in", "virtual.train & clock=virtual", loses="real_networks"),
-    _C("trained networks", "virtual.train=networks or clock!=virtual",
-       reads="train. privacy. site. model dataset data classes images partition size start_from "
-       "withdrawn_slots batch_size score.scorer score.samples samples."),
-    _C("a single network", "task=single", loses="discriminator"),
-    _C("a user's `Task`", "task=own", loses="discriminator explicit_gradients"),
-    _C("a discriminator with labels or patches", "task=autograd", loses="explicit_gradients"),
-    _C("a site model", "task=sites", loses="explicit_gradients"),
-    # Training.
-    _C("a mixture model", "task=mixture", loses="explicit_gradients individual_updates"),
-    _C("differential privacy", _PRIVATE, needs="private_outputs discriminator",
-       reads="privacy.delta privacy.budget"),
-    _C("DP-SGD", f"{_PRIVATE} & task!=mixture", needs="explicit_gradients", reads="privacy.clip",
-       hint="without a `model`, a private run chooses one that supports it"),
-    _C("the budget of a fast worker", _PRIVATE, {"asynchronous"}, "common_clock"),
-    _C("the budget of a fast worker", f"{_PRIVATE} & md.asynchronous", {"split"}, "common_clock"),
-    _C("the relativistic loss", f"train.loss={_PAIRED}", needs="local_discriminator"),
-    _C("a gradient penalty (`wgan-gp`, `relativistic`)",
-       f"train.loss!={_EXPLICIT}", needs="explicit_gradients",
-       reads="train.gradient_penalty"),
-    _C("augmentation", "train.augment", None, "local_discriminator discriminator",
-       "private_outputs"),
-    _C("training with classes", "train.conditional", needs="gradient_feedback discriminator"),
-    _C("replay", "replay.share", ALL, "discriminator explicit_gradients real_networks",
-       "private_outputs"),
-    _C("this setting", "train.discriminator_steps or train.projection or score.discriminators",
-       needs="discriminator explicit_gradients"),
-    _C("this setting", "train.init", needs="explicit_gradients"),
-    _C("this setting", f"train.gradient_penalty or score.final_samples or attack.kind={_POISONED}",
-       needs="discriminator"),
-    _C("a named GAN loss", "train.loss", needs="discriminator",
-       hint="a single network brings its own: `p2pgan.Learner(module, loss=...)`"),
-    _C("a generator or discriminator learning rate",
-       "train.learning_rate_g or train.learning_rate_d",
-       needs="discriminator", hint="set `train.learning_rate`"),
-    _C("this setting", "exchange_epochs or exchange.moments or train.ema or train.tracking or "
-       f"train.proximal or codec.format or {SPARSE} or score.final_samples", ALL, "real_networks"),
-    _C("gradient tracking", "train.tracking", HEARING - {"images", "split"}, "plain_mean",
-       "weights_only"),
-    _C("gradient tracking by pushes", "train.tracking", {"average"}, "common_clock",
-       hint="`ad-psgd` and `fl-gan` track at their own pace"),
-    # Exchanges.
-    _C("traveling moments", TRAVEL, HEARING, loses="weights_only"),
-    _C("rounding", ROUNDED, None, "sent_networks", "exact_values"),
-    _C("a sparse codec", SPARSE, HEARING - {"split"},
-       "sent_networks weights_only member_table one_process", "exact_values"),
-    _C("irregular pushes", "exchange.draw=push or exchange.probability or exchange.threshold",
-       {"average"}, loses="plain_mean"),
-    _C("pushes (`exchange.draw=push`)",
-       f"exchange.draw=push or exchange.probability or {_OWN_PACE}", ALL, reads="exchange.fanout"),
-    _C("pushes (`exchange.draw=push`)", "exchange.draw!=permutation",
-       {"sum-weights", "push-sum", "federated"}, reads="exchange.fanout"),
-    _C("permutations in lockstep", f"exchange.draw!=push & exchange.probability=1 & {_LOCKSTEP}",
-       ALL, reads="exchange.fixed_points"),
-    _C("a permutation", "exchange.draw=permutation", _PEERS, "common_clock"),
-    _C("the draw of pairs", "exchange.draw=pairs", {"average"}, "member_table"),
-    _C("a last step", "final & final=agree or algorithm!=gossip|gossip-ind",
-       needs="member_table"),
-    _C("an election", "final=agree", ALL, loses="private_outputs"),
-    _C("a last step at the nodes' own pace", f"final & {_OWN_PACE}", reads="daemon.final_"),
-    _C("early stopping before a last step",
-       "score.patience & final & final=agree or exchange.draw!=pairs", needs="common_clock"),
-    # Attacks and defenses.
-    _C("a robust rule", RULE, None, "individual_updates member_table", "plain_mean"),
-    _C("a robust rule among peers", RULE, {"average", "feedback"}, "weights_only one_process"),
-    _C("discriminators that are averaged", "algorithm!=gossip-sites|gossip-feedback",
-       reads="robust.discriminator"),
-    _C("the score gate", "robust.score_gate", None, "averaged_arrivals weights_only one_process",
-       "plain_mean private_outputs"),
-    _C("an attack", "attack.kind", needs="one_process"),
-    _C("an attack that forges vectors", FORGED, needs="sent_networks gradient_feedback",
-       reads="attack.strength attack.nets"),
-    _C("an attack on the others' updates", f"attack.kind={_AIMED}", COORDINATED,
-       "common_clock"),
-    _C("randomly chosen attackers", "attack.members=()", reads="attack.nodes"),
-    # Coordinators.
-    _C("secure aggregation", "fl.secure", ALL, "coordinated_rounds weights_only exact_values",
-       "individual_updates plain_mean", "fl.secure_limit"),
-    _C("this setting",
-       "fl.fraction or fl.momentum or fl.elastic or fl.fairness or fl.send or final",
-       {"federated"}, "coordinated_rounds"),
-    _C("a coordinator step other than the plain mean",
-       "fl.fraction or fl.momentum or fl.step_size or fl.elastic",
-       {"federated"}, loses="plain_mean"),
-    _C("`fl.fraction` in virtual time or with daemons", f"fl.fraction & {_OWN_PACE}",
-       reads="fl.over_selection"),
-    _C("fairness", "fl.fairness", {"federated"}, "weights_only one_process",
-       "individual_updates private_outputs"),
-    _C("a last average", "final=average", {"federated"}, loses="individual_updates"),
-    _C("this setting, with a coordinator,", "final or score.discriminators", COORDINATED,
-       "common_clock"),
-    _C("a coordinator's time limit", f"minutes & {_OWN_PACE}", {"federated"}, loses="plain_mean"),
-    _C("losing workers on purpose", "coordinator.lose_every", needs="common_clock"),
-    _C("a rule over logits", "judges.rule", {"split"},
-       loses="gradient_feedback individual_updates"),
-    _C("`judges.rule=mean`", "judges.rule=mean", ALL, reads="md.batches"),
-    _C("`md.batches=log`", "judges.rule=mean & md.batches=log", ALL, reads="md.logarithm"),
-    _C("discriminators that move", "md.moves=true", reads="md.moments"),
-    _C("asynchronous feedback", "md.asynchronous", None, "gradient_feedback", "individual_updates"),
-    # Membership and scores.
-    _C("partial views", f"membership.views=partial & {_OWN_PACE}", loses="member_table"),
-    _C("this setting", "membership.preset=off or membership.mend or membership.helpers or "
-       "membership.rumor_s", needs="member_table"),
-    _C("a shared score", "score.shared=true & dataset=own|sites:*", needs="member_table",
-       hint="set `score.shared=false`"),
-    _C("failure detection (`membership.preset`)", "membership.preset!=off & membership.preset or "
-       "membership.views=partial or nodes>1000 or clock=daemons", _PEERS,
-       reads="membership.probe_s membership.timeout_s membership.helpers membership.suspicion "
-       "membership.rumor_s membership.mend"),
-    _C("runs without `score.every`", "score.every=None", reads="score.times"),
-    _C("`score.final_samples`", "score.final_samples", reads="score.final_nodes"),
-    _C("a data set that is split into shards", "dataset!=own|sites:* & data=None",
-       reads="partition"),
-    *(_C(f"`virtual.{fault}`", f"virtual.{fault} or virtual.preset", reads=f"virtual.{length}")
-      for fault, length in (("pauses", "pause_s"), ("partitions", "partition_s"),
-                            ("freezes", "freeze_s"), ("full_disks", "full_disk_s"))),
-)
-# fmt: on
+
+def _of_training(run: Choices) -> Iterator[Feature]:
+    config, loss = run.config, LOSSES.get(run.config.train.loss)
+    for key in run.privacy:
+        yield Feature("differential privacy", (key,), "private_outputs discriminator")
+        if run.task != "mixture":
+            hint = "without a `model`, a private run chooses one that supports it"
+            yield Feature("DP-SGD", (key, "task"), "explicit_gradients", hint=hint)
+        if run.algorithm.staleness:
+            yield Feature("the budget of a fast worker", (key,), "common_clock")
+        if run.family == "split" and config.md.asynchronous:
+            yield Feature("the budget of a fast worker", (key, "md.asynchronous"), "common_clock")
+    if loss and loss.is_paired:
+        yield Feature("the relativistic loss", ("train.loss",), "local_discriminator")
+    if _has_penalty(config):
+        yield Feature(_PENALTY, ("train.loss",), "explicit_gradients")
+    if config.train.augment:
+        needs = "local_discriminator discriminator"
+        yield Feature("augmentation", ("train.augment",), needs, "private_outputs")
+    if config.train.conditional:
+        needs = "gradient_feedback discriminator"
+        yield Feature("training with classes", ("train.conditional",), needs)
+    if run.changed("replay.share"):
+        needs = "discriminator explicit_gradients real_networks"
+        yield Feature("replay", ("replay.share",), needs, "private_outputs")
+    for key in run.changed("train.discriminator_steps", "train.projection", "score.discriminators"):
+        yield Feature("this setting", (key,), "discriminator explicit_gradients")
+    if run.changed("train.init"):
+        yield Feature("this setting", ("train.init",), "explicit_gradients")
+    for key in run.changed("train.gradient_penalty", "score.final_samples"):
+        yield Feature("this setting", (key,), "discriminator")
+    if run.poisons_images:
+        yield Feature("this setting", ("attack.kind",), "discriminator")
+    if run.changed("train.loss"):
+        hint = "a single network brings its own: `p2pgan.Learner(module, loss=...)`"
+        yield Feature("a named GAN loss", ("train.loss",), "discriminator", hint=hint)
+    for key in run.changed("train.learning_rate_g", "train.learning_rate_d"):
+        title = "a generator or discriminator learning rate"
+        yield Feature(title, (key,), "discriminator", hint="set `train.learning_rate`")
+    of_networks = ("exchange_epochs", "exchange.moments", "train.ema", "train.tracking")
+    of_networks += ("train.proximal", "codec.format", "score.final_samples")
+    for key in run.changed(*of_networks) + run.sparse:
+        yield Feature("this setting", (key,), "real_networks")
+
+
+_PENALTY: Final = "a gradient penalty (`wgan-gp`, `relativistic`)"
+
+
+def _has_penalty(config: RunConfig) -> bool:
+    """Whether the loss needs autograd, as a user's own does too."""
+    return config.train.loss not in LOSSES or LOSSES[config.train.loss].needs_autograd
+
+
+def _of_exchange(run: Choices) -> Iterator[Feature]:
+    config, exchange, is_gossip = run.config, run.config.exchange, run.family == "average"
+    if config.train.tracking and run.exchanges and run.family not in ("images", "split"):
+        yield Feature("gradient tracking", ("train.tracking",), "plain_mean", "weights_only")
+    if config.train.tracking and is_gossip:
+        hint = "`ad-psgd` and `fl-gan` track at their own pace"
+        yield Feature("gradient tracking by pushes", ("train.tracking",), "common_clock", hint=hint)
+    if exchange.moments == "travel" and run.exchanges:
+        yield Feature("traveling moments", ("exchange.moments",), loses="weights_only")
+    for key in filter(run.reads, run.rounding):
+        yield Feature("rounding", (key,), "sent_networks", "exact_values")
+    if run.sparse and run.exchanges and run.family != "split":
+        needs = "sent_networks weights_only member_table one_process"
+        yield Feature("a sparse codec", ("codec.sparse",), needs, "exact_values")
+    if is_gossip:
+        pushing = ["exchange.draw"] if exchange.draw == "push" else []
+        for key in pushing + run.changed("exchange.probability", "exchange.threshold"):
+            yield Feature("irregular pushes", (key,), loses="plain_mean")
+    if exchange.draw == "permutation" and not run.has_coordinator:
+        yield Feature("a permutation", ("exchange.draw",), "common_clock")
+    if exchange.draw == "pairs" and is_gossip:
+        yield Feature("the draw of pairs", ("exchange.draw",), "member_table")
+    if config.final == "agree":
+        yield Feature("an election", ("final",), loses="private_outputs")
+    if config.final == "none":
+        return
+    is_plain_mean = config.final == "average" and config.algorithm in ("gossip", "gossip-ind")
+    if run.reads("final") and not is_plain_mean:
+        keys = ("final",) if config.final == "agree" else ("final", "algorithm")
+        yield Feature("a last step", keys, "member_table")
+    if config.score.patience and (config.final == "agree" or exchange.draw != "pairs"):
+        title = "early stopping before a last step"
+        yield Feature(title, ("score.patience", "final"), "common_clock")
+
+
+def _of_defense(run: Choices) -> Iterator[Feature]:
+    config = run.config
+    if not run.reads("robust."):
+        return
+    for key in run.rules:
+        yield Feature("a robust rule", (key,), "individual_updates member_table", "plain_mean")
+        if run.family in ("average", "feedback"):
+            yield Feature("a robust rule among peers", (key,), "weights_only one_process")
+    if run.changed("robust.score_gate"):
+        needs, lost = "averaged_arrivals weights_only one_process", "plain_mean private_outputs"
+        yield Feature("the score gate", ("robust.score_gate",), needs, lost)
+    if config.attack.kind != "none":
+        yield Feature("an attack", ("attack.kind",), "one_process")
+    if run.forges_vectors:
+        needs = "sent_networks gradient_feedback"
+        yield Feature("an attack that forges vectors", ("attack.kind",), needs)
+    if config.attack.kind in AIMED and run.has_coordinator:
+        yield Feature("an attack on the others' updates", ("attack.kind",), "common_clock")
+
+
+def _of_coordinator(run: Choices) -> Iterator[Feature]:
+    config = run.config
+    if config.fl.secure:
+        needs = "coordinated_rounds weights_only exact_values"
+        yield Feature("secure aggregation", ("fl.secure",), needs, "individual_updates plain_mean")
+    if run.has_coordinator:
+        for key in run.changed("final", "score.discriminators"):
+            yield Feature("this setting, with a coordinator,", (key,), "common_clock")
+    if run.family == "federated":
+        of_rounds = ("fl.fraction", "fl.momentum", "fl.elastic", "fl.fairness", "fl.send", "final")
+        for key in run.changed(*of_rounds):
+            yield Feature("this setting", (key,), "coordinated_rounds")
+        for key in run.changed("fl.fraction", "fl.momentum", "fl.step_size", "fl.elastic"):
+            yield Feature("another step than the plain mean", (key,), loses="plain_mean")
+        if run.changed("fl.fairness"):
+            lost = "individual_updates private_outputs"
+            yield Feature("fairness", ("fl.fairness",), "weights_only one_process", lost)
+        if config.final == "average":
+            yield Feature("a last average", ("final",), loses="individual_updates")
+        if config.minutes and run.has_own_pace:
+            yield Feature("a coordinator's time limit", ("minutes", "clock"), loses="plain_mean")
+    if run.family == "split":
+        if run.changed("coordinator.lose_every"):
+            yield Feature("losing workers on purpose", ("coordinator.lose_every",), "common_clock")
+        if run.changed("judges.rule"):
+            lost = "gradient_feedback individual_updates"
+            yield Feature("a rule over logits", ("judges.rule",), loses=lost)
+        if config.md.asynchronous:
+            keys = ("md.asynchronous",)
+            yield Feature("asynchronous feedback", keys, "gradient_feedback", "individual_updates")
+
+
+class Reader(NamedTuple):
+    """A part of a run, with keys that have no effect unless a part that names them is on."""
+
+    title: str
+    is_on: bool
+    keys: str
+    """Separated by spaces. A name that ends in a dot or an underscore stands for all keys that
+    begin with it."""
+
+
+def readers(run: Choices) -> list[Reader]:
+    """Returns all parts that read keys of their own, whether or not this run has them."""
+    config, clock, exchange = run.config, run.clock, run.config.exchange
+    membership, virtual = config.membership, config.virtual
+    is_pushing = exchange.draw == "push" or exchange.probability != 1
+    pushes_unasked = run.family in ("sum-weights", "push-sum", "federated")
+    detects_failures = membership.preset != "off" and (
+        bool(run.changed("membership.preset"))
+        or membership.views == "partial"
+        or (config.nodes or 0) > TABLE_NODES_MAX
+        or clock == "daemons"
+    )
+    is_attacked = run.reads("attack.")
+    faults = {"pauses": "pause_s", "partitions": "partition_s"}
+    faults |= {"freezes": "freeze_s", "full_disks": "full_disk_s"}
+    return [
+        Reader(
+            "virtual time and daemons",
+            run.has_own_pace,
+            "membership. gate. exchange.staleness swap.wait_s fl.send coordinator.deadline_ "
+            "coordinator.lost_after_s coordinator.wait_s coordinator.checkpoint_every "
+            "daemon.wait_s daemon.drain_s daemon.chunk_bytes daemon.checkpoint_every",
+        ),
+        Reader(
+            "daemons",
+            clock == "daemons",
+            "keys daemon.threads daemon.checkpoint_s daemon.stalled_s daemon.http daemon.tape_mb "
+            "daemon.readers daemon.relays daemon.start_wait_s edition start_fingerprint",
+        ),
+        Reader("simulations", clock != "daemons", "engine.threads engine.block_nodes"),
+        Reader("lockstep", run.is_lockstep, "engine.checkpoint_every engine.resumable"),
+        Reader("`torchrun`", clock == "torchrun", "engine.rank_timeout_s"),
+        Reader("virtual time", clock == "virtual", "virtual."),
+        Reader(
+            "trained networks",
+            virtual.train == "networks" or clock != "virtual",
+            "train. privacy. site. model dataset data classes images partition size start_from "
+            "withdrawn_slots batch_size score.scorer score.samples samples.",
+        ),
+        Reader("differential privacy", bool(run.privacy), "privacy.delta privacy.budget"),
+        Reader("DP-SGD", bool(run.privacy) and run.task != "mixture", "privacy.clip"),
+        Reader(_PENALTY, _has_penalty(config), "train.gradient_penalty"),
+        Reader(
+            "pushes (`exchange.draw=push`)",
+            is_pushing or run.has_own_pace or (pushes_unasked and exchange.draw != "permutation"),
+            "exchange.fanout",
+        ),
+        Reader(
+            "permutations in lockstep", run.is_lockstep and not is_pushing, "exchange.fixed_points"
+        ),
+        Reader(
+            "a last step at the nodes' own pace",
+            config.final != "none" and run.reads("final") and run.has_own_pace,
+            "daemon.final_",
+        ),
+        Reader(
+            "discriminators that are averaged",
+            config.algorithm not in ("gossip-sites", "gossip-feedback"),
+            "robust.discriminator",
+        ),
+        Reader(
+            "an attack that forges vectors",
+            is_attacked and run.forges_vectors,
+            "attack.strength attack.nets",
+        ),
+        Reader(
+            "randomly chosen attackers", is_attacked and not config.attack.members, "attack.nodes"
+        ),
+        Reader("secure aggregation", config.fl.secure, "fl.secure_limit"),
+        Reader(
+            "`fl.fraction` in virtual time or with daemons",
+            config.fl.fraction != 1 and run.has_own_pace,
+            "fl.over_selection",
+        ),
+        Reader("`judges.rule=mean`", config.judges.rule == "mean", "md.batches"),
+        Reader(
+            "`md.batches=log`",
+            config.judges.rule == "mean" and config.md.batches == "log",
+            "md.logarithm",
+        ),
+        Reader("discriminators that move", config.md.moves, "md.moments"),
+        Reader(
+            "failure detection (`membership.preset`)",
+            detects_failures and not run.has_coordinator,
+            "membership.probe_s membership.timeout_s membership.helpers membership.suspicion "
+            "membership.rumor_s membership.mend",
+        ),
+        Reader("runs without `score.every`", config.score.every is None, "score.times"),
+        Reader("`score.final_samples`", bool(config.score.final_samples), "score.final_nodes"),
+        Reader(
+            "a data set that is split into shards",
+            not _has_sites(config) and config.data is None,
+            "partition",
+        ),
+        *(
+            Reader(
+                f"`virtual.{fault}`",
+                bool(run.changed(f"virtual.{fault}", "virtual.preset")),
+                f"virtual.{length}",
+            )
+            for fault, length in faults.items()
+        ),
+    ]

@@ -32,7 +32,7 @@ from p2pgan.run._placement import is_tried_for_room, placement_of
 from p2pgan.run._reading import asks_for_limit, can_stretch, patient_limit
 from p2pgan.run.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.run.compatibility import refuse
-from p2pgan.run.components import Clock
+from p2pgan.run.components import Choices, Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import (
     RunImages,
@@ -55,6 +55,7 @@ from p2pgan.run.images import (
     without_images,
 )
 from p2pgan.run.plan import classes_of, model_of, overlay_of
+from p2pgan.run.refusals import of_coordinator_without_images
 from p2pgan.run.scheduled import with_schedule
 from p2pgan.run.systems import system_of
 from p2pgan.run.validation import (
@@ -481,7 +482,8 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
             say(f"this coordinator does not score: {error.message or error.got}, at {error.at}")
             images = without_images(kind_of(config.dataset), shape)
     overlay = overlay_of(config, chosen)
-    refuse(compatibility.WITHOUT_IMAGES, config, chosen)
+    run = Choices(config, chosen)
+    refuse(of_coordinator_without_images(run), run)
     check_fits(model_of(config), images.dataset, config, config.batch_size or 1)
     return config, overlay, images
 

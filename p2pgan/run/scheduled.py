@@ -14,6 +14,8 @@ from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.schedules import Schedule, schedule_of
 from p2pgan.run import compatibility
+from p2pgan.run.components import Choices
+from p2pgan.run.refusals import of_schedule
 
 
 class ScheduledGossip:
@@ -73,8 +75,8 @@ def with_schedule(
         return config, chosen
     exchange = msgspec.structs.replace(config.exchange, draw="schedule")
     config = msgspec.structs.replace(config, exchange=exchange)
-    rows = compatibility.SCHEDULE + (compatibility.SHARES if schedule.has_shares else ())
-    compatibility.refuse(rows, config, chosen)
+    run = Choices(config, chosen)
+    compatibility.refuse(of_schedule(run, has_shares=schedule.has_shares), run)
     gossip = ScheduledGossip(schedule, overlay)
     code = own.Algorithm(gossip.draw, gossip.mix if schedule.has_shares else None)
     return config, replace(chosen, own=OwnCode(code, f"the schedule of `{overlay.name}`"))

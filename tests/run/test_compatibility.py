@@ -1,93 +1,84 @@
 """Refusals and notes follow from the components, and accepted features compose."""
 
+import random
 import re
 from typing import get_args
 
 import pytest
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, keys, nested
+from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError
-from p2pgan.mixing.algorithms import TRAITS, algorithm
+from p2pgan.mixing.algorithms import ALGORITHMS, TRAITS, algorithm
 from p2pgan.run import compatibility
-from p2pgan.run.compatibility import Refusal, key_of, refuse
-from p2pgan.run.components import COMPONENTS, PROPERTIES, Clock
+from p2pgan.run.components import PROPERTIES, Choices, Clock, features, readers
 from p2pgan.run.defaults import with_settings
-
-ROWS = [*compatibility.ROWS, *compatibility.SCHEDULE, *compatibility.SHARES]
-ROWS += compatibility.WITHOUT_IMAGES
+from p2pgan.run.refusals import Conflict
 
 
 def configured(settings):
     return with_settings(RunConfig(), settings)
 
 
-def test_a_condition_has_keys_and_values_of_the_configuration():
-    for term in {term for row in (*ROWS, *COMPONENTS) for term in re.split(" & | or ", row.when)}:
-        key, values = key_of(term), term.partition("=")[2].split("|")
-        if key in ("clock", "task"):
-            assert set(values) <= {
-                *get_args(Clock),
-                "single",
-                "sites",
-                "mixture",
-                "own",
-                "autograd",
-            }
-            continue
-        assert key in keys()
-        for value in {*values} - {"", "None", "()"}:
-            config_from(nested(key, value.replace(":*", ":1").rstrip("*")), at=term)
+VALUES = {
+    "final": ["agree", "average"],
+    "model": ["joint-32", "mixture-8-x2", "classifier-digits"],
+    "minutes": [1],
+    "exchange.draw": ["pairs", "push", "permutation"],
+    "exchange.moments": ["travel"],
+    "robust.generator": ["median", "clipped-gossip", "centred-clipping:1"],
+    "robust.score_gate": [3],
+    "attack.kind": ["noise", "little", "wrong-labels"],
+    "codec.format": ["int8"],
+    "codec.sparse": ["top:0.1"],
+    "fl.secure": [True],
+    "judges.rule": ["odds"],
+    "membership.views": ["partial"],
+    "privacy.noise": [1],
+    "site.small_groups": ["pool"],
+    "train.loss": ["relativistic", "wgan-gp"],
+    "train.optimizer": ["sgd"],
+    "train.tracking": [True],
+    "train.conditional": [True],
+    "virtual.train": ["none"],
+}
+
+
+def random_runs(count):
+    rng = random.Random(0)
+    for _ in range(count):
+        name = rng.choice([*ALGORITHMS])
+        settings = {key: rng.choice(VALUES[key]) for key in rng.sample([*VALUES], 4)}
+        config = configured(settings | {"algorithm": name})
+        yield Choices(config, ALGORITHMS[name], rng.choice(get_args(Clock)))
 
 
 def test_every_property_is_declared_needed_and_lost():
+    present = [one for run in random_runs(400) for one in features(run)]
     for side in ("needs", "loses"):
-        assert {name for one in COMPONENTS for name in getattr(one, side).split()} == {*PROPERTIES}
+        assert {name for one in present for name in getattr(one, side).split()} == {*PROPERTIES}
     assert {name for traits in TRAITS.values() for name in traits.keeps.split()} <= {*PROPERTIES}
 
 
-def test_a_component_reads_real_keys():
-    for name in (name for one in COMPONENTS for name in one.reads.split()):
+def test_every_conflict_names_its_setting_and_its_reason():
+    for run in random_runs(150):
+        for conflict in compatibility.conflicts(run.config, run.clock, run.algorithm):
+            assert conflict.key in keys()
+            with pytest.raises(ConfigError, match=re.escape(conflict.because)) as caught:
+                compatibility.refuse([conflict], run)
+            assert compatibility.OPTIONS.get(conflict.key, conflict.key) in caught.value.at
+
+
+def test_every_reader_names_real_keys():
+    parts = readers(Choices(RunConfig(), algorithm("gossip")))
+    for name in (name for one in parts for name in one.keys.split()):
         assert name in keys() or (name[-1] in "._" and any(k.startswith(name) for k in keys()))
 
 
-def test_the_texts_of_every_row_can_be_filled_in():
-    for row in ROWS:
-        texts = row.expected + row.hint + row.beside
-        assert "{" not in texts.format(name="gossip", default="0", config=RunConfig())
-
-
-CONFIG = config_from({"final": "agree", "robust": {"generator": "krum: 2"}}, at="test")
-
-
-@pytest.mark.parametrize(
-    ("when", "keys"),
-    [
-        ("final", ["final"]),
-        ("seed", []),
-        ("final=average|agree", ["final"]),
-        ("final!=average|agree", []),
-        ("seed or final & fl.secure=false", ["final"]),
-        ("final or seed & fl.secure", []),
-        ("robust.generator=krum:* or robust.discriminator", ["robust.generator"]),
-    ],
-)
-def test_conditions(when, keys):
-    assert Refusal({"average"}, when, "").refused(CONFIG) == keys
-
-
-def test_a_row_holds_for_its_algorithms_alone():
-    rows = [Refusal({"apart"}, "final", "`{default}`", "not {config.final}", "{name}")]
-    refuse(rows, CONFIG, algorithm("gossip"))
-    with pytest.raises(ConfigError) as caught:
-        refuse(rows, CONFIG, algorithm("gossip-ind"))
-    assert caught.value.args == ("`none`", "`agree`", "--final, with `gossip-ind`", "not agree")
-
-
 def test_a_written_refusal_names_the_setting_the_reason_and_the_allowed_value():
-    rows = [Refusal({"average"}, "final", "`{default}` because of REASON")]
+    run = Choices(configured({"final": "agree"}), algorithm("gossip"))
     with pytest.raises(ConfigError, match=r"`final=agree`.*REASON.*`none` - at --final"):
-        refuse(rows, CONFIG, algorithm("gossip"))
+        compatibility.refuse([Conflict("final", "of REASON")], run)
 
 
 def test_a_derived_refusal_names_both_settings_and_the_reason():
