@@ -32,7 +32,6 @@ nav:
       - guides/three-servers.md
       - guides/group-changes.md
       - guides/daemons.md
-      - guides/three-hospitals.md
       - guides/network.md
   - Privacy and release:
       - guides/release.md

@@ -14,6 +14,7 @@ from p2pgan.library.sources import check_clock
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import is_family
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.private_folder import keep_private
 from p2pgan.run.resume import stored_config
 from p2pgan.run.start import versions
 
@@ -95,6 +96,7 @@ def resumed(
         message = f"the run began with `--clock {clock}`, so it cannot resume with `{wanted_clock}`"
         raise ConfigError(message=message, at=at)
     check_clock(config, clock)
+    keep_private(config, directory)
     if clock == "virtual":
         _check_no_shorter(was, config, at)
     is_finished = directory.summary.is_file() and not directory.read_summary().get("interrupted")

@@ -190,7 +190,7 @@ def test_a_coordinator_resumes_from_a_state_without_the_workers_class_means(site
     parties = parties_of(sites)
     coordinator = JointCoordinator(parties, parties.source(parties.generator_row()).player)
     state = unpacked(before := packed(coordinator), CPU)
-    del state["_source"]["_images"]
+    del state["source"]["images"], state["source"]["format"]
     assert packed(restored(coordinator, state)) == before
 
 
