@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -43,8 +43,12 @@ _LONG_WAIT_S: Final = 3.0
 class Log:
     """Writes the state machine's records to the log and prints the notable ones."""
 
-    def __init__(self, writer: RecordWriter, directory: RunDirectory, say: Say) -> None:
+    def __init__(
+        self, writer: RecordWriter, directory: RunDirectory, say: Say, callers: Collection[str] = ()
+    ) -> None:
         self._writer, self._directory, self._say = writer, directory, say
+        self._callers = callers
+        """The nodes that only dial out, so that no link with them can be direct both ways."""
         self._teller = Teller()
         self._repeats = Repeats(say, time.monotonic)
         self._saved: schema.CheckpointSaved | None = None
@@ -145,11 +149,21 @@ class Log:
                 self._say(self._saved_line(self._saved, record.body))
             case schema.NodeStarted() | schema.NodeStopped():
                 pass  # the process prints its own lines for these
+            case schema.LinkChanged() if self._is_as_planned(record.body):
+                self._repeats.end(("", record.kind, record.body.peer))
             case _ if self._progress and record.kind in OF_PROGRESS:
                 self._show_progress(self._progress, record)
             case _:
                 if line := self._teller.tell("", record.kind, record.fields):
                     self._repeats.record("", record.kind, record.fields, line)
+
+    def _is_as_planned(self, link: schema.LinkChanged) -> bool:
+        """Returns whether a link works, and takes a detour only towards a site that dials out."""
+        ways = {link.peer: link.outward, self._node: link.inward}
+        return any(node in self._callers for node in ways) and all(
+            way == "direct" or (way != "none" and node in self._callers)
+            for node, way in ways.items()
+        )
 
     def _saved_line(self, saved: schema.CheckpointSaved, stop: schema.NodeStopped) -> str:
         """Returns what the node's file holds. It says "saved" only of the node's last state."""

@@ -45,6 +45,7 @@ from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
 from p2pgan.node.tape import Tape, TapeHeader
 from p2pgan.overlay import files as overlay_files
+from p2pgan.overlay._group import dials_out
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.links._handover import Giver
 from p2pgan.record._closing import next_command, outcome_lines
@@ -153,7 +154,8 @@ def _run_locked(
             if plan.local is not None:
                 keep_local(directory, plan.node, plan.local, say)
             writer.part_at(plan.config.log.part_bytes)
-            log = Log(writer, directory, say)
+            callers = [node for node in overlay.nodes if dials_out(overlay.address(node))]
+            log = Log(writer, directory, say, callers)
             log.expect(parts.neighbors, plan, experiment)
             log.begin(plan, experiment, place.resumption)
             chunk_bytes = plan.config.daemon.chunk_bytes

@@ -99,6 +99,27 @@ def test_saved_is_said_only_of_the_node_s_last_state(log: Any, seed: int) -> Non
         assert said[-1].endswith(f"is from iteration {on_disk}")
 
 
+@pytest.mark.parametrize(
+    ("callers", "outward", "inward", "is_told"),
+    [
+        ([""], "direct", "reverse", False),
+        (["b"], "reverse", "direct", False),
+        (["", "b"], "relayed", "relayed", False),
+        ([""], "direct", "none", True),
+        (["b"], "direct", "reverse", True),
+        ([], "reverse", "direct", True),
+    ],
+)
+def test_the_detour_to_a_site_that_dials_out_is_no_news(
+    tmp_path: Path, callers: list[str], outward: str, inward: str, is_told: bool
+) -> None:
+    said: list[str] = []
+    write = Log(Written(), RunDirectory(tmp_path), said.append, callers)
+    fields = {"peer": "b", "outward": outward, "inward": inward}
+    write(Record(kind="link_changed", fields=fields, clock=1))
+    assert bool(said) == is_told
+
+
 def test_scores_that_are_not_finite_can_be_shown(log: Any) -> None:
     write, said = log(Written())
     nan = float("nan")

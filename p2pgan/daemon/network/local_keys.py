@@ -4,7 +4,6 @@ Any user can connect to a loopback port. So a daemon on private images that is g
 them from a folder that only its own user can read.
 """
 
-import os
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
@@ -49,4 +48,4 @@ def visitor_keys(address: str) -> Keyring | None:
 
 
 def _folder() -> Path:
-    return Path(os.environ.get("XDG_STATE_HOME") or user_state_path()) / "p2pgan" / "keys"
+    return user_state_path() / "p2pgan" / "keys"
