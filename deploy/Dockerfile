@@ -21,6 +21,8 @@ RUN pip install --no-cache-dir -c constraints/py311-cpu.txt torch --index-url ht
 COPY deploy/start-node.sh /usr/local/bin/
 
 USER p2pgan
+# A site's notes, such as where its privacy account is, go into the volume.
+ENV XDG_STATE_HOME=/var/lib
 EXPOSE 5550 9464
 VOLUME /var/lib/p2pgan
 HEALTHCHECK --interval=10s --timeout=5s --start-period=12h --retries=12 \

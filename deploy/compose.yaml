@@ -7,7 +7,7 @@
 # own, each keeps its secret, and only what is in authorized_keys goes around.
 #
 # Tested (tests/tools/test_deploy.py): that it is YAML, its command lines, and that ports, names and
-# overlay agree. UNTESTED: a start by Docker.
+# overlay agree. `docker compose config` accepts it. UNTESTED: a start by Docker.
 name: p2pgan
 
 x-node: &node

@@ -95,12 +95,12 @@ def _introduce(
     """Prints the line of one site, and makes its key pair unless it has one."""
     from p2pgan.daemon.joining import any_name
     from p2pgan.daemon.network._site_lines import (
-        caller_address,
         check_site_name,
         site_address,
         site_line,
     )
     from p2pgan.daemon.network.keys import SECRET, create, only_owner, own_pair
+    from p2pgan.overlay._group import caller_address
 
     if nodes[1:]:
         raise ConfigError(

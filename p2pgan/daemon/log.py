@@ -23,7 +23,7 @@ from p2pgan.record._problems import warnings_of
 from p2pgan.record._repeats import Repeats
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, CheckpointRestored
-from p2pgan.record.writer import RecordWriter
+from p2pgan.record.writer import PATIENCE_S, RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results._conclusion import conclude
 from p2pgan.run.start import attacks, first_record
@@ -35,6 +35,10 @@ ADVICE: Final = (
     "warning: `{}` was suspected of failure although still connected: the link is too slow for "
     "`membership.preset=lan` (hint: start all nodes with `--set membership.preset=wan`)"
 )
+
+_COST: Final = 4
+_DEBT_S: Final = 1.0
+"""These bound the time in which the loop waits for the disk; see `Log.settle`."""
 
 _LONG_WAIT_S: Final = 3.0
 """A single wait is told from this length on, which is before a silent partner is given up."""
@@ -54,6 +58,7 @@ class Log:
         self._saved: schema.CheckpointSaved | None = None
         self._is_unsaved = False
         """Whether a save has failed since that one."""
+        self._paid_s = 0.0
         self._progress: Progress | None = None
         self._slow: SlowLinks | None = None
         self._node, self._facts = "", Facts({})
@@ -96,11 +101,20 @@ class Log:
         self._repeats.tell_lasting()
 
     def settle(self) -> None:
-        """Flushes buffered records to the operating system."""
+        """Flushes buffered records to the operating system, as far as the disk keeps up.
+
+        A slow disk gets a bounded share of the loop's time. Each wait costs `_COST` times its
+        length, and the loop waits no more while over `_DEBT_S` is owed.
+        """
+        begun_s = time.monotonic()
+        may_wait = begun_s + _DEBT_S >= self._paid_s
         try:
-            self._writer.flush()
+            self._writer.flush(PATIENCE_S if may_wait else 0.0)
         except RecordError as error:
             self._say(f"warning: {error}")  # a full disk does not stop the training
+        if may_wait:
+            now = time.monotonic()
+            self._paid_s = max(now, self._paid_s) + _COST * (now - begun_s)
 
     def begin(self, plan: NodePlan, experiment: Experiment, resumption: Resumption | None) -> None:
         """Writes the records that open the log each time the node starts."""

@@ -3,7 +3,7 @@
 import socket
 import time
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,12 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.types import Net
 
 DEADLINE_S = 90.0
+
+
+@pytest.fixture
+def said_in_the_loop(monkeypatch):
+    """Has a node call `say` itself, so that a test can act at exactly one of its lines."""
+    monkeypatch.setattr("p2pgan.daemon.process.unblocked", nullcontext)
 
 
 class TinyWork(NodeWork):

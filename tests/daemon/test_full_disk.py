@@ -16,7 +16,7 @@ SIZE_MB = 4
 """Two checkpoints and a part of the next fit, of the smallest model."""
 
 LIFE = """
-import json, os, shutil, signal, sys
+import contextlib, json, os, shutil, signal, sys
 from pathlib import Path
 import torch
 from p2pgan.daemon import process
@@ -27,6 +27,7 @@ from p2pgan.protocol.machine import Machine
 from tests.daemon.plans import experiment_of, plan_of
 
 torch.set_num_threads(1)
+process.unblocked = contextlib.nullcontext  # the disk fills at exactly one line
 folder, out = Path(sys.argv[1]), Path(sys.argv[2])
 daemon = DaemonConfig(wait_s=0.0, checkpoint_every=1)
 score = ScoreConfig(samples=20, every=1)

@@ -120,6 +120,23 @@ def test_the_detour_to_a_site_that_dials_out_is_no_news(
     assert bool(said) == is_told
 
 
+@pytest.mark.parametrize("write_s", [0.0005, 0.1, 0.49, 60.0])
+def test_a_slow_disk_gets_a_bounded_share_of_the_loop_s_time(log, monkeypatch, write_s):
+    now, waits = [0.0], []
+
+    def flush(patience_s):
+        waits.append(min(patience_s, write_s))
+        now[0] += waits[-1]
+
+    monkeypatch.setattr("p2pgan.daemon.log.time", Mock(monotonic=lambda: now[0]))
+    write, _ = log(Mock(flush=flush))
+    while now[0] < 100:
+        write.settle()
+        now[0] += 0.01
+    assert sum(waits) < 27
+    assert all(waits) == (write_s < 0.001), "a healthy disk has each record before the send"
+
+
 def test_scores_that_are_not_finite_can_be_shown(log: Any) -> None:
     write, said = log(Written())
     nan = float("nan")

@@ -83,6 +83,7 @@ def test_a_node_runs_logs_scores_and_saves(tmp_path: Path) -> None:
         ([signal.SIGTERM, signal.SIGINT], 130, "aborted", False),
     ],
 )
+@pytest.mark.usefixtures("said_in_the_loop")
 def test_signals(
     tmp_path: Path, signals: list[signal.Signals], status: int, reason: str, is_saved: bool
 ) -> None:
@@ -102,6 +103,7 @@ def test_signals(
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("said_in_the_loop")
 def test_systemd_and_whoever_asks_are_told_how_the_node_is(tmp_path: Path) -> None:
     """From the first word to the last; the metrics are those of this node."""
     daemon = msgspec.structs.replace(CONFIG.daemon, http="0")

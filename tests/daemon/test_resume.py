@@ -23,6 +23,8 @@ from tests.daemon.logs import bodies
 from tests.daemon.plans import plan_of
 from tests.node.seats import contents
 
+pytestmark = pytest.mark.usefixtures("said_in_the_loop")
+
 CONFIG = RunConfig(
     algorithm="standalone",
     nodes=2,

@@ -16,10 +16,9 @@ from typing import Final
 
 from zmq.utils import z85
 
-from p2pgan.config._editions import DIALS_OUT
 from p2pgan.daemon.network.names import is_wildcard
 from p2pgan.errors import OverlayError
-from p2pgan.overlay._group import dials_out
+from p2pgan.overlay._group import caller_address, dials_out
 from p2pgan.overlay.addresses import address_at, is_public_key
 from p2pgan.overlay.graph import RawNode, composed
 from p2pgan.text.decoding import decode
@@ -69,11 +68,6 @@ def site_address(host: str, at: str) -> str:
             at=at,
         )
     return address.lower() if address.startswith("tcp://") else address
-
-
-def caller_address(public_key: str) -> str:
-    """Returns the address that stands for a site which only dials out. Nobody can call it."""
-    return address_at(f"{hashlib.sha256(public_key.encode()).hexdigest()[:12]}{DIALS_OUT}", "")
 
 
 def place_text(address: str) -> str:
