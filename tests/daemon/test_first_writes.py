@@ -47,9 +47,10 @@ def test_a_node_resumes_after_a_kill_in_any_write_before_it_trains(
             paths.append(path)
             write(path, data, error, previous, reached)
 
-        with monkeypatch.context() as patch, pytest.raises(Killed):
-            patch.setattr(files, "_write_atomic", killed)
+        monkeypatch.setattr(files, "_write_atomic", killed)
+        with pytest.raises(Killed):
             start(out, resume=False)
+        monkeypatch.setattr(files, "_write_atomic", write)
         assert start(out, resume=True) == 0, paths[-1]
         assert len([*Path().rglob("run.toml")]) == 1
         if paths[-1].name == "local.json":

@@ -15,7 +15,7 @@ def test_a_space_beside_any_dot_or_colon_of_an_address_is_refused(tmp_path, name
     path, line = tmp_path / "sites.txt", site_line(name, f"tcp://{place}", KEY)
     check_site_name(name)
     path.write_text(line)
-    assert [site[0] for site in read_sites(path)] == [name]
+    assert [site.id for site in read_sites(path)] == [name]
     for at in (n + side for n, mark in enumerate(place) if mark in ".:" for side in (0, 1)):
         path.write_text(line.replace(place, f"{place[:at]} {place[at:]}"))
         with pytest.raises(OverlayError, match="line 1"):
