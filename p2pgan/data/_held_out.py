@@ -18,7 +18,7 @@ import numpy.typing as npt
 from p2pgan.data._small_classes import labels_shown
 from p2pgan.data.images._copies import with_near_copies
 from p2pgan.data.images._rules import RULES
-from p2pgan.data.images._sparing import Split
+from p2pgan.data.images._sparing import Sparing
 from p2pgan.data.images.cache import private
 from p2pgan.data.images.fitting import (
     FittedImages,
@@ -26,6 +26,7 @@ from p2pgan.data.images.fitting import (
 from p2pgan.data.images.sources import (
     TEST_MIN,
 )
+from p2pgan.data.split import Split
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole
@@ -52,6 +53,8 @@ class ImageSpec:
     caller prints the counts."""
     shows_skipped: bool = False
     """Whether a few of the skipped files are decoded, to be shown to the user."""
+    stored: Sequence[Split] | None = None
+    """The splits that the run has stored, if the images are read for a score or an audit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,7 +235,7 @@ def _spared(found: FittedImages, groups: list[str], is_test: np.ndarray) -> np.n
         return is_test
     labels = [file.label if rules.spares_classes else "" for file in found.files]
     shown = () if found.masks is None else labels_shown(found.masks)
-    split = Split(labels, groups, found.digests, [np.flatnonzero(row).tolist() for row in shown])
+    split = Sparing(labels, groups, found.digests, [np.flatnonzero(row).tolist() for row in shown])
     return split.spared(is_test, rules.least, keeps_small=rules.keeps_small)
 
 

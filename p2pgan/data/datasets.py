@@ -17,6 +17,7 @@ import numpy.typing as npt
 from p2pgan import optional
 from p2pgan.config._mask_labels import VOID
 from p2pgan.data._places import folder_at as folder_at
+from p2pgan.data.split import Split
 from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.pixels import scaled as scaled
@@ -75,6 +76,8 @@ class Dataset:
     """The label number of each pixel of the training images, `[M, H, W]`; 0 is the background,
     and 255 marks the values of `mask_void`."""
     test_masks: ImagesU8 | None = None
+    splits: tuple[Split, ...] = ()
+    """Which images each site has held out; empty unless they are a user's images."""
 
     def _without_void(self) -> "Dataset":
         """Returns the data set with background in the place of its masks' void pixels."""

@@ -27,6 +27,7 @@ from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.fitting import FittedImages, tests_first
 from p2pgan.data.images.sources import IMAGES_MIN, TEST_MIN, kept_folder
 from p2pgan.data.images.tree import spellings
+from p2pgan.data.split import Split, restored
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
 from p2pgan.files import natural
@@ -138,6 +139,8 @@ def _parted(
     if has_only_copies and wanted.is_shared and not rules.is_private:
         is_test[: max(TEST_MIN, round(wanted.test_share * len(is_test)))] = True
         say("warning: nearly all images are copies of one, so the test images are copies too")
+    if wanted.stored:
+        is_test = restored(wanted.stored, found.keys, is_test)
     cut = tests_first(found.pixels, is_test)
     if (needs_tests and cut < TEST_MIN) or cut == len(labels):
         raise _not_parted(path, len(labels) - cut, cut)
@@ -148,6 +151,7 @@ def _parted(
         test_images=found.pixels[:cut],
         test_labels=labels[is_test],
         classes=max(1, len(names)),
+        splits=(Split.of(found.keys, is_test),),
     )
     if found.masks is not None:
         tests_first(found.masks, is_test)

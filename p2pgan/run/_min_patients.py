@@ -246,7 +246,7 @@ def unlisted_classes(config: RunConfig) -> list[str]:
 
 
 def without_unlisted(
-    config: RunConfig, shape: tuple[int, int, int], say: Say
+    config: RunConfig, wanted: "optional.own_images.ImageSpec", say: Say
 ) -> "tuple[dict[str, optional.own_images.OwnImages], str | None] | None":
     """Reads a site's images like `read_sites`, without the small classes that the run lacks.
 
@@ -256,7 +256,7 @@ def without_unlisted(
     if not (unlisted := unlisted_classes(config)):
         return None
     names, lines = (*config.classes, *unlisted), list[str]()
-    wanted = replace(wanted_shape(config, shape), classes=names)
+    wanted = replace(wanted, classes=names)
     try:
         sites, plan = read_sites(config, wanted, lines.append)
     except DataError:  # the caller reports why the images do not fit the run's own classes

@@ -16,6 +16,7 @@ from p2pgan.config.toml import value_of
 from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
 from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
+from p2pgan.data.split import Split
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import is_single, task_of
@@ -177,13 +178,16 @@ def common_reading(config: RunConfig) -> dict[str, Any]:
     return values | {"site.plan": config.site.plan or ""}
 
 
-def wanted_shape(config: RunConfig, shape: tuple[int, int, int]) -> "optional.own_images.ImageSpec":
+def wanted_shape(
+    config: RunConfig, shape: tuple[int, int, int], stored: Sequence[Split] | None = None
+) -> "optional.own_images.ImageSpec":
     return optional.own_images.ImageSpec(
         shape=picture_shape(shape),
         is_exact=config.scorer in OF_SINGLE and is_own(config.model or ""),
         classes=config.classes,
         together=config.site.together,
         test_share=config.site.test_share,
+        stored=stored,
     )
 
 

@@ -5,7 +5,7 @@ subfolders of `sites:PATH`. Both give a node the same shard, test images and lab
 """
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, TypeVar
@@ -30,6 +30,7 @@ from p2pgan.data.datasets import (
     kind_of,
     load,
 )
+from p2pgan.data.split import Split
 from p2pgan.data.types import Indices
 from p2pgan.data.types import Say as Say
 from p2pgan.errors import ConfigError, DataError
@@ -83,11 +84,16 @@ def drawn_by_content(images: np.ndarray, purpose: bytes) -> np.ndarray:
 
 
 def shared_images(
-    config: RunConfig, shape: tuple[int, int, int], data_dir: Path, say: Say = unheard
+    config: RunConfig,
+    shape: tuple[int, int, int],
+    data_dir: Path,
+    say: Say = unheard,
+    stored: Sequence[Split] | None = None,
 ) -> RunImages:
     """Loads the one data set that will be split among the nodes.
 
-    Images from a folder are resized to `shape`. `say` receives notes for the user.
+    Images from a folder are resized to `shape`. `say` receives notes for the user. A score or an
+    audit gives the splits that the run has `stored`.
 
     Raises:
         DataError: if the data set is missing, damaged, or smaller than the setting `images`.
@@ -100,7 +106,7 @@ def shared_images(
         config.dataset,
     )
     classes: tuple[str, ...] = ()
-    wanted, (kind, _, path) = wanted_shape(config, shape), config.dataset.partition(":")
+    wanted, (kind, _, path) = wanted_shape(config, shape, stored), config.dataset.partition(":")
     plan = config.site.plan
     if optional.memory.is_held(config.dataset):
         sites, plan = read_sites(config, wanted, unheard)
@@ -175,8 +181,12 @@ def without_images(
     return RunImages(nothing, nothing, classes)
 
 
-def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
+def own_images(
+    config: RunConfig, shape: tuple[int, int, int], say: Say, stored: Sequence[Split] | None = None
+) -> RunImages:
     """Loads this node's own images, or those of all simulated sites, fitted to `shape`.
+
+    A score or an audit gives the splits that the run has `stored`.
 
     Raises:
         ConfigError: for settings that do not apply to own images, or if the node has none.
@@ -189,11 +199,12 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
             at="--data",
             hint="give the path of its images, such as `--data ./scans`",
         )
+    wanted = wanted_shape(config, shape, stored)
     try:
-        sites, plan = read_sites(config, wanted_shape(config, shape), say)
+        sites, plan = read_sites(config, wanted, say)
     except DataError:
         is_site = config.data is not None
-        read = is_site and optional.min_patients.without_unlisted(config, shape, say)
+        read = is_site and optional.min_patients.without_unlisted(config, wanted, say)
         if not read:
             raise
         sites, plan = read
@@ -231,6 +242,7 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
     images, labels = (_stacked([getattr(d, part) for d in data]) for part in _TRAINING)
     tests, test_labels = (_stacked([getattr(d, part) for d in data]) for part in _TESTS)
     whole = Dataset(SITES, images, labels, tests, test_labels, classes=max(1, len(classes)))
+    whole = replace(whole, splits=tuple(split for d in data for split in d.splits))
     if any(d.patients is not None for d in data):
         each = [d.patients_of(np.arange(len(d.images))) * len(data) + n for n, d in enumerate(data)]
         tested = [_test_patients(d) * len(data) + n for n, d in enumerate(data)]

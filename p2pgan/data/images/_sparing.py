@@ -19,7 +19,7 @@ _Group = str | int | None
 """A class, the number of a label in masks, or the site."""
 
 
-class Split:
+class Sparing:
     """Test images that were chosen by content, and the patients that they leave for training."""
 
     def __init__(

@@ -16,6 +16,7 @@ from p2pgan.run._reading import patient_limit
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import RunImages, has_own, own_images, shared_images
 from p2pgan.run.results.saved import Run
+from p2pgan.run.splits import stored_splits
 
 
 def one_of_each(patients: Labels, rng: np.random.Generator) -> Labels:
@@ -74,7 +75,7 @@ def images_of(
 def _read(
     run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...]
 ) -> RunImages:
-    config, shape = run.config, run.model.image_shape
+    config, shape, stored = run.config, run.model.image_shape, stored_splits(run.directory)
     place = None if path is None else str(path)
     if place is None and kind_of(config.dataset) == OWN:
         place = remembered(run.directory.path, node)
@@ -100,7 +101,7 @@ def _read(
             own = replace_settings(own, model=config.model, train=config.train)
         else:  # a limit would choose other test images than the run had
             own = replace_settings(own, site=replace_settings(config.site, min_patients=1))
-        return own_images(own, shape, say)
+        return own_images(own, shape, say, stored)
     if has_own(config):
-        return own_images(config, shape, say)
-    return shared_images(config, shape, data_dir)
+        return own_images(config, shape, say, stored)
+    return shared_images(config, shape, data_dir, stored=stored)

@@ -6,7 +6,7 @@ import pytest
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.images._patients import Groups, grouped, tell
 from p2pgan.data.images._rules import changed_rules
-from p2pgan.data.images._sparing import Split, with_enough_tests
+from p2pgan.data.images._sparing import Sparing, with_enough_tests
 from p2pgan.data.images._words import may_be_patients
 from p2pgan.data.images.fitting import FittedImages, silent
 from p2pgan.data.images.tree import ImageEntry
@@ -80,7 +80,7 @@ def test_the_test_split_pushes_no_class_below_the_limit(seed):
     counts, keeps_small = rng.integers(3, 9, rng.integers(1, 4)), bool(seed % 2)
     patients = np.repeat(range(counts.sum()), rng.integers(2, 5, counts.sum()))
     labels = np.repeat(range(len(counts)), counts)[patients]
-    split = Split([*map(str, labels)], [*map(str, patients)], [rng.bytes(8) for _ in labels])
+    split = Sparing([*map(str, labels)], [*map(str, patients)], [rng.bytes(8) for _ in labels])
     chosen = np.isin(patients, rng.choice(patients, 3))
     is_test = split.spared(chosen, 6, keeps_small=keeps_small)
     assert is_test.sum() >= 2
@@ -157,7 +157,7 @@ def test_the_user_is_told_what_the_split_really_keeps_together(names, words):
 
 def test_duplicates_return_from_the_tests_together():
     digests = [bytes([number]) for number in (0, 1, 1, 2, 3, 4, 5, 6)]
-    split = Split([*"xxyyyyyy"], [""] * 8, digests)
+    split = Sparing([*"xxyyyyyy"], [""] * 8, digests)
     is_test = split.spared(np.isin(range(8), [1, 2]), 2, keeps_small=False)
     assert not is_test[:3].any()
     assert is_test.sum() == 2

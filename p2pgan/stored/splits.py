@@ -1,0 +1,30 @@
+"""Judges the test split of a run from 0.7.0 or earlier, which did not store it.
+
+Today's reader may hold out other images than that version did. Only a lockstep simulation has left
+proof: its saved state has a digest of the training images.
+"""
+
+import hashlib
+import json
+from contextlib import suppress
+from zipfile import BadZipFile, ZipFile
+
+import numpy as np
+
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
+
+
+def has_proof(directory: RunDirectory) -> bool:
+    """Returns whether `trains_on_the_same` can succeed, and so whether to read all images."""
+    return directory.state.is_file()
+
+
+def trains_on_the_same(directory: RunDirectory, plan: Experiment) -> bool:
+    """Returns whether `plan` is shown to have exactly the training images of the stored run."""
+    digest = hashlib.sha256(repr(plan.overlay.neighbor_indices()).encode())
+    for array in (*plan.shards.values(), plan.dataset.images, plan.dataset.labels):
+        digest.update(np.ascontiguousarray(array).data)
+    with suppress(OSError, BadZipFile, KeyError, ValueError), ZipFile(directory.state) as archive:
+        return bool(json.loads(archive.read("head"))["data"] == digest.hexdigest())
+    return False
