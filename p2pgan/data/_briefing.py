@@ -18,6 +18,7 @@ from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_class
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._sequences import mixed_sequences
 from p2pgan.data.images._words import is_id
+from p2pgan.data.images.burned_in import MAY_SHOW_NAME
 from p2pgan.data.own import OwnImages
 from p2pgan.text.wording import names_text
 
@@ -92,6 +93,8 @@ def _skipping_settings(skipped: Counter[str]) -> str:
         keys.insert(0, "--masks")
     if "images without a mask" in skipped:
         keys.append("site.missing_masks")
+    if MAY_SHOW_NAME in skipped:
+        keys.append("site.burned_in_text")
     if "unlabeled images" in skipped:
         keys.append("train.conditional")
     return ", ".join(f"`{key}`" for key in keys)

@@ -9,7 +9,7 @@ import numpy as np
 from p2pgan.config._mask_labels import ANY, INDEX_MAX, REST, VOID, Meaning, values_of
 from p2pgan.data._mask_pictures import COLORS, own_colors
 from p2pgan.data._small_classes import at_site, labels_shown
-from p2pgan.data.images._mask_agreement import ABSENT, SOFT, has_one_palette, names_of
+from p2pgan.data.images._mask_agreement import ABSENT, SOFT, names_of
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.own import OwnImages
 from p2pgan.text.wording import names_text
@@ -78,11 +78,6 @@ def mask_lines(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
             "add these with a bar, as in `--set 'mask_labels=1|2'`"
         )
     doubts += _number_doubts(meaning)
-    if not has_one_palette(marks) and labels[1:] and "#" not in "".join(labels):
-        doubts.append(
-            "warning: the masks' palettes give one number different colors; if the colors are the "
-            "labels, list them in `mask_labels`, as in `#ff0000`"
-        )
     keys = "`mask_labels`, `mask_background`, `mask_void`, `site.missing_masks`"
     return [f"{line} ({keys})"], doubts
 
@@ -90,12 +85,6 @@ def mask_lines(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
 def _number_doubts(meaning: Meaning) -> Iterator[str]:
     """Yields warnings about labels whose numbers suggest another meaning."""
     numbers = sorted(int(label) for label in meaning.labels if label.isdecimal())
-    *lower, highest = numbers or [0]
-    if any(lower) and lower[-1] <= INDEX_MAX and highest == 255 and not meaning.void:
-        yield (
-            "warning: 255 is taken for a label, but beside small numbers it often marks pixels "
-            "whose label is not known; if so, `--set mask_void=255` ignores them"
-        )
     near = [(low, high) for low, high in pairwise(numbers) if high - low == 1]
     if len(near) == 1 and min(numbers) > INDEX_MAX:
         ((low, high),) = near

@@ -1,6 +1,5 @@
 """Reads and resizes a node's private images, and tells their owner what was left out."""
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
@@ -19,7 +18,8 @@ from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
 from p2pgan.data.images._sequences import channel_names, sequences_of
 from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.arrays import ArrayPart
-from p2pgan.data.images.cache import forget_withdrawn, shape_name
+from p2pgan.data.images.burned_in import without_text
+from p2pgan.data.images.cache import forget_withdrawn, note_source, shape_name
 from p2pgan.data.images.fitting import (
     FittedImages,
     fitted,
@@ -34,7 +34,7 @@ from p2pgan.data.images.sources import (
     images_at,
     labelled,
 )
-from p2pgan.data.images.tree import ImageTree, plain
+from p2pgan.data.images.tree import ImageTree
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 
@@ -43,8 +43,6 @@ DAMAGED_SHARE: Final = 0.05
 
 NAMED_MAX: Final = 10
 """The maximum number of damaged files or classes that a message lists."""
-
-_SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
 
 
 def read_fitted(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
@@ -57,8 +55,6 @@ def read_fitted(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> F
             say("warning: `site.skip` leaves out only files, and these images are arrays")
         for line in tree.parts[0].notes:
             say(line)
-        if wanted.together == "none" and any(part.groups for part in tree.parts):
-            say('warning: its groups stay together only with `site.together = "folder"`')
         return fitted_parts(path, tree.parts, wanted, say)
     listed, notes = tree, [*tree.remarks]
     try:
@@ -71,6 +67,8 @@ def read_fitted(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> F
     finally:
         if kept is not None:
             forget_withdrawn(kept, {file.stored: file.stamp for file in listed.files})
+            masks = (mask for own in listed.pairs.values() for mask in own)
+            note_source(kept, listed.root, (file.inside for file in (*listed.files, *masks)))
     tree = replace(tree, passed_over=tree.passed_over + images.passed_over)
     if tree.passed_over:
         say(tree.passed_over_text)
@@ -78,6 +76,7 @@ def read_fitted(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> F
     for kind, count in images.left_out.items():
         remedy = "`site.keep_blank=true`" if kind.startswith("blank") else "`site.axis=each`"
         say(f"left out: {count:,} {kind}; {remedy} trains on them")
+    images = without_text(path, images, say, asks=wanted.stored is None, shows=wanted.shows_skipped)
     if len(images.files) < IMAGES_MIN:
         raise too_few(path, len(images.files), tree)
     paths = ["/".join(file.stored) for file in images.files]
@@ -126,26 +125,11 @@ def _with_skipped(
 
 
 def _doubts(tree: ImageTree) -> list[str]:
-    """Returns warnings about files and folders whose names suggest a mistake.
-
-    These are names of screenshots, and class folders that look like patient ids.
-    """
-    lines = []
-    if screens := [name for file in tree.files if _SCREEN.search(name := plain(file.inside[-1]))]:
-        lines.append(
-            f"warning: {len(screens):,} files, such as `{screens[0]}`, are named as screen "
-            "captures, which may show a patient's name"
-        )
-    if are_ids(tree):
-        some = f"subfolders such as `{tree.names[0]}` look like patients or storage"
-        if RULES.get().needs_labels:
-            lines.append(f"warning: {some}, but are taken as classes")
-        else:
-            lines.append(
-                f"{some}, and the run uses no classes; `site.together = folder` keeps each "
-                "whole, and `train.conditional = true` makes them classes"
-            )
-    return lines
+    """Returns a warning if the run's classes are folders that look like patient ids."""
+    if not (RULES.get().needs_labels and are_ids(tree)):
+        return []
+    some = f"subfolders such as `{tree.names[0]}` look like patients or storage"
+    return [f"warning: {some}, but are taken as classes"]
 
 
 def fitted_parts(

@@ -12,7 +12,7 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.data._held_out import MARKED, ImageOrigin, ImageSpec, chosen_for_tests, held_out
+from p2pgan.data._held_out import ImageOrigin, ImageSpec, chosen_for_tests, held_out
 from p2pgan.data._own_pixels import NAMED_MAX, fitted_parts, read_fitted, too_few
 from p2pgan.data._site_places import site_places as site_places
 from p2pgan.data.datasets import OWN, Dataset
@@ -121,7 +121,7 @@ def _parted(
         raise too_few(path, len(found.files))
     names = wanted.classes or _sorted({file.label for file in found.files})
     places = {name: place for place, name in enumerate(names)}
-    groups = _patients.grouped(path, found, wanted.together, say)
+    groups = _patients.grouped(path, found, wanted.together, say, asks=wanted.stored is None)
     wanted = replace(wanted, together=groups.together)
     rules, name = RULES.get(), "held-out"
     if rules.least > 1:  # each limit spares other patients, and so has its own record
@@ -129,11 +129,14 @@ def _parted(
     ledger = None if kept is None or wanted.is_shared else kept / name
     if copies := copied_tests(path, found, groups.names, say):
         found, groups = found.without({COPIES: copies}), groups.without({*copies})
+    if shared := _patients.shared_tests(found, groups, say):
+        found = found.without({"test images of training patients": shared})
+        groups = groups.without({*shared})
     labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
     joined = with_copies_joined(found, groups.names, say)
     whole = [""] * len(labels) if groups.is_divided else joined
     (is_test, origin), remarks = held_out(found, wanted, whole, ledger, say), found.remarks
-    _patients.tell(groups, is_test.tolist(), say, is_given=origin == MARKED)
+    _patients.tell(groups, is_test.tolist(), say)
     needs_tests = rules.least == 1 or len({*found.digests}) < IMAGES_MIN
     has_only_copies = needs_tests and wanted.together == "none" and not is_test.any()
     if has_only_copies and wanted.is_shared and not rules.is_private:

@@ -13,6 +13,7 @@ from pathlib import Path
 import numpy as np
 
 from p2pgan import optional
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data._small_classes import (
     ALL_IMAGES,
@@ -64,6 +65,10 @@ def protected(
     if patient_limit(config) == 1:
         check_applicable(config)
         return dict(shards)
+    # Nodes that share one data set, and have no parts of their own, are one site.
+    is_one = not (has_own(config) or model_kind(config.model).is_site_model)
+    if is_one:
+        sites = {"": (data, np.arange(len(data.labels)))}
     census = census_of(config, sites, names)
     if any(
         any(one.having("pooled", "left out").values()) for one in (census, census.labels) if one
@@ -73,6 +78,8 @@ def protected(
     check_sites(census, sites)
     for line in warnings_of(census):
         say(line)
+    if is_one:
+        return {site: own[np.isin(own, census.kept[""])] for site, own in shards.items()}
     return dict(census.kept)
 
 
@@ -131,8 +138,6 @@ def check_applicable(config: RunConfig) -> None:
     """Raises `ConfigError` if the settings ask for a limit that this run cannot apply."""
     if asks_for_limit(config) and patient_limit(config) < config.site.min_patients:
         why = "the patients in the batches of a `Task` cannot be counted"
-        if config.privacy.is_on:
-            why = "under differential privacy, one patient must not decide whether others are used"
         hint = "leave out this setting and `site.small_groups`"
         raise ConfigError(message=f"cannot apply the limit: {why}", at=_KEY, hint=hint)
 
@@ -146,7 +151,7 @@ def check_sites(census: Census, sites: Shards) -> None:
     count, enough = _patients(*sites[site]), patients_text(sites[site][0], census.least)
     others = "add sites that have such images" if census.pools else _POOLING
     if count < census.least:
-        ids = "; `site.together` says who is one patient" if count == 1 else ""
+        ids = "" if sites[site][0].patients is None else "; `site.together` says who is one patient"
         raise DataError(
             message=f"a site needs at least {enough}, or the generator could give them away, but "
             f"the training set{at_site(site)} has {count}",

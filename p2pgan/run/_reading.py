@@ -15,7 +15,8 @@ from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.toml import value_of
 from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
-from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
+from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, SITES
+from p2pgan.data.images.cache import forget_deleted
 from p2pgan.data.split import Split
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError
@@ -53,16 +54,13 @@ def asks_for_limit(config: RunConfig) -> bool:
 def patient_limit(config: RunConfig) -> int:
     """Returns the patients that a site, and each of its classes, needs in this run; 1 for no limit.
 
-    Unasked, it holds for all generators of sites. Under differential privacy one patient must not
-    decide about the others, and the examples of a user's `Task` cannot be counted.
+    Unasked, it holds for every generator of a user's images. The examples of a user's `Task`
+    cannot be counted.
     """
-    kind, task = model_kind(config.model), task_of(config.model)
-    if config.privacy.is_on or task == "own":
+    task, is_public = task_of(config.model), config.dataset in DATASETS and config.data is None
+    if task == "own":
         return 1
-    has_sites = config.data is not None or kind_of(config.dataset) in (OWN, SITES)
-    has_sites = has_sites or (task == "sites" and config.dataset not in DATASETS)
-    is_usual = has_sites and task != "single"
-    is_usual = is_usual or kind.is_joint
+    is_usual = model_kind(config.model).is_joint or not (is_public or task == "single")
     return config.site.min_patients if is_usual or asks_for_limit(config) else 1
 
 
@@ -93,7 +91,7 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         split=site.split,
         plan=None if site.plan is None else plan_of(site.plan),
         is_private=has_secrets(config),
-        has_whole_files=site._names_groups,
+        has_whole_files=site.together != "none",
         skip=site.skip,
         together=site.together,
         spares_classes=config.uses_labels,
@@ -102,6 +100,7 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         masks=wants_masks(config),
         mask_meaning=config._mask_meaning,
         missing_masks=site.missing_masks,
+        burned_in_text=site.burned_in_text,
     )
     with ExitStack() as stack:
         stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
@@ -153,6 +152,8 @@ def read_sites(
             optional.image_plan.planned(places, store, wanted.shape) as reading,
         ):
             sites = read()
+        if store:
+            forget_deleted(store)
         if not all(own.choices for own in sites.values()):  # they are examples, not images
             return sites, config.site.plan
         color = "gray" if wanted.shape[0] == 1 else "color"

@@ -352,7 +352,7 @@ def test_a_mask_is_cropped_to_the_region_of_its_scan(rng):
         image, mask = drawn(rng, (64, 64))
         save(f"a/masks/{n}.png", mask)
         dicom(Path(f"a/{n}.dcm"), np.uint16(image), "US", SequenceOfUltrasoundRegions=[region])
-    _, images, masks = read("a", **{"site.window": "0..255"})
+    _, images, masks = read("a", **{"site.window": "0..255", "site.burned_in_text": "keep"})
     assert (masks.shape, misplaced(images, masks)) == ((6, 48, 48), 0)
 
 

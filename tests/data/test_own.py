@@ -234,21 +234,8 @@ def test_one_stack_is_enough(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("together", ["folder", "name:_"])
 def test_a_rule_that_keeps_nothing_together_is_told_of(scans: Path, together: str) -> None:
-    assert "no images that belong" in told(scans, ImageSpec(shape=(1, 8, 8), together=together))
+    assert "no two images belong" in told(scans, ImageSpec(shape=(1, 8, 8), together=together))
     assert "warning" not in told(scans)
-
-
-def test_a_patient_in_both_given_parts_is_told_of(tmp_path: Path) -> None:
-    for grey, name in enumerate(("train/a_0", "train/b_0", "val/b_1", "val/c_0")):
-        paint(tmp_path / f"{name}.png", grey)
-    assert "divides 1 of the 3" in told(tmp_path, ImageSpec(shape=(1, 8, 8), together="name:_"))
-
-
-def test_groups_of_arrays_that_are_not_heeded_are_told_of(scans: Path) -> None:
-    path = scans.parent / "scans.npz"
-    np.savez(path, images=read(scans).dataset.images[:20], patients=np.arange(20) // 2)
-    assert "stay together only with" in told(path)
-    assert "warning" not in told(path, ImageSpec(shape=(1, 8, 8), together="folder"))
 
 
 def test_another_share_counts_for_images_that_were_read_before(scans: Path) -> None:

@@ -125,12 +125,24 @@ def changed_units(one, other):
 def test_one_private_image_changes_at_most_one_training_image(tmp_path, name, seed):
     rng = np.random.default_rng(seed)
     groups = [stored(name, rng.uniform(0.2, 1) * organs(rng, 5)) for _ in range(2)]
-    before = Read(write(name, tmp_path / "before", groups), **PRIVATE)
+    settings = PRIVATE | {"site.together": "none"}
+    before = Read(write(name, tmp_path / "before", groups), **settings)
     groups[0] = np.concatenate([stored(name, organs(rng, 1)), groups[0]])
     groups[0][0, 2:14, 2:14] = extreme(groups[0], rng) if FORMATS[name][0] else groups[0].max()
-    after = Read(write(name, tmp_path / "after", groups), **PRIVATE)
+    after = Read(write(name, tmp_path / "after", groups), **settings)
     assert changed_units(before, after) <= 1
     assert before.images.plan is None
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("name", [name for name in FORMATS if "array" not in name])
+def test_one_private_file_changes_no_training_image_of_another(tmp_path, rng, name):
+    groups = [stored(name, rng.uniform(0.2, 1) * organs(rng, 3)) for _ in range(7)]
+    groups[6][0, 2:14, 2:14] = extreme(groups[6], rng) if FORMATS[name][0] else groups[6].max()
+    settings = PRIVATE | {"site.test_share": 0.6}
+    before = Read(write(name, tmp_path / "before", groups[:6]), **settings)
+    after = Read(write(name, tmp_path / "after", groups), **settings)
+    assert changed_units(before, after) <= 3
 
 
 def test_one_private_image_in_memory_does_not_rescale_the_others(rng):
@@ -159,7 +171,7 @@ def test_one_private_file_does_not_switch_the_layout(tmp_path, rng):
         (["{}_a", "{}_b"], "name:_", "patient"),
         (["{}_a", "{}"], "name:_", "file"),
         (["{}_a", "{}_b"], "file", "file"),
-        (["patient{}/a", "patient{}/b"], "auto", "image"),
+        (["patient{}/a", "patient{}/b"], "auto", "patient"),
     ],
 )
 def test_the_unit_is_the_patient_only_if_every_image_has_an_id(

@@ -196,7 +196,7 @@ def test_dicom_names_its_patients_and_nothing_keeps_their_ids(scans):
     assert {*numbers(found.dataset.images)}.isdisjoint(numbers(found.dataset.test_images))
     kept = b"".join(path.read_bytes() for path in scans.parent.glob("store/*/*"))
     assert b"SECRET" not in kept + said.encode()
-    assert "protects single images" in read(scans, privacy={"noise": 1})[1]
+    assert read(scans, privacy={"noise": 1})[0].dataset.unit == "patient"
 
 
 def test_storage_folders_are_no_classes_unasked(scans):

@@ -12,8 +12,7 @@ from typing import IO, Any, Final
 import numpy as np
 from PIL import Image, ImageOps
 
-from p2pgan.data.images._deep_frames import DicomFrame, leveled_frame
-from p2pgan.data.images._levels import measured
+from p2pgan.data.images._deep_frames import DicomFrame, measured_frame
 
 _OPPOSITE: Final = {
     "16B": "16L",
@@ -45,7 +44,7 @@ def deep_color_frames(file: IO[bytes], pages: list[int], aspect: float) -> Itera
     for page in pages:
         upper, lower = (_bytes_of(file, page, is_lower=is_lower) for is_lower in (False, True))
         values = 256 * upper[..., :3].astype(np.uint16) + lower[..., :3]
-        frame = leveled_frame(values, measured(values))
+        frame = measured_frame(values)
         with_alpha = np.concatenate([frame.values, upper[..., 3:]], axis=2)
         yield replace(frame, values=with_alpha, aspect=aspect)
 

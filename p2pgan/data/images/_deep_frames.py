@@ -1,7 +1,10 @@
 """Turns a scan's values of more than 8 bits into a frame that can be shown."""
 
+import math
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -9,6 +12,12 @@ import numpy.typing as npt
 from p2pgan.data.images import _levels
 
 Values = npt.NDArray[Any]
+
+_NO_DATA: Final = 42113
+"""GDAL's tag for the value of pixels without data, as text."""
+
+_GEO_TAGS: Final = (33550, 33922, 34264, 34735)
+"""GeoTIFF's tags for the scale of pixels, tie points, a transformation and the key directory."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -43,6 +52,35 @@ def leveled_frame(
     shown, more = _levels.shown(values, levels)
     levels = levels._replace(is_negative=is_negative)
     return DicomFrame(255 - shown if is_negative else shown, notes=notes + more, levels=levels)
+
+
+def no_data_of(tags: Mapping[int, Any]) -> float | None:
+    """Returns the value of a GeoTIFF's empty pixels, NaN if it names none, or else `None`."""
+    with suppress(KeyError, ValueError, TypeError):
+        return float(tags[_NO_DATA])
+    return math.nan if any(tag in tags for tag in _GEO_TAGS) else None
+
+
+def measured_frame(
+    values: Values,
+    no_data: float | None = None,
+    *,
+    is_negative: bool = False,
+    notes: tuple[str, ...] = (),
+) -> DicomFrame:
+    """Returns `leveled_frame` by an image's own measure. Pixels of `no_data` become black."""
+    if no_data is None:
+        return leveled_frame(values, _levels.measured(values), is_negative=is_negative, notes=notes)
+    with np.errstate(over="ignore"):  # the tag gives the lowest float in rounded digits
+        is_empty = np.isnan(values) | np.isclose(values, no_data, rtol=1e-6, atol=0)
+    if is_empty.all():
+        return DicomFrame(np.zeros(values.shape, np.uint8), notes=(*notes, "blank"))
+    levels = _levels.measured(values[~is_empty])
+    kind = "floats" if values.dtype.kind == "f" else "integers"  # a map is no CT scan
+    levels, filled = _levels.Levels(kind, levels.low, levels.high), np.where(is_empty, 0, values)
+    frame = leveled_frame(filled, levels, is_negative=is_negative, notes=notes)
+    frame.values[is_empty] = 0
+    return frame
 
 
 def rounded_to_bytes(shown: Values) -> Values:

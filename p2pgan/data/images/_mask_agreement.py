@@ -10,6 +10,7 @@ A site's findings are a set of short texts, its marks, so that those of all site
     any           the values number objects
     labeled       the values do not number objects
     both          some mask has 255, and also 1 or 65535
+    colors        a site's palettes were made for each file, so that only their colors count
     binary        a site's masks have only 255
 
 Marks may come from other daemons, so any other text is ignored.
@@ -40,6 +41,7 @@ ABSENT: Final = "!"
 LABELED: Final = "labeled"
 BOTH: Final = "both"
 BINARY: Final = "binary"
+BY_COLOR: Final = "colors"
 
 NEAR: Final = 24
 """A value of a soft mask stands for a label whose channels differ from it by less than this."""
@@ -107,11 +109,34 @@ def unlabeled_values(meaning: Meaning) -> set[int]:
     return {*map(value_of, (*meaning.background_values, *meaning.void))}
 
 
+def _has_colors(marks: Collection[str]) -> bool:
+    """Returns whether some masks have colors that stand for no index."""
+    return BY_COLOR in marks or bool(_matches(f"{SOFT}?#[0-9a-f]{{6}}", marks))
+
+
+def _check_palettes(marks: Collection[str], others: Collection[int]) -> None:
+    """Raises `DataError` if the indices and the colors of palettes would give different labels."""
+    entries = [(int(m[1]), value_of(m[2])) for m in _matches(f"([0-9]{{1,3}}):{_VALUE}", marks)]
+    labeled = [(index, color) for index, color in entries if not {index, color} & {*others}]
+    if _has_colors(marks) or has_one_palette([indexed(*entry) for entry in labeled]):
+        return
+    indices, colors = (
+        ",".join(map(text_of, sorted({*side}))) for side in zip(*labeled, strict=True)
+    )
+    raise DataError(
+        message="the masks' palettes pair numbers and colors in different ways, so either may be "
+        "the labels",
+        at="mask_labels",
+        hint=f"use `--set mask_labels={indices}` if the numbers are, or `--set "
+        f"'mask_labels={colors}'` if the colors are",
+    )
+
+
 def values_in(marks: Collection[str], others: Collection[int]) -> list[int]:
     """Returns the values but the `others`, where palettes give their indices if they can."""
     values = {value_of(match[1]) for match in _matches(_VALUE, marks)}
     soft = [value_of(match[1]) for match in _matches(SOFT + _VALUE, marks)]
-    by_color = max([0, *values, *soft]) >= COLOR or not has_one_palette(marks)
+    by_color = _has_colors(marks) or not has_one_palette(marks)
     palettes = _matches(f"([0-9]{{1,3}}):{_VALUE}", marks)
     entries = [(int(match[1]), value_of(match[2])) for match in palettes]
     # A number that names an index does not also name the entry of that gray.
@@ -140,6 +165,7 @@ def agreed_labels(marks: Collection[str], meaning: Meaning | None = None) -> lis
         raise _open(f"some masks number their objects, but others have the labels {listed}")
     if ANY in marks:
         return [ANY]
+    _check_palettes(marks, others)
     if len(values) > LABELS_MAX:
         raise _open(f"the masks have over {LABELS_MAX} values beside the background: {listed}")
     is_binary = {*values} <= FOREGROUNDS and not {LABELED, BOTH} & {*marks}
@@ -151,6 +177,14 @@ def agreed_labels(marks: Collection[str], meaning: Meaning | None = None) -> lis
         raise _open(f"cannot tell whether 1 and {WHITE} are one label, among the values {listed}")
     if any(0 < value <= INDEX_MAX for value in values) and values[-1] >= COLOR:
         raise _open(f"cannot tell which numbers and colors are one label, among {listed}")
+    if values[1:] and values[-1] == WHITE and 0 < values[-2] <= INDEX_MAX and WHITE not in names:
+        raise DataError(
+            message=f"cannot tell whether {WHITE} is a label or marks pixels to ignore, among the "
+            f"values {listed}",
+            at="mask_labels",
+            hint=f"use `--set mask_void={WHITE}` to ignore those pixels, or `--set mask_labels="
+            f"{','.join(map(text_of, values))}` if it is a label",
+        )
     return [*map(text_of, values)]
 
 

@@ -10,7 +10,7 @@ from PIL import Image
 
 from p2pgan.config._mask_labels import ANY, REST, VOID, Meaning, values_of
 from p2pgan.data.images import _nifti
-from p2pgan.data.images._mask_agreement import NEAR, SOFT, agreed_labels, has_one_palette
+from p2pgan.data.images._mask_agreement import BY_COLOR, NEAR, SOFT, agreed_labels
 from p2pgan.data.images._mask_pixels import (
     COLOR,
     DEEP_WHITE,
@@ -78,8 +78,7 @@ class MaskReader:
         """The label number of all values that no setting names, if these are allowed."""
         self._kept = sorted({*survey.meant, *self._numbers})
         """A value that is stray at this site may be a label of the run."""
-        has_palettes = bool(labeled) and not has_one_palette(survey.marks)
-        self._by_color = max(labeled, default=0) >= COLOR or has_palettes
+        self._by_color = max(labeled, default=0) >= COLOR or BY_COLOR in survey.marks
         self._shades = [0, *survey.solids]
         """The values of the regions in soft masks, beginning with the background."""
         grounds = [one for one in survey.solids if self._numbers.get(self._nearest(one)) == 0]

@@ -45,6 +45,8 @@ class Plane(NamedTuple):
     """Whether its own orientation tag has turned it."""
     hides_black: bool = False
     """Whether it has opaque black regions, which get the value of its transparent ones."""
+    is_packed: bool = False
+    """Whether its palette has only the colors that it shows."""
 
 
 class Decoding(NamedTuple):
@@ -153,7 +155,8 @@ def _of_palette(frame: Image.Image) -> Plane:
     is_reordered = (colors[used[used > 0]] == 0).any() and not decoding().keeps_indices
     if colors.max() < COLOR or is_reordered:
         return Plane(colors[indices_HW])
-    return Plane(indices_HW, {index: int(colors[index]) for index in used.tolist()})
+    palette = {index: int(colors[index]) for index in used.tolist()}
+    return Plane(indices_HW, palette, is_packed=len(listed) == len(used))
 
 
 def _of_colors(pixels_HW4: npt.NDArray[Any]) -> Plane:

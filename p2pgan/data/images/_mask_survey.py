@@ -73,6 +73,7 @@ class _Facts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Some values that lie between their neighbors, if many of its values do."""
     solids: tuple[tuple[int, int], ...] = ()
     """The values of its flat regions, each with its number of pixels."""
+    is_packed: bool = False
 
     def without(self, others: Collection[int], meant: Collection[int]) -> "_Facts":
         """Returns the facts about its labels, which are `meant` if any are, and not `others`.
@@ -130,7 +131,7 @@ def of_files(tree: ImageTree, kept: Path | None) -> MaskSurvey:
     cache, known = kept and kept / "masks.values", _Known()
     with suppress(OSError, msgspec.DecodeError):
         known = msgspec.msgpack.decode(cache.read_bytes(), type=_Known) if cache else known
-    way = str([*map(int, decoding())])
+    way = repr(decoding())
     names = {file: "/".join((way, *file.stored)) for file in files}
     fresh = {names[f]: known[names[f]] for f in files if known.get(names[f], [()])[0] == f.stamp}
     if new := [file for file in files if names[file] not in fresh]:
@@ -166,7 +167,12 @@ def _facts(plane: Plane, *, is_exact: bool = False) -> _Facts:
     sizes = dict(zip(distinct[:kept].tolist(), counts[:kept].tolist(), strict=True))
     palette = tuple(plane.palette.items())[:_KEPT]
     facts = _Facts(
-        sizes, int(np.count_nonzero(distinct)), int(distinct[-1]), palette, plane.is_lossy
+        sizes,
+        int(np.count_nonzero(distinct)),
+        int(distinct[-1]),
+        palette,
+        plane.is_lossy,
+        is_packed=plane.is_packed,
     )
     has_bytes = not ((distinct > WHITE) & (distinct < COLOR)).any()
     may_blend = len(distinct) > 2 and distinct[-1] >= APART and has_bytes and not is_exact
@@ -261,6 +267,10 @@ def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurv
         found |= {marks.indexed(index, color) for index, color in one.palette}
         found |= {text_of(value) for value in one.sizes if not one.palette}
         found |= {marks.BOTH} if len(FOREGROUNDS & {*one.sizes}) > 1 else set()
+    palettes = [one for one in exact if one.palette]
+    are_packed = all(one.is_packed for one in palettes)
+    if are_packed and len({len(one.palette) for one in palettes}) > 1:
+        found |= set() if marks.has_one_palette(found) else {marks.BY_COLOR}
     found |= {marks.named(value, name) for value, name in names.items()}
     if len(values - {WHITE}) > 1 and values - FOREGROUNDS and not may_count:
         found.add(marks.LABELED)

@@ -14,7 +14,7 @@ from PIL import Image, ImageOps
 from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.data.images import _nifti, _tiff, dicom
 from p2pgan.data.images._deep_color import deep_color_frames, has_deep_color
-from p2pgan.data.images._deep_frames import DicomFrame
+from p2pgan.data.images._deep_frames import DicomFrame, measured_frame, no_data_of
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES
 from p2pgan.data.types import ImagesU8
@@ -214,7 +214,13 @@ def pixel_aspect(frame: Image.Image) -> float:
     return 1.0
 
 
-def is_negative(frame: Image.Image) -> bool:
+def deep_frame(frame: Image.Image) -> DicomFrame:
+    """Returns a gray image of more than 8 bits in 8 bits, by the run's window."""
+    no_data = no_data_of(getattr(frame, "tag_v2", {}))
+    return measured_frame(np.asarray(frame), no_data, is_negative=_is_negative(frame))
+
+
+def _is_negative(frame: Image.Image) -> bool:
     """Returns whether 0 is white in an image. Pillow allows for that only with 8 bits."""
     return tag(frame, _PHOTOMETRIC, 1) == _WHITE_IS_ZERO
 

@@ -1,38 +1,22 @@
 """Finds the images that belong together, such as a patient's, and how certain that is."""
 
-import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from p2pgan.data.images._rules import RULES
-from p2pgan.data.images._words import is_filler, is_id, is_part
+from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._words import is_id
 from p2pgan.data.images.fitting import FittedImages
+from p2pgan.data.images.owners import Owner, owners_of
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import ImageEntry, plain
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
+from p2pgan.text.wording import names_text
 
-_PATIENT: Final = re.compile(
-    r"(?<![a-z])(patient|person|subject|sub|case)[-_ ]?0*([0-9]+)", re.IGNORECASE
-)
-"""Matches a patient id in the name of a file or folder."""
-
-_BIDS: Final = re.compile(r"(?:^|/)(sub)-(?![0-9]+[_/.])([a-zA-Z0-9]+)[_/]")
-"""Matches a BIDS subject whose label has letters, such as `sub-siteA03`."""
-
-_TCGA: Final = re.compile(r"TCGA[-_][A-Z0-9]{2}[-_][A-Z0-9]{4}")
-"""Matches the patient in a barcode of The Cancer Genome Atlas."""
-
-_NNUNET: Final = re.compile(
-    r"(?:^|/)imagesT[rs]/([^/]+)_[0-9]{4}\.[^/]+$"
-    r"|(?:^|/)([^/]*[-_0-9][0-9])_000[0-9]\.nii(?:\.gz)?$"
-)
-"""Matches one channel of an nnU-Net case, such as `liver_012_0001.nii.gz`."""
-
-_VOLUME_OF: Final = re.compile(r"(?:^|/)([^/]*[0-9][^/]*)/\1[-_][^/]*\.nii(\.gz)?$")
-"""Matches a volume that is named after its patient's folder, such as `B_001/B_001_t1.nii`."""
+_MANY: Final = 16
+"""In a run without a limit, so many folders or stems that may be patients are taken for them."""
 
 
 class Groups(NamedTuple):
@@ -68,16 +52,21 @@ class Groups(NamedTuple):
         return "no ids (files stay whole), so each file or study counts as a patient"
 
 
-def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> Groups:
+def grouped(
+    path: Path | str, found: FittedImages, together: str, say: Say, *, asks: bool = True
+) -> Groups:
     """Groups images as the setting `site.together` says.
 
     Raises:
         DataError: if it asks for patients or files, and there are none.
+        ChoiceError: if it `asks`, and the limit depends on whether some names are patients.
     """
     if together in ("auto", "patient"):
-        names, sources = _by_ids(found)
-        together = _resolved(path, found, together, names, say)
-        is_single = together == "none" and _largest(names) > 1 and not RULES.get().is_private
+        names, sources = _by_ids(found, guesses=False)
+        if together == "auto":
+            names, sources = _with_guesses(path, found, (names, sources), asks=asks)
+        together = _resolved(path, together, names, say)
+        is_single = together == "none" and _largest(names) > 1
         if is_single:
             return Groups(together, names, sources, is_divided=True)
     else:
@@ -101,20 +90,26 @@ def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> G
     return Groups(together, names, sources, "file")
 
 
-def _by_ids(found: FittedImages) -> tuple[list[str], list[str]]:
-    """Returns each image's patient, or else its study or file, and where a certain id is from."""
-    tags = found.patients or [""] * len(found.files)
+Ids = tuple[list[str], list[str]]
+"""Each image's patient, or else its study or file, and where a certain id is from."""
+
+
+def _by_ids(found: FittedImages, *, guesses: bool) -> Ids:
+    rules, tags = RULES.get(), found.patients or [""] * len(found.files)
     ids = {tag for tag in tags if tag and not tag.startswith(("file", "study"))}
-    if len(ids) == 1 and not RULES.get().is_private:  # anonymized scans may all have one id
+    if len(ids) == 1 and not rules.is_private:  # anonymized scans may all have one id
         ids = set()
+    owners = [Owner()] * len(tags)
+    if found.patients:  # the rows of arrays have no names
+        owners = owners_of(found.files, uses_classes=rules.needs_labels, guesses=guesses)
     names, sources = [], []
-    for file, tag in zip(found.files, tags, strict=True):
+    for file, tag, owner in zip(found.files, tags, owners, strict=True):
         if file.patient:
             name, source = file.patient, "the table" if found.patients else "the array"
         elif tag in ids:
             name, source = tag, "DICOM tags"
-        elif named := _patient_in("/".join(file.stored)):
-            name, source = named, "the names of files or folders"
+        elif owner.is_certain or (owner.name and not tag.startswith("study")):
+            name, source = owner.name, "the names of files or folders"
         else:
             name, source = tag, ""
         names.append(name)
@@ -122,45 +117,93 @@ def _by_ids(found: FittedImages) -> tuple[list[str], list[str]]:
     return names, sources
 
 
-def _resolved(
-    path: Path | str, found: FittedImages, together: str, names: list[str], say: Say
-) -> str:
+def _with_guesses(path: Path | str, found: FittedImages, certain: Ids, *, asks: bool) -> Ids:
+    """Takes the names that may be patients for patients, if that costs no class and no test image.
+
+    Raises:
+        ChoiceError: if it would, since ignoring them could then give a patient away.
+    """
+    rules, guessed = RULES.get(), _by_ids(found, guesses=True)
+    pairs = zip(guessed[0], certain[0], strict=True)
+    doubtful = [name if name != known else "" for name, known in pairs]
+    if _largest(doubtful) < 2:
+        return certain
+    least = rules.least if rules.least > 1 else _MANY
+    fewest, most = (_counts(found.files, names) for names, _ in (guessed, certain))
+    short = {label for label in most if fewest[label] < least <= most[label]}
+    at_stake = {
+        name
+        for name, file in zip(doubtful, found.files, strict=True)
+        if name and file.label * rules.spares_classes in short
+    }
+    if 2 * len(divided := _divided(found.files, doubtful)) > len({*doubtful} - {""}):
+        at_stake |= divided
+    if not at_stake:
+        return guessed if max(fewest.values(), default=0) >= least else certain
+    if not asks or rules.least == 1:
+        return certain
+    are_folders = any(
+        min(at_stake).split("/")[-1] in map(plain, f.inside[:-1]) for f in found.files
+    )
+    if_so = "use `--set site.together=folder`" if are_folders else "name them with `--labels FILE`"
+    other = "patient" if any(certain[1]) else "file" if any(certain[0]) else "none"
+    raise ChoiceError(
+        message=f"cannot tell whether the {'folders' if are_folders else 'files that begin with'} "
+        f"{names_text(at_stake, 3)} are each of one patient, video or slide",
+        at=str(path),
+        hint=f"if they are, {if_so}; if not, use `--set site.together={other}`",
+    )
+
+
+def _counts(files: Sequence[ImageEntry], names: Sequence[str]) -> Counter[str]:
+    """Counts the groups of the training images, in each class that the limit holds for."""
+    by_class, has_marks = RULES.get().spares_classes, RULES.get().split != "none"
+    groups = {
+        (file.label * by_class, name or place)
+        for place, (file, name) in enumerate(zip(files, names, strict=True))
+        if not (has_marks and file.is_test)
+    }
+    return Counter(label for label, _ in groups)
+
+
+def _divided(files: Sequence[ImageEntry], names: Sequence[str]) -> set[str]:
+    """Returns the groups that the data's own split has on both sides."""
+    sides = defaultdict[str, set[bool]](set)
+    for file, name in zip(files, names, strict=True):
+        sides[name].add(bool(file.is_test) and RULES.get().split != "none")
+    return {name for name, own in sides.items() if name and len(own) > 1}
+
+
+def shared_tests(found: FittedImages, groups: Groups, say: Say) -> list[int]:
+    """Returns the places of the marked test images to leave out, as their patient is trained on."""
+    both = set() if groups.is_divided else _divided(found.files, groups.names)
+    pairs = enumerate(zip(found.files, groups.names, strict=True))
+    if places := [place for place, (file, name) in pairs if file.is_test and name in both]:
+        say(
+            f"left out: {len(places):,} test images of {len(both):,} patients or volumes that are "
+            f"also trained on, such as `{'/'.join(found.files[places[0]].stored)}`; with "
+            "`site.split=none`, whole patients are held out instead"
+        )
+    return places
+
+
+def _resolved(path: Path | str, together: str, names: list[str], say: Say) -> str:
     """Returns whether images are grouped by their ids (`patient`) or not (`none`)."""
     largest = _largest(names)
-    if together == "patient":
-        if not largest:
-            hint = "list the patients in a table with `--labels FILE`, or change `site.together`"
-            raise DataError(message="found no patient ids to group by", at=str(path), hint=hint)
-        return together
-    if largest > 1 and RULES.get().is_private:
-        say("warning: privacy protects single images; `site.together = patient` protects patients")
-    elif largest > 1 and len(names) - largest < TEST_MIN:
-        say("warning: training and test images come from the same single patient or volume")
-    elif largest > 1:
+    if together == "patient" and not largest:
+        hint = "list the patients in a table with `--labels FILE`, or change `site.together`"
+        raise DataError(message="found no patient ids to group by", at=str(path), hint=hint)
+    # In a private run, no patient's number of images may decide about the others.
+    if together == "patient" or (largest and RULES.get().is_private):
         return "patient"
-    elif folder := next((n for f in found.files for n in f.others[:1] if _may_be_patient(n)), ""):
-        say(f"if folders such as `{folder}` are patients, set `site.together = folder`")
-    return "none"
-
-
-def _may_be_patient(folder: str) -> bool:
-    return bool(folder) and not (is_part(folder) or (RULES.get().masks and is_filler(folder)))
+    if largest > 1 and len(names) - largest < TEST_MIN:
+        say("warning: training and test images come from the same single patient or volume")
+        return "none"
+    return "patient" if largest > 1 else "none"
 
 
 def _largest(names: Sequence[str]) -> int:
     return max(Counter(filter(None, names)).values(), default=0)
-
-
-def _patient_in(path: str) -> str:
-    if match := _BIDS.search(path) or _PATIENT.search(path):
-        return f"{match[1].casefold()}-{match[2]}"
-    if match := _VOLUME_OF.search(path):
-        return match[1]
-    if match := _NNUNET.search(path):
-        return match[1] or match[2]
-    if match := _TCGA.search(path):
-        return match[0]
-    return ""
 
 
 def _group(file: ImageEntry, together: str) -> str:
@@ -199,7 +242,7 @@ def _source(file: ImageEntry, name: str, together: str) -> str:
     return "file names" if name != plain(file.inside[-1]) else ""
 
 
-def tell(groups: Groups, is_test: Sequence[bool], say: Say, *, is_given: bool) -> None:
+def tell(groups: Groups, is_test: Sequence[bool], say: Say) -> None:
     """Tells the user what the split really keeps together."""
     if groups.together == "none":
         return
@@ -207,17 +250,13 @@ def tell(groups: Groups, is_test: Sequence[bool], say: Say, *, is_given: bool) -
     tested = Counter(name for name, each in zip(groups.names, is_test, strict=True) if each)
     unknown = groups.sources.count("")
     if both := sorted(name for name, count in tested.items() if count < sizes[name]):
-        cause = "the given split, or a duplicate,"
-        remedy = "with `site.split=none`, a given split is not used"
-        if not is_given and RULES.get().least > 1:
-            cause = "a duplicate, or a lack of patients to spare for tests,"
-            remedy = "scores will be too good"
         say(
-            f"warning: {cause} divides {len(both):,} of the "
-            f"{len(sizes):,} patients or volumes, such as `{both[0]}`; {remedy}"
+            "warning: a duplicate, or a lack of patients to spare for tests, divides "
+            f"{len(both):,} of the {len(sizes):,} patients or volumes, such as `{both[0]}`; scores "
+            "will be too good"
         )
     elif max(sizes.values(), default=0) < 2:
-        say(f"warning: `site.together = {groups.together}` finds no images that belong together")
+        say("no two images belong to one patient or volume (`site.together`)")
     elif groups.together == "file":
         say(f"the images of each of {len(sizes):,} files are on one side of the split")
     elif not unknown:

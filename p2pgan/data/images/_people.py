@@ -2,7 +2,9 @@
 
 import re
 import unicodedata
+from collections import Counter
 from collections.abc import Collection
+from functools import lru_cache
 from typing import Final
 
 _COMMON: Final = """
@@ -43,6 +45,28 @@ _GRADES_MAX: Final = 6
 """How many classes may share one eponym, as `Clark_I` to `Clark_V` do."""
 
 
+_THINGS: Final = """
+    acute adult age airway area artery back benign big black blood blue body bone brain brown cancer
+    car cat chest chronic class clean clear closed cold control covid crop cyst damaged dark dead
+    defect dog dry early eye face false field fine forest fresh front fruit good grade gray green
+    ground hand head healthy heart high hot image kidney lake land large late leaf left light liver
+    long low lung malignant mask mass mild moderate muscle nerve new no nodule non not old open
+    other plant polyp red retina right ripe river road rot rust scan sea severe sick side skin small
+    soft spot stone tissue tree true very water wet white wild with without yellow young
+"""
+_THING: Final = re.compile(
+    "|".join(_THINGS.split())
+    + r"|.{3,}(al|ary|ate|ed|emia|ent|ful|ic|ing|ion|itis|ity|ive|less|oma|onia|osis|ous|ular|ure)"
+)
+"""Matches words that are frequent in the names of classes, and rare in those of people."""
+
+_FULL_NAME: Final = re.compile(r"[A-Z][a-z]+([-_. ]{0,2}[A-Z][a-z]+){1,2}")
+_TWO_WORDS: Final = re.compile(r"[A-Za-z]{3,}[-_. ][A-Za-z]{3,}")
+
+_FEW: Final = 8
+"""Among more folders than this, two words in lower case are the usual name of a class."""
+
+
 def are_people(names: Collection[str]) -> bool:
     """Returns whether some folders seem to be named after people.
 
@@ -50,17 +74,45 @@ def are_people(names: Collection[str]) -> bool:
     """
     people = [person for person in map(_person, names) if person]
     are_several = len({*people}) > 1 or len(people) > _GRADES_MAX
-    return are_several and len(people) >= len(names) / 5
+    return (are_several and len(people) >= len(names) / 5) or _are_full_names(names)
 
 
+def is_person(name: str) -> bool:
+    """Returns whether a name is that of a person, by its form or by two well-known parts."""
+    return len(_person(name)) > 1 or bool(_FORM.match(_ascii(name)) and "^" in name)
+
+
+def _are_full_names(names: Collection[str]) -> bool:
+    """Returns whether most names look like a given name and a surname, although none is known."""
+    words = {name: _words(name) for name in names}
+    counts = Counter(word for own in words.values() for word in {*own})
+
+    def is_odd(word: str) -> bool:
+        is_common = 2 * counts[word] > len(names)  # as in `Fuji_Apple` and `Gala_Apple`
+        return is_common or bool(_THING.fullmatch(word) or _NAMED_THING.fullmatch(word))
+
+    others = [_ascii(name) for name in names if not any(map(is_odd, words[name]))]
+    if len(others) == len(names) <= _FEW and all(map(_TWO_WORDS.fullmatch, others)):
+        return len(names) > 1
+    return sum(bool(_FULL_NAME.fullmatch(name)) for name in others) >= max(2, 0.6 * len(names))
+
+
+def _ascii(name: str) -> str:
+    return unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()
+
+
+def _words(name: str) -> list[str]:
+    return [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", _ascii(name))]
+
+
+@lru_cache(maxsize=4096)
 def _person(name: str) -> tuple[str, ...]:
     """Returns the words of a folder's name that name a person."""
-    plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()
-    words = [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", plain)]
+    words = _words(name)
     if not _TITLES.isdisjoint(words):
         return tuple(words)
     known = [word for word in words if word in _WORDS]
-    if surname := _FORM.match(plain):
+    if surname := _FORM.match(_ascii(name)):
         known.append(surname.group())
     is_eponym = len(known) == 1 and any(map(_NAMED_THING.fullmatch, words))
     return () if is_eponym else tuple(known)

@@ -120,7 +120,7 @@ def _derived(found: Findings, at: str) -> Plan:
     return Plan(windows, plane)
 
 
-def why_no_classes(sites: Mapping[str, Counter[str]], *, by_site: bool = True) -> str:
+def why_no_classes(sites: Mapping[str, Counter[str]]) -> str:
     """Returns why a run does not use these sites' classes unasked, or "" if it does.
 
     It is enough that the best sites' classes are large, whatever the others add.

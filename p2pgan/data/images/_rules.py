@@ -53,7 +53,7 @@ class Rules(NamedTuple):
     is_private: bool = False
     """Whether nothing about how one image is read may depend on another image."""
     has_whole_files: bool = False
-    """Whether privacy protects groups of whole files, so that a volume may be read as one."""
+    """Whether the images of a file stay together, so that a private run may read it as one."""
     skip: tuple[str, ...] = ()
     together: str = "auto"
     least: int = 1
@@ -69,6 +69,7 @@ class Rules(NamedTuple):
     mask_meaning: Meaning = Meaning()
     """What the values in the masks stand for. Without labels, each site has its own."""
     missing_masks: str = "refuse"
+    burned_in_text: str = "ask"
 
     @property
     def decoding(self) -> str:

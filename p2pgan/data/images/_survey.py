@@ -21,15 +21,15 @@ from PIL import Image
 
 from p2pgan.config._sample_form import aspect_text
 from p2pgan.config._windows import PLANES
-from p2pgan.data.images import _levels, dicom
+from p2pgan.data.images import dicom
 from p2pgan.data.images._color import FEW_COLORED, color_of, is_color_run
 from p2pgan.data.images._deep_frames import DicomFrame
 from p2pgan.data.images._levels import Levels
 from p2pgan.data.images._pages import (
     DEEP_MODES,
     UNREADABLE,
+    deep_frame,
     frames_of,
-    is_negative,
     is_oblong,
     is_turned,
     pixel_aspect,
@@ -297,7 +297,7 @@ def _facts(path: Path, file: IO[bytes], looks: bool) -> _Facts:
         return _Facts(height, width, False if color == 0 else None)
     if (scans := scans_of(path, file)) is not None:
         return _of_scans(scans)
-    levels, has_color, has_marks = [], False, False
+    levels, has_color, has_marks = list[Levels](), False, False
     with Image.open(file) as opened:
         width, height = tag(opened, _WIDTH, opened.width), tag(opened, _HEIGHT, opened.height)
         aspect = pixel_aspect(opened)
@@ -305,8 +305,7 @@ def _facts(path: Path, file: IO[bytes], looks: bool) -> _Facts:
             width, height = height, width
         for frame in frames_of(opened):
             if frame.mode in DEEP_MODES:
-                measure = _levels.measured(np.asarray(frame))
-                levels.append(measure._replace(is_negative=is_negative(frame)))
+                levels += filter(None, [deep_frame(frame).levels])
             elif frame.mode not in ("1", "L", "LA") and not has_color:
                 if not looks and opened.format != "TIFF":
                     return _Facts(height, width, None, aspect=aspect)

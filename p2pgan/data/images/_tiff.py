@@ -16,8 +16,8 @@ from typing import IO, Any, Final
 import numpy as np
 from PIL import Image, ImageSequence, UnidentifiedImageError
 
-from p2pgan.data.images._deep_frames import DicomFrame, leveled_frame
-from p2pgan.data.images._levels import BLANK, Values, measured
+from p2pgan.data.images._deep_frames import DicomFrame, measured_frame, no_data_of
+from p2pgan.data.images._levels import BLANK, Values
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, UnreadableError
 from p2pgan.errors import ConfigError
@@ -202,7 +202,8 @@ def _frames(stack: Any, file: IO[bytes]) -> list[DicomFrame]:
         images = images[..., 0]
     if images.dtype == np.uint8:
         return [DicomFrame(np.ascontiguousarray(image), notes=notes) for image in images]
-    frames = [leveled_frame(image, measured(image), notes=notes) for image in images]
+    no_data = no_data_of({tag.code: tag.value for tag in page.tags.values()})
+    frames = [measured_frame(image, no_data, notes=notes) for image in images]
     if "channels" in notes and images.ndim == 4:
         brightest = np.max([frame.values.max(axis=(0, 1)) for frame in frames], axis=0)
         has_content = images.max(axis=(0, 1, 2)) > images.min(axis=(0, 1, 2))

@@ -1,13 +1,16 @@
 """Keeps resized images, and the paths of nodes' images, in a store that only its owner can read.
 
 A cache file holds the images, then an entry per source file, then a digest of the entries. An image
-that fails its own digest is decoded again. Images removed from their folder leave the cache.
+that fails its own digest is decoded again.
+Images that were deleted leave the cache at the next start that reads any images.
 """
 
 import hashlib
 import math
 import os
-from collections.abc import Mapping, Sequence
+import shutil
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +22,7 @@ from platformdirs import user_cache_path
 
 from p2pgan._system.secret_files import keep_secret
 from p2pgan.data.images._rules import RULES
+from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.decode import DIGEST_BYTES
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
@@ -28,6 +32,8 @@ MAGIC: Final = b"p2pgan images 3\n"
 """The trailer that identifies this file layout."""
 
 SUFFIX: Final = ".images"
+_SOURCE: Final = "source"
+_NAME_CHARS: Final = 16
 
 _TAIL: Final = 8 + 32 + len(MAGIC)
 """The size of the trailer after the entries: their length, their SHA-256, and `MAGIC`."""
@@ -134,6 +140,60 @@ def forget_withdrawn(folder: Path, files: Mapping[tuple[str, ...], tuple[int, in
             path.unlink(missing_ok=True)
 
 
+class _Source(msgspec.Struct):
+    """Where the images of a cache folder come from."""
+
+    path: bytes
+    stamp: tuple[int, int] | None
+    """The size and modification time of their archive, if they lie in one."""
+    files: dict[bytes, list[bytes]]
+    """The names of their files, by folder."""
+
+    @classmethod
+    def of(cls, path: Path, files: Iterable[tuple[str, ...]]) -> "_Source":
+        names = defaultdict(list)
+        if (archive := archive_of(path)) is None:
+            for inside in files:
+                names[os.fsencode(os.path.join("", *inside[:-1]))].append(os.fsencode(inside[-1]))
+        stat = archive and archive.stat()
+        return cls(os.fsencode(path.resolve()), stat and (stat.st_size, stat.st_mtime_ns), names)
+
+    def is_whole(self) -> bool:
+        """Returns whether all of its files are still there."""
+        with suppress(OSError):
+            return _Source.of(Path(os.fsdecode(self.path)), ()).stamp == self.stamp and all(
+                {*names} <= {*os.listdir(os.path.join(self.path, folder))}
+                for folder, names in self.files.items()
+            )
+        return False
+
+
+def note_source(folder: Path, path: Path, files: Iterable[tuple[str, ...]]) -> None:
+    """Notes in a cache folder which `files` at `path` it holds images or facts of."""
+    with suppress(OSError, DataError):
+        content = msgspec.msgpack.encode(_Source.of(path, files))
+        with made_whole(folder / _SOURCE, DataError) as part, private(part) as file:
+            file.write(content)
+
+
+def forget_deleted(store: Path) -> None:
+    """Deletes what `store` has cached of any folder or archive that has lost images.
+
+    The record of the test split stays while the place exists, so that no test image is trained on.
+    """
+    for folder in store.glob("[0-9a-f]" * _NAME_CHARS):
+        source = None
+        with suppress(OSError, msgspec.DecodeError):
+            source = msgspec.msgpack.decode((folder / _SOURCE).read_bytes(), type=_Source)
+        place = source and Path(os.fsdecode(source.path))
+        if place and not (os.path.exists(place) or archive_of(place)):
+            shutil.rmtree(folder, ignore_errors=True)
+        elif source is None or not source.is_whole():
+            for pattern in (f"*{SUFFIX}", "*.facts", "*.values"):
+                for path in folder.glob(pattern):
+                    path.unlink(missing_ok=True)
+
+
 def private(path: Path) -> IO[bytes]:
     """Creates a file that only its owner can read, and opens it for writing."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
@@ -150,7 +210,7 @@ def private_folder(store: Path, path: Path) -> Path:
     Raises:
         DataError: if it cannot be created.
     """
-    name = hashlib.sha256(os.fsencode(path.resolve())).hexdigest()[:16]
+    name = hashlib.sha256(os.fsencode(path.resolve())).hexdigest()[:_NAME_CHARS]
     try:
         for folder in (store, store / name):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -160,6 +220,8 @@ def private_folder(store: Path, path: Path) -> Path:
             message=f"cannot create the cache folder: {error.strerror or error}",
             at=str(store / name),
         ) from None
+    if not (store / name / _SOURCE).exists():
+        note_source(store / name, path, ())
     return store / name
 
 

@@ -2,24 +2,23 @@
 
 import hashlib
 import io
+import re
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, Any, Final
 
-import numpy as np
 from PIL import Image, ImageOps
 
-from p2pgan.data.images import _levels, dicom
-from p2pgan.data.images._deep_frames import leveled_frame
+from p2pgan.data.images import dicom
 from p2pgan.data.images._pages import (
     DEEP_MODES,
     MODES,
     UNREADABLE,
     Page,
     byte_page,
+    deep_frame,
     frames_of,
-    is_negative,
     orientation_of,
     pixel_aspect,
     scans_of,
@@ -38,6 +37,23 @@ SUFFIXES: Final = frozenset(
 
 
 DIGEST_BYTES: Final = 16
+
+_AVIF: Final = re.compile(rb"....ftyp(avi[fs]|mif1.{4,36}avif)", re.DOTALL)
+
+_OTHER_FORMATS: Final = (
+    (
+        rb"....ftyp(hei[cxms]|hev[cx]|m[is]f1)",
+        "a HEIC image",
+        "libheif's `heif-convert` turns it into JPEG, which is read",
+    ),
+    (rb"\xff\x0a|\0\0\0\x0cJXL ", "a JPEG XL image", "libjxl's `djxl` turns it into PNG"),
+    (rb"....ftyp|\x1aE\xdf\xa3|RIFF....AVI ", "a video", "save its frames as images"),
+    (rb"%PDF", "a PDF document", "save its images as PNG files"),
+    (rb"(?i)[\s\xef\xbb\xbf]*<(!doctype html|html)", "a web page", "download the image again"),
+    (rb"\s*<(\?xml|svg)", "an SVG or XML file", "save it as a PNG file"),
+    (rb"\Z", "an empty file", ""),
+)
+"""How files begin that may have an image's suffix, with what they are and what to do."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -63,16 +79,17 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
         dicom.PassedOverError: if it has nothing to train on.
         DataError: if it cannot be read, with the reason.
     """
+    head = b""
     try:
         with path.open("rb") if content is None else io.BytesIO(content) as file:
             digest = hashlib.file_digest(file, "sha256").digest()[:DIGEST_BYTES]
             file.seek(0)
-            refuse_pointer(file.read(HEAD_BYTES), path)
+            refuse_pointer(head := file.read(HEAD_BYTES), path)
             return ImageFile(digest, _pages(path, file, shape, digest.hex()))
     except dicom.UnreadableError as error:
         got, hint = error.args
     except UNREADABLE as error:
-        got, hint = _reason(error), ""
+        got, hint = _reason(error, head)
     raise DataError(
         message=f"cannot read the image: {got}",
         got=got,
@@ -115,14 +132,13 @@ def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
         frame.size != stored,
         orientation_of(frame) if RULES.get().masks else 1,
     )
-    is_inverted, aspect = is_negative(frame), pixel_aspect(frame)
+    aspect = pixel_aspect(frame)
     frame.load()
     # Pillow rotates the image first, and may then fail to write unusual tags back.
     with suppress(*UNREADABLE):
         ImageOps.exif_transpose(frame, in_place=True)
     if frame.mode in DEEP_MODES:
-        grays = np.asarray(frame)
-        leveled = leveled_frame(grays, _levels.measured(grays), is_negative=is_inverted)
+        leveled = deep_frame(frame)
         page = byte_page(Image.fromarray(leveled.values), shape, aspect)
         page = replace(page, notes=page.notes + leveled.notes)
     else:
@@ -136,11 +152,21 @@ def _with_geometry(page: Page, **changes: Any) -> Page:
     return replace(page, geometry=page.geometry._replace(**changes))
 
 
-def _reason(error: Exception) -> str:
-    """Returns a short reason for an error. Pillow's messages repeat the path or expose
-    internals."""
+def _reason(error: Exception, head: bytes) -> tuple[str, str]:
+    """Returns why a file that begins with `head` cannot be read, and any remedy.
+
+    Pillow's messages repeat the path or expose internals.
+    """
     if isinstance(error, Image.DecompressionBombError):
-        return f"an image of more than {2 * (Image.MAX_IMAGE_PIXELS or 0):,} pixels"
+        most = 2 * (Image.MAX_IMAGE_PIXELS or 0)
+        return f"an image of more than {most:,} pixels", "cut it into tiles, or scale it down"
     if isinstance(error, OSError) and error.errno is not None:
-        return error.strerror or str(error)
-    return "a damaged file"
+        return error.strerror or str(error), ""
+    if _AVIF.match(head):
+        if "AVIF" in Image.OPEN:
+            return "a damaged file", ""
+        return "an AVIF image, which this Pillow cannot decode", "run `pip install -U pillow`"
+    for start, kind, remedy in _OTHER_FORMATS:
+        if re.match(start, head, re.DOTALL):
+            return kind, remedy
+    return "a damaged file", ""

@@ -12,7 +12,7 @@ import logging
 import re
 import warnings
 from collections.abc import Iterator, MutableSequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import cache
 from importlib.util import find_spec
@@ -22,7 +22,13 @@ import numpy as np
 
 from p2pgan.config._windows import PLANES, Window, window_of
 from p2pgan.data.images import _levels
-from p2pgan.data.images._deep_frames import DicomFrame, Values, leveled_frame, rounded_to_bytes
+from p2pgan.data.images._deep_frames import (
+    DicomFrame,
+    Values,
+    leveled_frame,
+    measured_frame,
+    rounded_to_bytes,
+)
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._sequences import NOTE, sequence_in
 
@@ -119,14 +125,13 @@ def without_warnings() -> Iterator[None]:
 
     Warning filters are global, so enter it once around a thread pool, not in each thread.
     """
-    log, sink = logging.getLogger("tifffile"), logging.NullHandler()
-    log.addHandler(sink)
-    try:
-        with warnings.catch_warnings():
-            warnings.filterwarnings("ignore", module="pydicom|PIL|tifffile")
-            yield
-    finally:
-        log.removeHandler(sink)
+    logs, sink = [*map(logging.getLogger, ("tifffile", "PIL"))], logging.NullHandler()
+    with ExitStack() as stack, warnings.catch_warnings():
+        for log in logs:
+            log.addHandler(sink)
+            stack.callback(log.removeHandler, sink)
+        warnings.filterwarnings("ignore", module="pydicom|PIL|tifffile")
+        yield
 
 
 def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
@@ -192,7 +197,8 @@ def _about(tags: "Dataset") -> tuple[tuple[str, ...], str]:
     patient = patient or str(_value(tags, "StudyInstanceUID") or "")
     if _SCREEN.search(f"{kind} {series}") or tags.get("Modality") == "DOC":
         raise PassedOverError(".dcm with a saved screen or a report, which may name the patient")
-    notes = ["capture"] if storage.startswith("1.2.840.10008.5.1.4.1.1.7") else []
+    is_capture = storage.startswith("1.2.840.10008.5.1.4.1.1.7")
+    notes = ["capture"] if is_capture and tags.get("BurnedInAnnotation") != "NO" else []
     if "LOCALIZER" in kind:
         notes.append("localizer")
     if tags.get("Modality") == "MR" and (name := sequence_in(series)):
@@ -215,7 +221,7 @@ def _scan_region(tags: "Dataset") -> tuple[tuple[slice, ...], tuple[str, ...]]:
         is_inside = 0 <= left < min(right, tags.Columns) and 0 <= top < min(bottom, tags.Rows)
         if is_inside and not is_scaled:
             region = slice(top, bottom + 1), slice(left, right + 1)
-            return region, ("region",) if is_clean else ("text in region",)
+            return region, ("region",) if is_clean else ("region", "text")
     return (), () if is_clean else ("text",)
 
 
@@ -314,7 +320,7 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
             yield DicomFrame(rounded_to_bytes(colours / (255 if colours.max() <= 255 else 65_535)))
             continue
         if stored.ndim == 3 and tags.BitsStored > 8:
-            yield leveled_frame(stored, _levels.measured(stored))
+            yield measured_frame(stored)
             continue
         if stored.ndim == 3:
             yield DicomFrame(rounded_to_bytes(stored / (2**tags.BitsStored - 1)))

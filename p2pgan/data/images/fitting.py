@@ -73,12 +73,6 @@ _NOTES: Final = {
     "thin": "warning: {} have a label so thin that resizing breaks it into pieces or loses most "
     "of it; a larger `size`, or images that are cut into tiles, keep it whole",
     "mask": "warning: {} have at most four shades, as masks do",
-    "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
-    "text": "warning: {} are ultrasound or other scans that often show a patient's name or number "
-    "as text, and have no usable scan region to crop to; a model learns such text, so "
-    "check the images for it, and black it out or leave those files out with `site.skip`",
-    "text in region": "warning: {} are cropped to the scan region that they declare, but text that "
-    "identifies a patient may lie within it; `p2pgan data check` shows them",
     "region": "{} are cropped to the scan region that they declare",
     "localizer": "warning: {} are localizers, and are trained on unless you move them away",
     "volumes": "warning: {} are from files with several volumes, of which the first is read",

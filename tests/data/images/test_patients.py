@@ -56,6 +56,13 @@ def test_without_privacy_an_id_that_all_images_share_names_no_patient():
         ("Anna_Smith_tumor Bob_Lee_cyst", True),
         ("Kim_Ara Kim_Bo Kim_Dae Kim_Eun Kim_Ha Kim_Ji Kim_Min", True),
         ("daisy rose iris lily violet jasmine poppy heather", False),
+        ("Wanjiru_Mwangi Tuva_Lund Chidi_Okafor", True),
+        ("wanjiru_mwangi tuva_lund", True),
+        ("OkaforChidi LundTuva MwangiWanjiru normal", True),
+        ("AnnualCrop Forest HerbaceousVegetation Highway PermanentCrop SeaLake", False),
+        ("Fuji_Apple Gala_Apple", False),
+        ("no_tumor glioma_tumor pituitary_tumor", False),
+        ("basal_cell_carcinoma actinic_keratosis", False),
         ("martin robin jay wren", False),
         ("Clark_I Clark_II Clark_III Clark_IV Clark_V", False),
         ("Weber_A Weber_B Weber_C", False),
@@ -94,7 +101,9 @@ def groups_at(paths, together, tags=None, patient=""):
     """Returns the groups of images at these paths, whose folders are neither splits nor classes."""
     parts = [tuple(path.split("/")) for path in paths]
     files = [ImageEntry(one, (0, 0, 0), "", None, one[:-1], patient) for one in parts]
-    found = FittedImages(np.zeros((len(files), 1, 1, 1)), files, [], [], [], patients=tags or ())
+    found = FittedImages(
+        np.zeros((len(files), 1, 1, 1)), files, [], [], [], patients=tags or [""] * len(files)
+    )
     return grouped("scans", found, together, silent)
 
 
@@ -145,13 +154,13 @@ def test_patients_stay_together_only_if_the_largest_leaves_two_images_for_tests(
     [
         (["a", "a", "b", "b"], "each of 2 patients stay together"),
         (["a", "b", "b", "c"], "divides 1 of the 3 patients or volumes, such as `b`"),
-        (["a", "b", "c", "d"], "finds no images that belong together"),
+        (["a", "b", "c", "d"], "no two images belong"),
         (["a", "a", "b", ""], "1 of 4 images have no patient id"),
     ],
 )
 def test_the_user_is_told_what_the_split_really_keeps_together(names, words):
     said, found = [], Groups("patient", names, [name and "folders" for name in names])
-    tell(found, [True, True, False, False], said.append, is_given=True)
+    tell(found, [True, True, False, False], said.append)
     assert [words in line for line in said] == [True]
 
 

@@ -21,12 +21,12 @@ def region(left, top, right, bottom, spatial=1, kind=1):
 
 
 def screen(folder, modality="US", **tags):
-    """Writes two frames with a scan in a white frame, and returns their pixels and warnings."""
+    """Writes two frames with a scan in a white frame, and returns their pixels and notes."""
     values = np.full((2, 24, 24), 255, np.uint16)
     values[:, 6:22, 4:20] = SCAN
     dicom(folder / "a.dcm", values, modality, WindowCenter=128, WindowWidth=256, **tags)
     found = fitted(images_below(folder), SHAPE)
-    return found.pixels, " ".join(line for line in found.remarks if line.startswith("warning"))
+    return found.pixels, found.notes[0]
 
 
 SHUTTER = {
@@ -48,9 +48,9 @@ SHUTTER = {
     ],
 )
 def test_a_declared_region_is_all_that_is_kept(tmp_path, tags):
-    pixels, warnings = screen(tmp_path, **tags)
+    pixels, notes = screen(tmp_path, **tags)
     assert (pixels == SCAN).all()
-    assert "may lie within it" in warnings
+    assert "text" in notes
 
 
 @pytest.mark.parametrize(
@@ -63,9 +63,9 @@ def test_a_declared_region_is_all_that_is_kept(tmp_path, tags):
         {"SequenceOfUltrasoundRegions": [region(9, 9, 3, 3), Dataset()]},
     ],
 )
-def test_without_a_usable_region_the_user_is_warned(tmp_path, tags):
-    pixels, warnings = screen(tmp_path, **tags)
-    assert (pixels[0, 0, 0, 0], "patient's name" in warnings) == (255, True)
+def test_without_a_usable_region_the_scan_is_whole_and_may_show_text(tmp_path, tags):
+    pixels, notes = screen(tmp_path, **tags)
+    assert (pixels[0, 0, 0, 0], "text" in notes) == (255, True)
 
 
 def test_a_region_that_runs_over_one_edge_still_drops_the_banner(tmp_path):
@@ -75,5 +75,5 @@ def test_a_region_that_runs_over_one_edge_still_drops_the_banner(tmp_path):
 
 @pytest.mark.parametrize("tags", [{"modality": "MR", **SHUTTER}, {"BurnedInAnnotation": "NO"}])
 def test_other_scans_are_left_alone(tmp_path, tags):
-    pixels, warnings = screen(tmp_path, **tags)
-    assert (pixels[0, 0, 0, 0], warnings) == (255, "")
+    pixels, notes = screen(tmp_path, **tags)
+    assert (pixels[0, 0, 0, 0], "text" in notes) == (255, False)
