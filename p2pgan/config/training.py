@@ -109,14 +109,6 @@ class SiteConfig(Table, frozen=True, kw_only=True):
     def _pools(self) -> bool:
         return self.small_groups == "pool"
 
-    @property
-    def _names_groups(self) -> bool:
-        """Whether `site.together` explicitly groups images, for example by patient.
-
-        Differential privacy then protects whole groups instead of single images.
-        """
-        return self.together not in ("none", "auto")
-
     def _check(self) -> None:
         kind, _, separator = self.together.partition(":")
         is_known = self.together in ("auto", "none", "patient", "folder", "file")

@@ -151,9 +151,11 @@ def read_sites(
             optional.image_rules.changed_rules(least=least, keeps_small=pools),
             optional.image_plan.planned(places, store, wanted.shape) as reading,
         ):
-            sites = read()
-        if store:
-            forget_deleted(store)
+            try:
+                sites = read()
+            finally:
+                if store:
+                    forget_deleted(store)
         if not all(own.choices for own in sites.values()):  # they are examples, not images
             return sites, config.site.plan
         color = "gray" if wanted.shape[0] == 1 else "color"

@@ -1,8 +1,9 @@
 """Turns a configuration into an experiment: resolves defaults, checks it and reads the data."""
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -17,6 +18,7 @@ from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
 from p2pgan.data.datasets import OWN, Dataset, kind_of
 from p2pgan.data.partition import check_shards, partition
+from p2pgan.data.split import Split
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
@@ -92,15 +94,37 @@ def prepare(
     Raises:
         ConfigError, OverlayError, DataError: if the configuration cannot be run.
     """
-    chosen = algorithm(config.algorithm)
     if _training != 0:
         model_kind(config.model).check_trainable()
+    if is_coordinator and algorithm(config.algorithm).has_coordinator:
+        gather = partial(_for_coordinator, data_dir=data_dir, say=say)
+    else:
+        gather = partial(_gathered, data_dir=data_dir, say=say)
+    return _prepared(config, gather, say, clock, _training)
+
+
+def prepare_results(
+    config: RunConfig, data_dir: Path, stored: Sequence[Split], say: Say = unheard
+) -> Experiment:
+    """Loads a stored run's images like `prepare`, held out as its `stored` splits say.
+
+    The result serves for scores, audits and pictures, and trains nothing.
+    """
+    gather = partial(_gathered, data_dir=data_dir, say=say, stored=stored)
+    return _prepared(config, gather, say, None, training=0)
+
+
+def _prepared(
+    config: RunConfig,
+    gather: "Callable[[RunConfig, Algorithm], Gathered]",
+    say: Say,
+    clock: Clock | None,
+    training: int | None,
+) -> Experiment:
+    chosen = algorithm(config.algorithm)
     config = _before_reading(config, clock)
-    gather = _from_own if has_own(config) else _from_shared
-    if is_coordinator and chosen.has_coordinator:
-        gather = _for_coordinator
     asked = config
-    config, overlay, images = gather(config, chosen, data_dir, say)
+    config, overlay, images = gather(config, chosen)
     config, chosen = with_schedule(config, chosen, overlay)
     pair = model_of(config)
     shards = [training for training, _ in images.sites.values()]
@@ -131,10 +155,10 @@ def prepare(
         experiment = optional.task_trial.for_learner(experiment, say)
     elif pair.outline:
         experiment = optional.task_trial.for_modules(experiment)
-    if _training is None:
-        _training = 1 if clock in ("daemons", "study", "torchrun") else len(shards)
-    if _training and shards and is_tried_for_room(config, experiment.device):
-        experiment = optional.device_check.with_room(experiment, _training)
+    if training is None:
+        training = 1 if clock in ("daemons", "torchrun") else len(shards)
+    if training and shards and is_tried_for_room(config, experiment.device):
+        experiment = optional.device_check.with_room(experiment, training)
     if experiment.scoring.can_score and pair.objective is None:
         check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
@@ -196,8 +220,7 @@ def check_images(config: RunConfig, data_dir: Path) -> None:
     config = with_model(config)
     batch_size = config.batch_size or model(config.model or "").batch_size
     config = msgspec.structs.replace(config, batch_size=batch_size)
-    gather = _from_own if has_own(config) else _from_shared
-    gather(config, algorithm(config.algorithm), data_dir, unheard)
+    _gathered(config, algorithm(config.algorithm), data_dir, unheard)
 
 
 def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:
@@ -371,10 +394,24 @@ Gathered = tuple[RunConfig, Overlay, RunImages]
 """The configuration with its image-dependent keys set, the overlay, and every node's images."""
 
 
-def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
+def _gathered(
+    config: RunConfig,
+    chosen: Algorithm,
+    data_dir: Path,
+    say: Say,
+    stored: Sequence[Split] | None = None,
+) -> Gathered:
+    if has_own(config):
+        return _from_own(config, chosen, say, stored)
+    return _from_shared(config, chosen, data_dir, say, stored)
+
+
+def _from_shared(
+    config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say, stored: Sequence[Split] | None
+) -> Gathered:
     """Loads one data set and splits it into a shard for each node."""
     pair = model_of(config)
-    images = shared_images(config, pair.image_shape, data_dir, say)
+    images = shared_images(config, pair.image_shape, data_dir, say, stored)
     config = with_plan(config, images)
     names = images.classes
     if pair.kind.is_site_model and not config.classes:  # only reading a file tells its classes
@@ -395,25 +432,32 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     rng = stream(config.seed, EVERYONE, "partition")
     shards = partition(system_of(config).partition, images.dataset.labels, len(overlay.nodes), rng)
     if has_secrets(config):
-        is_plain = (config.partition, config.images, config.site._names_groups) == (
-            "iid",
-            None,
-            False,
-        )
-        hint = "give each node its own subfolder, and use `--dataset sites:PATH`"
-        if not is_plain:
-            message = (
-                "with differential privacy, a folder that is split among nodes cannot use "
-                "`partition`, `images` or `site.together`, as one image could affect others' shards"
-            )
-            raise ConfigError(message=message, at=config.dataset, hint=hint)
-        draws = drawn_by_content(images.dataset.images, b"shard") * len(shards)
-        shards = [np.flatnonzero(draws.astype(int) == place) for place in range(len(shards))]
+        shards = _private_shards(config, images.dataset, len(shards))
     check_shards(shards, fewest, overlay.nodes)
     sites = {node: (shard, None) for node, shard in zip(overlay.nodes, shards, strict=True)}
     images = _protected(config, replace(images, sites=sites), say)
     check_shards([shard for shard, _ in images.sites.values()], fewest, overlay.nodes)
     return config, overlay, images
+
+
+def _private_shards(config: RunConfig, data: Dataset, count: int) -> list[Indices]:
+    """Deals whole patients to `count` nodes, each without regard to the other patients."""
+    if (config.partition, config.images) != ("iid", None):
+        raise ConfigError(
+            message="with differential privacy, a folder that is split among nodes cannot use "
+            "`partition` or `images`, as one image could affect others' shards",
+            at=config.dataset,
+            hint="give each node its own subfolder, and use `--dataset sites:PATH`",
+        )
+    draws = drawn_by_content(data.images, b"shard")
+    patients = data.patients_of(np.arange(len(draws)))
+    lowest = np.ones(patients.max() + 1)
+    np.minimum.at(lowest, patients, draws)
+    sizes = np.bincount(patients)[patients]
+    # The lowest of n uniform draws becomes uniform again, so that large patients spread out too.
+    draws = np.where(sizes > 1, 1 - (1 - lowest[patients]) ** sizes, draws)
+    places = np.minimum((draws * count).astype(int), count - 1)
+    return [np.flatnonzero(places == place) for place in range(count)]
 
 
 def _fewest_images(config: RunConfig, pair: Model) -> int:
@@ -425,12 +469,14 @@ def _fewest_images(config: RunConfig, pair: Model) -> int:
     return min(batch_size, pair.batch_size) if pair.kind.traits.has_large_batch else batch_size
 
 
-def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
+def _from_own(
+    config: RunConfig, chosen: Algorithm, say: Say, stored: Sequence[Split] | None
+) -> Gathered:
     """Loads a separate data set for each node; returns the settings, overlay and images."""
-    del data_dir
     batch_size = config.batch_size or 1
     config = _with_classes(config)
-    images = _for_outputs(config, own_images(config, model(config.model or "").image_shape, say))
+    images = own_images(config, model(config.model or "").image_shape, say, stored)
+    images = _for_outputs(config, images)
     if images.sites and config.nodes is None and is_family(config.overlay):
         config = msgspec.structs.replace(config, nodes=len(images.sites))
     overlay = overlay_of(config, chosen)
@@ -477,7 +523,7 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
         config = msgspec.structs.replace(named(config, images, say), dataset=OWN)
     else:
         try:
-            return _from_shared(config, chosen, data_dir, say)
+            return _from_shared(config, chosen, data_dir, say, None)
         except optional.benchmarks.MissingDataError as error:
             say(f"this coordinator does not score: {error.message or error.got}, at {error.at}")
             images = without_images(kind_of(config.dataset), shape)

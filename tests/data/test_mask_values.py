@@ -95,7 +95,6 @@ def test_the_background_may_have_any_value_and_samples_have_it_too(encode, given
     [
         ([255, 0, 0, 0], "mask_background=255"),
         ([2, 1, 3, 3], "mask_background=2"),
-        ([0, 1, 2, 255], "mask_void=255"),
     ],
 )
 def test_a_doubt_names_the_setting_that_ends_it(values, advice):

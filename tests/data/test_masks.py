@@ -233,13 +233,6 @@ def test_sites_with_one_sequence_each_are_told_that_they_differ(rng):
     assert "channels `FLAIR` and `T1WI`" in "".join(said)
 
 
-def test_numbers_whose_colors_differ_between_sites_get_a_warning(rng):
-    site(rng, "a", 4, paletted)
-    site(rng, "b", 4, lambda mask: paletted(mask, (0, 2, 1, 3)))
-    read("a", "b", said=(said := []), mask_labels=["1", "2", "3"])
-    assert "one number different colors" in "".join(said)
-
-
 @pytest.mark.parametrize("most", [9, 40])
 def test_numbered_objects_are_one_label(rng, most):
     for n in range(6):

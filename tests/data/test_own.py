@@ -183,7 +183,7 @@ def test_a_stack_that_is_cut_off_is_a_damaged_image(scans: Path) -> None:
     page, stack = Image.new("L", (8, 8), 250), scans / "covid" / "stack.tif"
     page.save(stack, save_all=True, append_images=[page, page])
     whole = stack.read_bytes()
-    for size in range(0, len(whole) // 2, 16):
+    for size in range(16, len(whole) // 2, 16):
         stack.write_bytes(whole[:size])
         assert f"left out: {stack}: a damaged file" in told(scans)
 

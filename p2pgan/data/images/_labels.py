@@ -13,7 +13,7 @@ from p2pgan.data.images._layout import folder_classes
 from p2pgan.data.images._rules import RULES, ChoiceError, changed_rules, unless_unused
 from p2pgan.data.images._tables import Inside, Table, TableReader, UnrelatedError
 from p2pgan.data.images._words import is_id, is_list_name, side_of, split_words
-from p2pgan.data.images.tree import ImageEntry, ImageTree, loose, plain
+from p2pgan.data.images.tree import ImageEntry, ImageTree, loose, plain, visible
 from p2pgan.errors import DataError
 from p2pgan.text.wording import names_text
 
@@ -422,7 +422,10 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     notes += table.remarks
     for row, (line, files) in enumerate(zip(table.lines, table.images, strict=True)):
         cell = columns[table.place][row]
-        cells = ["" if n is None else columns[n][row] for n in (label, patient)]
+        cells = ["" if n is None else visible(columns[n][row]) for n in (label, patient)]
+        if odd := next((one for one in cells if "\t" in one), ""):
+            message = f"the cell {odd!r} has a tab in it, as if two cells had run together"
+            raise refusal(message=message, at=line, hint="remove the tab")
         kind, who = ("" if MISSING.fullmatch(one) else one for one in cells)
         kind, who = re.sub(r"^(-?[0-9]+)[.,]0+(E\+00)?$", r"\1", kind), number(who.casefold())
         if len(files) > 1:
@@ -441,10 +444,10 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
         notes.append(f"warning: the images are read without classes: {conflict}")
         entries, label = {key: replace(one, label="") for key, one in entries.items()}, None
     kinds = {file.label for file in entries.values()}
-    if odd := sorted(
+    if typos := sorted(
         one for one in kinds if (same := number(one.rstrip("."))) != one and same in kinds
     ):
-        notes.append(f"warning: the class `{odd[0]}` may be a misspelling of another class")
+        notes.append(f"warning: the class `{typos[0]}` may be a misspelling of another class")
     if several := sorted(kind for kind in kinds if "|" in kind):
         notes.append(f"each combination of labels, such as `{several[0]}`, is a class of its own")
     used = {"files": table.place, "classes": label, "patients": patient}

@@ -528,13 +528,18 @@ def as_text(name: str) -> str:
     return name.encode(errors="surrogateescape").decode(errors="backslashreplace")
 
 
+def visible(name: str) -> str:
+    """Returns a name without the spaces around it, and without characters of no width."""
+    return re.sub("[\u00ad\u200b\u200e\u200f\u2060\ufeff]", "", name).strip()
+
+
 def loose(name: str) -> str:
     """Simplifies a name so that different spellings of it compare equal.
 
     It drops case, accents, spaces, underscores, and hyphens within words. Signs and hyphens between
     digits are kept, so `-1` differs from `1`, `HER2+` from `HER2-`, and `1-10` from `11-0`.
     """
-    apart = unicodedata.normalize("NFKD", name).casefold()
+    apart = unicodedata.normalize("NFKD", visible(name)).casefold()
     bare = "".join(sign for sign in apart if not "\u0300" <= sign <= "\u036f")
     return re.sub(r"[\s_]|(?<=[^\W\d])-(?=\w)|(?<=\w)-(?=[^\W\d])", "", bare)
 

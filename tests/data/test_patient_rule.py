@@ -1,0 +1,186 @@
+"""However a site has laid out its images, the patient is the unit of every protection."""
+
+import re
+from collections import Counter
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from p2pgan.config.run import RunConfig
+from p2pgan.data.images._rules import ChoiceError
+from p2pgan.errors import DataError
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.prepare import prepare
+from tests.data.formats import dicom, picture
+
+LIMIT = 16
+SURNAMES = [
+    a + b for a in ("Oka", "Lu", "Mwa", "Te", "Bri", "Za") for b in ["for", "nd", "ngi", "sh", "mo"]
+]
+
+CERTAIN = (
+    "{kind}/MRN{id}/{n}.png",
+    "{kind}/AB{id}X/visit{n}/scan.png",
+    "{kind}/site2/{id}/{n}.png",
+    "{kind}/p{p}/{n}.png",
+    "{kind}/{name}^ADA/{n}.png",
+    "{kind}/{name}/frame_{n:04}.png",
+    "{kind}/patientID_{id}_{n}.png",
+    "{kind}/video{p}_{n:05}.png",
+    "{kind}/a{p}-frame{n}.png",
+    "{kind}/S{p}_x{n}00_y256.png",
+    "{kind}/{id}_slice{n}.png",
+    "{kind}/wsi{p}/{n}.png",
+)
+DOUBTFUL = (
+    "{kind}/{name}/{n}.png",
+    "{kind}/k{p}/{n}.png",
+    "{kind}/{p}/{n}.png",
+    "{kind}/{name}/series000{n}/1.png",
+    "{kind}/{name}_tile_{n}.png",
+    "{kind}/A{p}_{n}00_512.png",
+    "{kind}/{id}_{n}.png",
+)
+WAYS = {
+    "a simulation": {"dataset": "folder:scans", "nodes": 2},
+    "a site": {"data": "scans", "nodes": 1},
+    "a private simulation": {"dataset": "folder:scans", "nodes": 2, "privacy.noise": 1.0},
+    "a private site": {"data": "scans", "nodes": 1, "privacy.noise": 1.0},
+}
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("p2pgan.data.images.cache.usual_store", lambda: tmp_path / "store")
+
+
+def write(layout, rng, rare=2, part=lambda patient, number: ""):
+    """Writes 26 patients of one class and `rare` of another. A pixel holds the patient's number."""
+    for p in range(26 + rare):
+        kind, count = ("common", rng.integers(2, 4)) if p < 26 else ("rare", rng.integers(12, 16))
+        for n in range(count):
+            name = layout.format(kind=kind, id=48210 + 7 * p, p=p, name=SURNAMES[p], n=n + 1)
+            pixels = rng.integers(256, size=(8, 8), dtype=np.uint8)
+            pixels[0, 0] = p
+            picture(Path("scans", part(p, n), name), pixels)
+
+
+def planned(way="a site", **settings):
+    given = {"train.conditional": True, "model": "mlp-digits", "batch_size": 2, "iterations": 1}
+    if "simulation" in way:
+        given["classes"] = ["common", "rare"]
+    return prepare(with_settings(RunConfig(), given | WAYS[way] | settings), Path())
+
+
+def patients(images):
+    return {*images[:, 0, 0, 0].tolist()}
+
+
+def trained(plan):
+    return [patients(plan.dataset.images[shard]) for shard in plan.shards.values()]
+
+
+@pytest.mark.parametrize("layout", CERTAIN + DOUBTFUL)
+def test_no_class_under_the_limit_is_learned_and_no_patient_is_divided(layout):
+    seed = (CERTAIN + DOUBTFUL).index(layout)
+    write(layout, np.random.default_rng(seed))
+    for way in WAYS:
+        try:
+            plan = planned(way)
+        except ChoiceError as question:
+            assert layout in DOUBTFUL and "site.together" in str(question)  # noqa: PT017, PT018
+            continue
+        every = set().union(*trained(plan))
+        assert max(every) < 26, way
+        assert len(every) >= LIMIT
+        assert every.isdisjoint(patients(plan.dataset.test_images))
+        if "private" in way:
+            assert plan.dataset.unit == "patient"
+            assert sum(map(len, trained(plan))) == len(every), "each spends ε at one node"
+
+
+@pytest.mark.parametrize("layout", DOUBTFUL)
+def test_doubtful_names_are_taken_for_patients_if_that_costs_nothing(layout):
+    write(layout, np.random.default_rng(0), rare=0)
+    assert (
+        len({*planned(**{"train.conditional": False, "classes": ["common"]}).dataset.patients})
+        <= 26
+    )
+
+
+@pytest.mark.parametrize(("answer", "learns_rare"), [(0, False), (1, True)])
+def test_each_answer_that_the_question_offers_ends_it(answer, learns_rare):
+    write(DOUBTFUL[0], np.random.default_rng(0))
+    with pytest.raises(ChoiceError) as question:
+        planned()
+    together = re.findall(r"site\.together=(\w+)", str(question.value))[answer]
+    assert (26 in trained(planned(**{"site.together": together}))[0]) == learns_rare
+
+
+@pytest.mark.parametrize(
+    "layout",
+    [
+        "{kind}/{p}_{n}.png",
+        "{kind}/images/{p}-{n}.png",
+        "{kind}/batch_{n}/{p}.png",
+        "{kind}/site{n}/IMG_2024050{n}_{id}.png",
+        "{kind}/{n}0X/{p}.png",
+    ],
+)
+def test_other_names_make_no_patients(layout):
+    write(layout, np.random.default_rng(0))
+    assert {26, 27} <= trained(planned())[0]
+
+
+@pytest.mark.parametrize("layout", ["MRN{id}/{kind}{n}.png", "{name}^ADA/{kind}{n}.png"])
+def test_top_folders_are_patients_in_a_run_without_classes(layout):
+    write(layout, np.random.default_rng(0))
+    with pytest.raises(DataError, match=r"30 patients.* has 2[0-8]"):
+        planned(**{"train.conditional": False, "site.min_patients": 30})
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("seed", range(2))
+def test_a_marked_split_that_divides_a_patient_loses_those_test_images(seed, way):
+    rng = np.random.default_rng(seed)
+    divided, tests = rng.permutation(26)[:8].reshape(2, 4).tolist()
+
+    def part(patient, number):
+        return "test" if patient in tests or (patient in divided and number) else "train"
+
+    write(CERTAIN[seed], rng, part=part)
+    data = planned(way).dataset
+    assert patients(data.test_images) == {*tests}
+    assert [Counter(data.images[:, 0, 0, 0].tolist())[one] for one in divided] == [1] * 4
+
+
+SCREENS = {
+    "a screenshot": lambda n, pixels: picture(Path(f"scans/Screenshot {n}.png"), pixels),
+    "ultrasound": lambda n, pixels: dicom(Path(f"scans/u{n}.dcm"), np.uint16(pixels), "US"),
+    "a capture": lambda n, pixels: dicom(
+        Path(f"scans/c{n}.dcm"), np.uint16(pixels), "OT", SOPClassUID="1.2.840.10008.5.1.4.1.1.7"
+    ),
+}
+
+
+@pytest.mark.parametrize("kind", SCREENS)
+@pytest.mark.parametrize("count", [1, 12])
+def test_images_that_may_show_a_name_are_not_trained_on_unasked(kind, count):
+    rng = np.random.default_rng(count)
+    for n in range(30):
+        picture(Path(f"scans/{n}.png"), rng.integers(256, size=(8, 8), dtype=np.uint8))
+    for n in range(count):
+        SCREENS[kind](n, rng.integers(256, size=(8, 8), dtype=np.uint8))
+
+    def read(choice):
+        data = planned(**{"train.conditional": False, "site.burned_in_text": choice}).dataset
+        return len(data.images) + len(data.test_images)
+
+    assert (read("skip"), read("keep")) == (30, 30 + count)
+    if count == 1:
+        assert read("ask") == 30
+    else:
+        with pytest.raises(ChoiceError, match=r"patient's name.*site\.burned_in_text"):
+            read("ask")
