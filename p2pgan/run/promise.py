@@ -12,6 +12,7 @@ from p2pgan.files import write_atomic
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._guarantee import NAME, Guarantee, has_open_start, promised, stored
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.splits import record_split
 from p2pgan.stored.privacy import continued
 
 _ROUNDING: Final = 1e-6
@@ -19,9 +20,14 @@ _ROUNDING: Final = 1e-6
 
 
 def recorded(plan: Experiment, node: str | None, directory: RunDirectory) -> Guarantee | None:
-    """Returns the record of `node`, or with `None` of a whole simulation; see `recorded_in`."""
+    """Records a start of `node`, or with `None` of a whole simulation, and returns its guarantee.
+
+    It records the test split too. See `recorded_in` for the guarantee.
+    """
     folder = directory.path if node is None else directory.checkpoint(node).parent
-    return recorded_in(folder, plan, node)
+    guarantee = recorded_in(folder, plan, node)
+    record_split(plan, node, directory)
+    return guarantee
 
 
 def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee | None:
