@@ -65,7 +65,7 @@ def test_a_run_is_scored_and_audited_but_not_trained(archive, folder):
         f"train images/a images/b --resume {folder} -i 100",
         f"train images/a images/b --from {start} --out new",
         "train images/a images/b --set model=projected-8-gray --out new",
-        f"personalise {folder} -i 2",
+        f"personalise {folder} --iterations 2",
     ):
         refusal = p2pgan(command)
         assert refusal.exit_code
