@@ -67,7 +67,6 @@ def weighted():
 
 FEATURES = {
     "default": {},
-    "site model": {"model": "pixel-16-gray", "data": images(), "score": UNTRAINED},
     "convolutions": {
         "model": "res-28-gray",
         "data": images(28),
@@ -155,7 +154,6 @@ ON_APPLE = {
     "quality": {"score": SMALL["score"] | {"final_samples": 16}, "final": "agree"},
     "virtual time": {"clock": "virtual", "codec": {"format": "int8"}, "final": "average"},
     "moments": {"codec": {"factored": True}, "exchange": {"moments": "travel"}},
-    "parts": FEATURES["site model"] | {"model": "parts-16-gray-x2"},
     "joint": {"model": "joint-80-gray", "data": images(80), "score": UNTRAINED, "batch_size": 2},
 }
 
@@ -188,18 +186,6 @@ def test_an_iteration_never_waits_for_the_gpu(gpu, name):
         # After a last step, the best networks are saved again only if their score has improved.
         length = {"iterations": every, "exchange_every": every, "final": "none"}
         p2pgan.simulate(**SMALL | length | FEATURES[name])
-        waits.append(gpu.waits - before)
-    assert waits[1] >= waits[2] > 0
-
-
-@pytest.mark.usefixtures("pretrained")
-def test_a_projected_model_never_waits_after_its_warm_up(gpu, monkeypatch):
-    monkeypatch.setattr("p2pgan.gan.sites.task._WARM_UP", 0)
-    given = FEATURES["site model"] | {"model": "projected-16-gray", "algorithm": "centralised"}
-    waits = []
-    for every in (1, 1, 3):
-        before = gpu.waits
-        p2pgan.simulate(**SMALL | given | {"iterations": every, "exchange_every": every})
         waits.append(gpu.waits - before)
     assert waits[1] >= waits[2] > 0
 
@@ -240,7 +226,7 @@ def test_the_default_model_waits_in_a_round_but_never_in_an_iteration(gpu, monke
         monkeypatch.setattr(f"p2pgan.gan.sites._joint.{name}", value)
     for name in ("_CLUSTERED_MAX", "_CLUSTERED_OF_CLASS_MIN"):
         monkeypatch.setattr(f"p2pgan.gan.sites._joint.examples.{name}", 1)
-    given = FEATURES["site model"] | {"model": "joint-16-gray", "batch_size": 2}
+    given = {"model": "joint-16-gray", "data": images(), "score": UNTRAINED, "batch_size": 2}
     run = p2pgan.simulate(**SMALL | given | {"iterations": 16, "exchange_every": 4})
     assert 0 < max(waits[2:]) <= 4
     assert starts[4] - starts[2] <= 2 * (4 + 2) + 2  # a round of both nodes and their guards
@@ -272,7 +258,7 @@ def test_a_daemon_waits_only_for_decisions_in_a_merge_of_the_default_model(gpu, 
         return weights
 
     monkeypatch.setattr(CohortWork, "mix", counted)
-    given = FEATURES["site model"] | {"model": "joint-16-gray", "batch_size": 2}
+    given = {"model": "joint-16-gray", "data": images(), "score": UNTRAINED, "batch_size": 2}
     p2pgan.simulate(**SMALL | given | {"iterations": 3}, clock="virtual")
     assert set(waits[2:]) == {2, 3}  # the first merge of each node also uploads constants
 
@@ -309,7 +295,7 @@ def test_the_default_model_gets_a_larger_batch_on_the_gpu(tmp_path, device, batc
     assert re.search(rf"^batch_size +{batch} ", CliRunner().invoke(app, words).stdout, re.MULTILINE)
 
 
-@pytest.mark.parametrize("name", ["default", "site model", "task"])
+@pytest.mark.parametrize("name", ["default", "task"])
 def test_a_run_resumes_exports_and_opens_without_the_gpu(tmp_path, name):
     given = FEATURES[name]
     with stand_in() as gpu:

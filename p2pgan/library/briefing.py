@@ -158,14 +158,6 @@ def _table_warnings(experiment: Experiment) -> Iterator[str]:
             f"warning: the generator tells at most {table.shape[1]} sites apart, so {sharing} "
             "sites share their entry with another, which disturbs their images"
         )
-    if table.is_trusting or table.is_relayed or chosen.has_coordinator:
-        return
-    neighbors = experiment.overlay.neighbor_indices()
-    if any(len(own) < len(neighbors) - 1 for own in neighbors):  # see `SizeTable.guarded`
-        yield (
-            "warning: under a robust rule, a node's generator makes only its own and its "
-            "neighbors' images; use a complete overlay to make those of all sites"
-        )
 
 
 def _final_traffic(experiment: Experiment) -> str:

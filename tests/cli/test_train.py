@@ -12,7 +12,7 @@ import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.data._briefing import HEADING
 from p2pgan.errors import CheckpointError, ConfigError, DataError
-from p2pgan.gan.sites.networks import SiteGenerator
+from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.library import training
 from p2pgan.run.results import collapse
 from p2pgan.sim.lockstep import _time_limit
@@ -69,19 +69,18 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
         Image.open(Path("run", picture)).close()
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("offline")
-def test_without_weights_another_model_takes_over_and_says_so():
-    result = run("train", "north", "-i", "2", "--size", "16", "--json", *QUICK)
-    summary = json.loads(result.stdout)
-    assert (summary["model"], summary["scorer"], summary["nodes"]) == ("pixel-16-gray", "random", 1)
-    assert "less realistic" in result.stderr
-    assert "P2PGAN_WEIGHTS_DIR" in result.stderr
+def test_without_weights_a_run_stops_and_names_both_ways_on():
+    error = run("train", "south", "-i", "2", *QUICK).exception
+    assert isinstance(error, ConfigError)
+    assert "P2PGAN_WEIGHTS_DIR" in str(error)
+    assert "res-32" in str(error)
+    assert not Path("runs").exists()
 
 
 @pytest.mark.usefixtures("offline")
 def test_a_named_model_needs_its_weights_and_damaged_ones_are_refused():
-    assert isinstance(run("train", "north", "--set", "model=projected-32").exception, ConfigError)
+    assert isinstance(run("train", "north", "--set", "model=joint-32").exception, ConfigError)
     damaged = Path("weights/timm/resnet18.a1_in1k/model.safetensors")
     damaged.parent.mkdir(parents=True)
     damaged.write_bytes(b"half a download")
@@ -92,8 +91,7 @@ def test_a_named_model_needs_its_weights_and_damaged_ones_are_refused():
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("offline")
-@pytest.mark.filterwarnings("ignore:this run falls back")
+@pytest.mark.usefixtures("pretrained")
 def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatch):
     """On this clock a round takes 10 seconds, and all else none."""
     now = [0.0]
@@ -122,10 +120,10 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("offline")
+@pytest.mark.usefixtures("pretrained")
 def test_a_collapsed_generator_fails_the_command_and_is_not_the_best(monkeypatch):
-    decode = SiteGenerator.decode
-    monkeypatch.setattr(SiteGenerator, "decode", lambda self, z, code: decode(self, 0 * z, code))
+    images = JointFamily.images
+    monkeypatch.setattr(JointFamily, "images", lambda *given: (0 * x for x in images(*given)))
     monkeypatch.setattr(collapse, "SHORT_ITERATIONS", 0)
     result = run("train", "north", "south", "-i", "2", "--size", "16", "--out", "run", *QUICK)
     assert result.exit_code == 1
@@ -137,7 +135,7 @@ def test_a_collapsed_generator_fails_the_command_and_is_not_the_best(monkeypatch
 
 
 @pytest.mark.sampled
-@pytest.mark.usefixtures("offline")
+@pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize(
     ("words", "kind", "at"),
     [
@@ -163,7 +161,7 @@ def test_wrong_input_is_refused_before_anything_is_written(words, kind, at):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("offline")
+@pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize(
     ("words", "nodes"),
     [
@@ -177,12 +175,12 @@ def test_other_commands_take_paths_and_say_what_they_will_do(words, nodes):
     assert result.exit_code == 0, result.output
     summary = json.loads(result.stdout)
     assert (summary["algorithm"], summary["nodes"]) == ("gossip-sites", nodes)
-    for said in ("images to train on", "model: pixel-16", "expected: about"):
+    for said in ("images to train on", "model: joint-16", "expected: about"):
         assert said in result.stderr
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("offline")
+@pytest.mark.usefixtures("pretrained")
 def test_train_takes_an_algorithm():
     asked = ("--algorithm", "fl-gan", "--size", "16", "-i", "2", "--json", *QUICK)
     result = run("train", "north", "south", *asked)
@@ -199,7 +197,7 @@ def test_config_shows_what_a_run_gets():
     assert '"hinge", plain "nonsaturating"' in run("config", "train.loss").stdout
 
 
-@pytest.mark.usefixtures("offline")
+@pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize(
     ("settings", "at"),
     [
@@ -212,7 +210,7 @@ def test_what_cannot_be_trained_by_the_clock_is_refused(settings, at):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("offline")
+@pytest.mark.usefixtures("pretrained")
 def test_a_private_run_forecasts_the_traffic_of_its_last_rounds():
     private = ("--set", "privacy.epsilon=8", "--size", "8")
     write_shaded(Path("east"), "dark", side=16)

@@ -122,9 +122,9 @@ def test_the_fitting_model_is_the_smallest_that_loses_no_size_or_color(shapes, n
 
 
 def test_a_fitting_site_model_has_the_largest_shorter_side_unless_one_is_given():
-    assert models.fitting_site_model([(1, 20, 90), (1, 50, 40)]) == "projected-40-gray"
-    assert models.fitting_site_model([(1, 8, 8), (3, 300, 300)]) == "projected-128"
-    assert models.fitting_site_model([(3, 300, 300)], 24) == "projected-24"
+    assert models.fitting_site_model([(1, 20, 90), (1, 50, 40)]) == "joint-40-gray"
+    assert models.fitting_site_model([(1, 8, 8), (3, 300, 300)]) == "joint-128"
+    assert models.fitting_site_model([(3, 300, 300)], 24) == "joint-24"
 
 
 def test_a_model_has_an_output_for_each_class_and_fewer_classes_than_latent_values():

@@ -10,8 +10,6 @@ from p2pgan.library.briefing import Forecast
 from tests.gan.sites.plans import plan_of
 from tests.sites import write_shaded
 
-OLDER = "pixel-16-gray"
-
 pytestmark = pytest.mark.usefixtures("pretrained")
 
 
@@ -21,23 +19,6 @@ def sites(tmp_path_factory):
     for site in "abcd":
         write_shaded(root / site, "dark", 14, side=17)
     return f"sites:{root}"
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("given", "is_warned"),
-    [
-        ({"overlay": "ring", "robust__generator": "clipped-gossip", "model": OLDER}, True),
-        ({"overlay": "complete", "robust__generator": "clipped-gossip", "model": OLDER}, False),
-        ({"overlay": "ring", "model": OLDER}, False),
-        ({"overlay": "ring", "robust__generator": "clipped-gossip"}, False),
-        ({"algorithm": "fl-gan", "robust__generator": "median"}, False),
-    ],
-    ids=str,
-)
-def test_it_warns_if_a_robust_rule_keeps_sites_out_of_a_generator(sites, given, is_warned):
-    lines = Forecast(plan_of(sites, **given), 0.1).lines()
-    assert any("its neighbors' images" in line for line in lines) == is_warned
 
 
 @pytest.mark.parametrize(("slots", "is_warned"), [(3, True), (4, False)])

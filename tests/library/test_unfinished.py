@@ -111,9 +111,7 @@ def test_a_run_without_its_last_step_still_holds_every_site(
         assert torch.equal(run.checkpoint(node).generator, run.checkpoint("0").generator)
 
 
-@pytest.mark.parametrize(
-    "more", [[], ["algorithm=fl-gan"], ["model=parts-8-gray-x4", "algorithm=gossip-sites"]]
-)
+@pytest.mark.parametrize("more", [[], ["algorithm=fl-gan"]])
 def test_one_site_that_diverges_does_not_ruin_the_others(sites, tmp_path, monkeypatch, more):
     def poisoned(simulation, nodes):
         losses = train(simulation, nodes)

@@ -15,11 +15,9 @@ from p2pgan.daemon.directory import node_lock
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.models import model
-from p2pgan.gan.sites._parts.layout import Parts
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.results import _erasure
 from p2pgan.run.results.saved import Run
-from p2pgan.study.folder import StudyFolder
 from tests.cli.saved_runs import save_run
 from tests.docs import terminal
 from tests.docs.terminal import done
@@ -36,8 +34,8 @@ def trained(root, options):
 
 
 @pytest.fixture(scope="module")
-def stored(tmp_path_factory):
-    return trained(tmp_path_factory.mktemp("sites"), "--model pixel-8-gray --set score.times=2")
+def stored(tmp_path_factory, pretrained):
+    return trained(tmp_path_factory.mktemp("sites"), "--model joint-8-gray --set score.times=2")
 
 
 @pytest.fixture
@@ -68,30 +66,30 @@ def test_erasing_a_site_only_zeroes_values_and_leaves_every_other_site(name, see
     pair.family.erase_site(after, slot)
     assert pair.family.slots_with_images(after) == {*range(pair.sites[1])} - {slot}
     assert after[after != before].eq(0).all()
-    if pair.kind.has_parts:
-        was, now = Parts.of(before, pair.sites), Parts.of(after, pair.sites)
-        assert not now.one(slot).any()
-        assert all(now.one(one).equal(was.one(one)) for one in {0, 1, 2} - {slot})
+    if pair.kind.is_read_only:
+        was, now = pair.family.parts(before), pair.family.parts(after)
+        others = [*{0, 1, 2} - {slot}]
+        assert not any(rows[slot].any() for rows in now)
+        assert all(a[others].equal(b[others]) for a, b in zip(was, now, strict=True))
 
 
 def test_a_part_stays_if_it_makes_the_images_of_another_site():
     pair = model("parts-8-gray-x3")
     generator = torch.full((pair.generator.size,), 0.5)
-    parts = Parts.of(generator, pair.sites)
-    parts.routes_KSJ[0, 0, 0] = 1
+    parts = pair.family.parts(generator)
+    parts.routes_SKJ[0, 0, 0] = 1
     pair.family.erase_site(generator, 1)
     assert parts.weights_SP[1].all()
-    assert not parts.codes_KSC[:, 1].any()
+    assert not parts.codes[1].any()
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
-@pytest.mark.parametrize("options", ["--model joint-8-gray", "--model parts-8-gray-x2"])
-def test_nothing_stored_makes_or_shows_a_site_that_has_withdrawn(tmp_path, options):
-    path = trained(tmp_path, f"{options} --set score.times=1")
+def test_nothing_stored_makes_or_shows_a_site_that_has_withdrawn(tmp_path):
+    path = trained(tmp_path, "--model joint-8-gray --set score.times=1")
     printed = done(f"withdraw {path} south --yes")
     assert "names of its classes" in printed.partition("cannot erase")[2]
-    assert ("averaged weights" in printed) == ("joint" in options)
+    assert "averaged weights" in printed
     slots, north = slots_in(path)
     assert slots == north
     assert not any(load(file, Run.open(path).model).kept for file in path.rglob("*.safetensors"))
@@ -169,17 +167,6 @@ def test_no_site_of_a_later_run_inherits_the_slot_of_one_that_has_withdrawn(path
         assert first != gone
         assert slots == (before - gone) | first
         start = later / "nodes/1/checkpoint.safetensors"
-
-
-@pytest.mark.slow
-def test_no_site_of_a_later_study_inherits_a_withdrawn_slot(path, stored, tmp_path):
-    (gone,) = slots_in(path)[1]
-    p2pgan.open(path).withdraw("north", force=True)
-    start, images = path / "nodes/1/checkpoint.safetensors", stored.parent / "south"
-    options = f"--data {images} --address 127.0.0.1:5550 --from {start} {QUICK}"
-    done(f"study new {tmp_path / 'study'} {options}")
-    members = StudyFolder(tmp_path / "study").members()
-    assert members.terms.withdrawn_slots == (gone,)
 
 
 @pytest.fixture

@@ -60,7 +60,6 @@ def test_it_is_the_default_on_own_images(sites, given):
     config = defaults_of(sites, algorithm="md-gan", **given)
     assert (config.model, config.md.images, config.train.loss) == ("joint-17", "bytes", "hinge")
     assert config.codec.format == "float32"
-    assert defaults_of(sites, algorithm="md-gan", revision=5, **given).model != "joint-17"
 
 
 @pytest.mark.sampled

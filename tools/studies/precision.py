@@ -14,7 +14,7 @@ from torch.utils._pytree import tree_leaves, tree_map_only
 
 import p2pgan
 from p2pgan.gan import hardware
-from p2pgan.gan.sites import task
+from p2pgan.gan.sites._shared import features
 
 
 class Bfloat16ByRounding(TorchDispatchMode):
@@ -51,7 +51,7 @@ def main() -> None:
     parser.add_argument("model")
     parser.add_argument("iterations", type=int)
     options = parser.parse_args()
-    hardware.has_bfloat16 = task.has_bfloat16 = lambda _: True
+    hardware.has_bfloat16 = features.has_bfloat16 = lambda _: True
     for precision in ("float32", "bfloat16"):
         found = [fid(options.model, options.iterations, precision, seed) for seed in range(3)]
         print(f"{precision}: FID {median(found):.1f} ({', '.join(f'{f:.1f}' for f in found)})")

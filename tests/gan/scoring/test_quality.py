@@ -70,12 +70,9 @@ def test_training_images_are_copies(yardstick: Yardstick, train: Tensor) -> None
     )
 
 
-def test_only_a_stored_run_s_yardstick_misses_faded_copies(
-    yardstick: Yardstick, train: Tensor
-) -> None:
+def test_the_yardstick_finds_faded_copies(yardstick: Yardstick, train: Tensor) -> None:
     faded = 0.5 * train[:50] + 0.3
     assert yardstick.quality(faded).copies == 1
-    assert dataclasses.replace(yardstick, _aligns=False).quality(faded).copies == 0
 
 
 def test_the_scorer_is_less_sure_of_blends(yardstick: Yardstick, train: Tensor) -> None:

@@ -34,7 +34,7 @@ def sites(tmp_path_factory):
             ["at `cells`: the shapes of `7` are drawn", "at `rods`: the shapes of `7` are learned"],
         ),
         ({"mask_shapes": "learned"}, ["masks: the shapes of `7` are learned (`mask_shapes`)"]),
-        ({"revision": 8}, ["masks: the shapes of `7` are drawn as ellipses"]),
+        ({"mask_shapes": "drawn"}, ["masks: the shapes of `7` are drawn as ellipses"]),
         ({"masks": False}, []),
     ],
 )

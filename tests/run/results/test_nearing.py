@@ -81,7 +81,6 @@ def test_a_small_site_that_is_copied_is_named_among_large_ones():
         (200, 100, {}, False),
         (200, 0, {}, False),
         (1, 100, {"start_from": "earlier"}, True),
-        (200, 50, {"revision": 8}, False),
     ],
 )
 def test_only_a_run_that_has_repeated_its_images_is_searched(

@@ -7,28 +7,27 @@ from pathlib import Path
 import msgspec
 import numpy as np
 import pytest
-import torch
 from PIL import Image
 
 import p2pgan
 from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.inspect.summary import summarise
+from p2pgan.record._problems import worded
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Tally
 from p2pgan.run.prepare import prepare
+from p2pgan.run.results._conclusion import holders, unusable
 from p2pgan.run.results.saved import Run
 from p2pgan.run.results.summary import (
     Ensemble,
     Outcome,
     Standing,
-    collapse_warnings,
     consensus_record,
 )
 from p2pgan.run.results.summary import summary as summarised
-from p2pgan.run.scoring import Scoring
 from p2pgan.run.start import begin, commit, versions
 from p2pgan.sim.lockstep.run import simulate
 from tests.run.experiments import NOWHERE, unchecked
@@ -117,6 +116,12 @@ def test_versions_and_commit() -> None:
     assert found is None or (len(found) == 40 and set(found) <= set("0123456789abcdef"))
 
 
+def collapse_warnings(plan, directory, iterations):
+    saved = {n: load(directory.checkpoint(n), plan.model) for n in holders(plan, directory, None)}
+    found = (unusable(plan, one.generator, node, iterations) for node, one in saved.items())
+    return [one.text for one in worded(problem for some in found for problem in some)]
+
+
 def test_collapsed_and_diverged_generators_are_named_and_untrained_ones_are_not(tmp_path):
     experiment, directory = prepare(RunConfig(nodes=4), Path()), RunDirectory(tmp_path)
     for node, factor in {"0": 1.0, "1": 0.01, "2": math.nan}.items():
@@ -163,19 +168,6 @@ def test_a_diverged_attacker_or_worker_is_no_failure_of_the_run(tmp_path, settin
 def test_an_ensemble_consists_of_several_honest_peers(tmp_path, settings, saved, members):
     ensemble = Ensemble.of(*saved_by(tmp_path, dict.fromkeys(saved, 1), **settings))
     assert "".join(ensemble.saved if ensemble else "") == members
-
-
-def test_an_ensemble_of_revision_7_shares_its_samples_evenly(tmp_path, monkeypatch):
-    counts = {}
-
-    def part(_, vector, node, count):
-        counts[node] = count
-        return torch.zeros(count, 1, 8, 8)
-
-    monkeypatch.setattr(Scoring, "part_of_all", part)
-    run = saved_by(tmp_path, dict.fromkeys("012", 1), score=ScoreConfig(samples=8), revision=7)
-    assert Ensemble.of(*run).scores()["samples"] == 8
-    assert counts == {"0": 3, "1": 3, "2": 2}
 
 
 def test_a_consensus_record_has_the_finite_distances_of_generators():

@@ -136,5 +136,5 @@ def test_the_workers_gradients_are_averaged_unless_a_robust_rule_merges_them(ste
 
 
 def test_the_warp_follows_the_spread_of_the_requests_around_their_class_means(steps):
-    source_of(adapts=True)[0].learn({"a": answer_of(mean=2.0, spread=0.26)})
+    source_of()[0].learn({"a": answer_of(mean=2.0, spread=0.26)})
     assert steps[0].factor("pose") == pytest.approx(0.5, abs=1e-4)

@@ -58,15 +58,15 @@ def test_stained_rigid_parts_are_told_from_shapes_that_move(seed):
 
 
 def test_the_warp_rests_where_edges_of_many_patients_stay_in_place():
-    def softness(patients, **given):
-        site = examples_of([40], patients, least=2, **given)
+    def softness(patients):
+        site = examples_of([40], patients, least=2)
         alike = site.images[:1] // 2 + site.images.mean((2, 3), keepdims=True).astype("u1") // 2
         site, clusters = replace(site, images=alike), site.clusters
         site.clusters = clusters
         return site.softness
 
-    assert softness(range(40), heeds_edges=True) == 0 < softness(range(40))
-    assert softness([0, 1] * 20, heeds_edges=True) > 0
+    assert softness(range(40)) == 0
+    assert softness([0, 1] * 20) > 0
 
 
 @pytest.mark.parametrize(

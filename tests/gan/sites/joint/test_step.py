@@ -95,8 +95,8 @@ def test_ever_fewer_images_are_paired_but_never_none(recipe, batch, last):
     assert (counts[0], counts[-1]) == (batch, last)
 
 
-@pytest.mark.parametrize("other", [{"model": "joint-64"}, {"revision": 8}, {"algorithm": "md-gan"}])
-def test_only_new_models_that_learn_masks_at_the_sites_have_their_own_recipe(other):
+@pytest.mark.parametrize("other", [{"model": "joint-64"}, {"algorithm": "md-gan"}])
+def test_only_models_that_learn_masks_at_the_sites_have_their_own_recipe(other):
     given = {"model": "joint-64-masks1"}
     assert recipe_of(RunConfig(**given)) is MASKED
     assert recipe_of(RunConfig(**given | other)) is BASIC
@@ -140,22 +140,6 @@ def test_a_site_takes_outer_steps_only_in_the_two_rounds_after_a_merge(plan, mon
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:the generator makes the images of only")  # after one round
-@pytest.mark.parametrize("clock", ["lockstep", "virtual"])
-def test_a_long_ring_of_revision_6_elects_one_generator(tmp_path, clock):
-    for site in range(10):
-        write_shaded(tmp_path / f"site{site}", "dark", 20, side=8)
-    given = {"overlay": "ring", "model": "joint-8-gray", "iterations": 2, "exchange_every": 2}
-    run = simulate(f"sites:{tmp_path}", clock=clock, revision=6, **given)
-    assert (run.summary["final"]["step"], run.summary["final"]["agreed"]) == ("agree", 10)
-    saved = Run.open(run.path)
-    first, *others = (saved.checkpoint(node).generator for node in run.nodes)
-    trained_values = slice(saved.model.generator.parameters)
-    for other in others:  # the winner's weights travel in 8 bits
-        torch.testing.assert_close(other[trained_values], first[trained_values], atol=0.02, rtol=0)
-
-
-@pytest.mark.slow
 def test_a_state_without_momentum_resumes_at_rest(plan):
     cohort = plan.cohort(plan.nodes, threads=1)
     for _ in range(2):
@@ -189,7 +173,7 @@ def test_the_norm_gate_admits_any_restored_site_table(plan):
 def test_a_node_sits_a_round_out_only_where_the_overlay_demands_it(tmp_path, overlay, sits_out):
     for site in "abcd":
         write_shaded(tmp_path / site, "dark", 14, side=17)
-    config = defaults_of(f"sites:{tmp_path}", overlay=overlay, revision=6)
+    config = defaults_of(f"sites:{tmp_path}", overlay=overlay, exchange__draw="permutation")
     assert config.exchange.fixed_points == sits_out
 
 
