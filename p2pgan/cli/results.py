@@ -327,7 +327,7 @@ def score(
 
     Example: p2pgan score runs/demo --samples 10000 --quality
     """
-    from p2pgan.cli.show import print_document
+    from p2pgan.cli._score_tables import print_document
     from p2pgan.library.evaluation import Evaluation, quality_document, scores_document
     from p2pgan.library.generators import check_file, choose
 
@@ -495,7 +495,7 @@ def personalise(
 
     Example: p2pgan personalise runs/demo --iterations 100
     """
-    from p2pgan.cli.show import print_personal
+    from p2pgan.cli._score_tables import print_personal
     from p2pgan.library.paths import data_dir
     from p2pgan.run.results import personal
 

@@ -16,9 +16,6 @@ Family = Literal["joint", "parts", "projected", "pixel", "mixture", "convolution
 """`convolutional` and `dense` are the built-in models of a fixed size, and `own` a user's. The
 others have a pattern of names."""
 
-Merging = Literal["average", "newest"]
-"""How two copies of a generator become one: by their mean, or by the newer copy of each part."""
-
 
 class _Traits(NamedTuple):
     """The facts about a family. What it does with tensors is in `gan/sites/_family.py`."""
@@ -27,24 +24,15 @@ class _Traits(NamedTuple):
     """The smallest side in pixels that a name may give; 0 if the family's names give none."""
     slots_max: int = 0
     """The most sites that a name may make room for; 0 if the model holds any number."""
-    merging: Merging = "average"
     algorithms: tuple[str, ...] = ()
     """The only algorithms that train the model; empty if its training step alone decides."""
     is_read_only: bool = False
     """Whether stored generators can be used, but none can be trained (`stored/generators.py`)."""
     is_pretrained: bool = False
-    is_fallback: bool = False
-    """Whether it is the default of a site that cannot get the pretrained network."""
     is_private: bool = False
     """Whether a site releases noisy statistics once, and so needs no DP-SGD and tells no count."""
-    small_classes: Literal["kept", "warned of", "left out"] = "kept"
-    """What becomes of a site's classes below `site.min_patients`, up to revision 6."""
     gathers_classes: bool = False
     """Whether a study can collect its classes from its sites, since no weight depends on them."""
-    admits_newcomers: bool = True
-    """Whether a daemon may join a run that has begun."""
-    starts_by_site: bool = False
-    """Whether each site takes its own piece of a checkpoint, which may have other slots."""
     has_lanes: bool = False
     """Whether one node trains several batches side by side, if it has the cores."""
     has_own_optimizer: bool = False
@@ -67,7 +55,6 @@ TRAITS: Final[dict[Family, _Traits]] = {
     "joint": _Traits(
         8,
         is_pretrained=True,
-        small_classes="left out",
         gathers_classes=True,
         has_lanes=True,
         has_own_optimizer=True,
@@ -78,7 +65,7 @@ TRAITS: Final[dict[Family, _Traits]] = {
         is_paced=True,
         makes_masks=True,
     ),
-    "parts": _Traits(8, 16, "newest", is_read_only=True),
+    "parts": _Traits(8, 16, is_read_only=True),
     "projected": _Traits(8, is_read_only=True),
     "pixel": _Traits(8, is_read_only=True),
     "mixture": _Traits(4, 32, algorithms=("gossip-sites", "gossip", *_ALONE), is_private=True),
@@ -88,6 +75,9 @@ TRAITS: Final[dict[Family, _Traits]] = {
 }
 
 SIDE_MAX: Final = 256
+
+SIGNED: Final = "-signed"
+"""Ends the name of a classifier that sees pixels in [-1, 1], and not in [0, 1]."""
 
 _NAME: Final = re.compile(
     r"(?P<family>[a-z]+)-(?P<side>[1-9][0-9]{0,2})(?P<gray>-gray)?(?P<deep>-deep)?"
@@ -131,10 +121,6 @@ class ModelKind:
         return self.traits.slots_max
 
     @property
-    def merging(self) -> Merging:
-        return self.traits.merging
-
-    @property
     def is_pretrained(self) -> bool:
         """Whether training needs the pretrained network, which is downloaded once."""
         return self.traits.is_pretrained
@@ -160,11 +146,6 @@ class ModelKind:
         return self.family == "joint"
 
     @property
-    def has_parts(self) -> bool:
-        """Whether the generator consists of a network for each site."""
-        return self.family == "parts"
-
-    @property
     def is_fitted(self) -> bool:
         """Whether the model is fitted once to noisy statistics, instead of being trained."""
         return self.family == "mixture"
@@ -178,22 +159,13 @@ class ModelKind:
     def has_convolutions(self) -> bool:
         return self.is_site_model or self.family == "convolutional"
 
-    @property
-    def suits_rotation(self) -> bool:
-        """Whether sites with alike images gain from passing their parts round."""
-        return False
-
     def with_slots(self, slots: int) -> "ModelKind":
         """Returns the same model with room for so many sites."""
         return replace(self, slots=slots)
 
-    def in_family(self, family: Family, slots: int = 0) -> "ModelKind":
-        """Returns another family's model for the same images.
-
-        Gray images are mostly scans, which gain more from cheap iterations than from deep features.
-        """
-        is_deep = family == "parts" and not self.is_gray
-        return ModelKind(family, self.side, self.is_gray, is_deep, slots)
+    def in_family(self, family: Family) -> "ModelKind":
+        """Returns another family's model for the same images."""
+        return ModelKind(family, self.side, self.is_gray)
 
 
 @lru_cache(maxsize=256)

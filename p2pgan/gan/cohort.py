@@ -34,7 +34,7 @@ from p2pgan.gan.hardware import (
 )
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.losses import loss, relative
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.players import Adam, Player, Sgd, StepCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.stores import Stores
@@ -209,7 +209,6 @@ class Cohort:
         assert config.conditional == bool(inputs.latents.classes), "labels without a meaning"
         parts = RowViews.of(model, config, rows)
         self.vectors, self.exchanged, self.scored, self.corrections, self.anchors = parts
-        self.judged = self.scored  # alias
         self._threads = threads_of_calls(model, inputs.batch, machine)
         keep_freed_memory(model)
         self._rows = rows

@@ -32,7 +32,7 @@ from p2pgan.gan.layers import (
     Reshape,
     Residual,
 )
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.modules.state import seeded

@@ -27,7 +27,7 @@ import torch
 from p2pgan import optional
 from p2pgan._system.limits import CGROUPS, cpu_quota
 from p2pgan.errors import ConfigError
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 
 # --------------------------------------------------------------------------------------------------
 # Precision and cores.

@@ -10,7 +10,7 @@ from torch import Tensor
 from torch.nn import functional
 
 from p2pgan._devices import to_device
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 
 VALUES_AT_ONCE = 200_000
 """The number of Gaussian values drawn at a time: enough to amortize the calls, and few enough to

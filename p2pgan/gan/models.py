@@ -7,11 +7,10 @@ Parameter counts that we can reproduce are tested; where a description leaves so
 import itertools
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from functools import cache, partial
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+from functools import partial
+from typing import Any, Final, Literal
 
-from p2pgan.config._model_kind import ModelKind, family_of, model_kind, pattern_of
+from p2pgan.config._model_kind import SIGNED, ModelKind, family_of, model_kind, pattern_of
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.gan._unit_range import UnitRange
 from p2pgan.gan.convolutions import Conv, Deconv
@@ -27,118 +26,10 @@ from p2pgan.gan.layers import (
     relu,
     tanh,
 )
+from p2pgan.gan.model import NO_DISCRIMINATOR, Model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
-from p2pgan.types import Net
 from p2pgan.user_code import Registry, identity, is_own
-
-if TYPE_CHECKING:
-    from p2pgan.gan.sites._family import Family, NamedFamily
-
-NO_DISCRIMINATOR: Final = Network((Linear(1, 1),))
-"""Stands for the discriminator of a model that has none."""
-
-
-class Completion(NamedTuple):
-    """Completes a user's model whose shapes depend on its data, and registers the result."""
-
-    from_data: "Callable[[Any], Model]"
-    """It takes a learner's real inputs, or a function that runs a task; `None` without data."""
-    from_outline: "Callable[[tuple[str, ...]], Model]"
-    """It takes the outline in a checkpoint."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class Model:
-    """The architectures of a generator and its discriminator, with default training settings.
-
-    The generator maps latents `(N, B, Z)` to images `(N, B, C, H, W)` in [-1, 1]; the discriminator
-    maps images to logits `(N, B, 1 + classes)`: the real/fake logit first, then one per class (used
-    by conditional training only).
-    """
-
-    name: str
-    latent: int
-    """Z: dimensions of the latent."""
-    image_shape: tuple[int, int, int]
-    classes: int
-    """Class outputs of the discriminator; 0 if it has none."""
-    generator: Network
-    discriminator: Network
-    batch_size: int
-    """The default number of images per step."""
-    learning_rate: float
-    """The default Adam learning rate of both networks."""
-    needs_labels: bool = False
-    """Whether the generator can only be trained conditionally."""
-    outline: tuple[str, ...] = ()
-    """The structure of a user's modules, one line per operation and tensor; empty if built in."""
-    fingerprint: str = ""
-    """A hash of what the name does not cover: initial weights and operations in training mode."""
-    place: str = "--model"
-    """The place where the user defined or chose the model, for error messages."""
-    objective: Objective | None = None
-    """The loss of a single network (see `single`), or `None` for a GAN."""
-    sites: tuple[int, ...] = ()
-    """The shape of a site model's table of groups (`p2pgan.gan.sites`); empty for other models."""
-    step: Literal["", "own", "autograd"] = ""
-    """The kind of training step: `own` for a user's `Task`, and `autograd` for a GAN whose
-    discriminator takes labels or returns several logits per image."""
-    others: tuple[Callable[[], str], ...] = field(default=(), compare=False)
-    """Functions that register other interpretations of the user's code, which a stored run may have
-    used."""
-    completion: Completion | None = field(default=None, compare=False)
-    """Set while a user's model still needs real examples, as one with lazy layers does."""
-    _settings: dict[str, Any] = field(default_factory=dict, compare=False, repr=False)
-    """The settings of its run that checkpoints carry."""
-
-    @property
-    def networks(self) -> dict[Net, Network]:
-        return {"G": self.generator, "D": self.discriminator}
-
-    @property
-    def kind(self) -> ModelKind:
-        """What the model's name says about it."""
-        return model_kind(self.name)
-
-    @property
-    def family(self) -> "Family":
-        """What the model does in its family's own way, such as training, merging and erasing."""
-        from p2pgan.gan.sites._family import Family
-
-        return _family_class(self.kind)(self) if self.kind.side else Family(self)
-
-    def digest(self) -> str:
-        """Returns a hash of both architectures. Nodes can exchange weights if theirs match."""
-        return f"{self.generator.digest()}-{self.discriminator.digest()}"
-
-    def with_classes(self, classes: int) -> "Model":
-        """Returns this model adapted to `classes` classes, with a discriminator output for each.
-
-        Raises:
-            ConfigError: if the latent is too small for the class code, or a user's modules were
-                built for another number of classes.
-        """
-        if self.sites:
-            return _named_model(self.kind, classes)
-        if self.outline:
-            if classes == self.classes:
-                return self
-            raise ConfigError(
-                message=f"the run has {classes} classes, but the model declares {self.classes}",
-                at=self.place,
-                hint=f"declare all nodes' classes with `p2pgan.Model(G, D, classes={classes})`",
-            )
-        if classes >= self.latent:
-            raise ConfigError(
-                message=f"the model supports fewer than {self.latent} classes, not {classes}, "
-                f"because each class takes one of its {self.latent} latent values",
-                at=f"classes, with `{self.name}`",
-            )
-        *layers, last = self.discriminator.layers
-        assert isinstance(last, Linear), "a discriminator ends with its logits"
-        outputs = Linear(last.inputs, 1 + classes)
-        return replace(self, classes=classes, discriminator=Network((*layers, outputs)))
 
 
 def _mlp(widths: tuple[int, ...]) -> list[Layer]:
@@ -434,7 +325,7 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
     The first layer maps pixels to [0, 1], so that a black background has no gradient. At -1 it
     would weigh as much as the ink, and fill the largest values that a sparse update keeps.
     """
-    layers: list[Layer] = [UnitRange()]
+    layers: list[Layer] = [] if name.endswith(SIGNED) else [UnitRange()]
     if filters:
         for channels in (1, filters):
             layers += [Conv(channels, filters, 3, 1, 1), relu(), MaxPool()]
@@ -471,24 +362,19 @@ def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = N
     return ModelKind("joint", side, is_gray=all(shape[0] < 3 for shape in shapes)).name
 
 
-def _family_class(kind: ModelKind) -> "type[NamedFamily]":
-    """Returns the class of a family that has a pattern of names. They all import this module."""
+def _named(kind: ModelKind) -> Model:
+    """Builds the model of a family with a pattern of names. Most runs load none of these."""
     if kind.is_read_only:
         from p2pgan.stored.generators import AveragedFamily, PartsFamily
 
-        return PartsFamily if kind.slots else AveragedFamily
+        return (PartsFamily if kind.slots else AveragedFamily).named(kind, 0)
     if kind.is_fitted:
         from p2pgan.gan.mixture._family import MixtureFamily
 
-        return MixtureFamily
+        return MixtureFamily.named(kind, 0)
     from p2pgan.gan.sites._joint.family import JointFamily
 
-    return JointFamily
-
-
-@cache
-def _named_model(kind: ModelKind, classes: int) -> Model:
-    return _family_class(kind).build(kind, classes)
+    return JointFamily.named(kind, 0)
 
 
 CLASSIFIERS: Final = {
@@ -561,16 +447,12 @@ def model(name: str) -> Model:
     Raises:
         ConfigError: if the name is unknown. The hint suggests the nearest match.
     """
-    from p2pgan.stored.checkpoints import signed_classifier
-
     if is_own(name):
         return OWN_MODELS[name]
-    if signed := signed_classifier(name):
-        return signed
-    if name in CLASSIFIERS:
-        return _classifier(name, *CLASSIFIERS[name])
+    if sizes := CLASSIFIERS.get(name.removesuffix(SIGNED)):
+        return _classifier(name, *sizes)
     if (kind := model_kind(name)).side:
-        return _named_model(kind, 0)
+        return _named(kind)
     if (family := family_of(name)) is not None:
         pattern, limits = pattern_of(family)
         expected = f"a model `{pattern}`"
@@ -598,13 +480,11 @@ def as_stored(name: str, stored: str | None) -> str:
 
 def is_single(name: str | None) -> bool:
     """Returns whether `name` is a known non-GAN model, such as a classifier."""
-    from p2pgan.stored.checkpoints import is_signed
-
     if name is None:
         return False
     if name in OWN_MODELS:
         return OWN_MODELS[name].objective is not None
-    return name in CLASSIFIERS or is_signed(name)
+    return name.removesuffix(SIGNED) in CLASSIFIERS
 
 
 def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single", "own", "autograd"]:

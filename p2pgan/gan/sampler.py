@@ -15,7 +15,7 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import diverged, with_local
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.pixels import Floats
 from p2pgan.seeds import EVERYONE, stream

@@ -34,7 +34,7 @@ from torch import Tensor
 
 from p2pgan._devices import to_device
 from p2pgan.gan.latents import ask_for
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.training_step import Batch
 from p2pgan.pixels import scaled, to_uint8
 from p2pgan.seeds import go_to, position

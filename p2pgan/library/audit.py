@@ -33,6 +33,7 @@ from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
 from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.record import schema
 from p2pgan.record.rundir import records_of, to_json
+from p2pgan.run._fingerprint import digest_of
 from p2pgan.run.results._audit_answers import answers, missed_text
 from p2pgan.run.results._audited_joint import JointAuditor, has_restarted
 from p2pgan.run.results._audited_masks import MaskAuditor
@@ -40,7 +41,8 @@ from p2pgan.run.results._audited_sites import Subject, audited_sites
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results._worth import Worth, known_classes
 from p2pgan.run.results.audit import Auditor, Row, attack_on_discriminator
-from p2pgan.run.results.export import digest_of, privacy_of
+from p2pgan.run.results.copying import is_doubtful
+from p2pgan.run.results.export import privacy_of
 from p2pgan.run.results.saved import Run
 from p2pgan.run.scoring import spread_out
 from p2pgan.stored.studies import study_in
@@ -288,13 +290,7 @@ def _with_statistics(findings: Row, auditor: JointAuditor) -> Row:
 
 
 def _copies_row(auditor: Auditor, space: str, found: FoundCopies) -> Row:
-    is_doubtful = False
-    if found.are_many and not (found.exact and auditor._has_clear_copies(found.exact_threshold)):
-        is_doubtful = (
-            found.near <= found.limit
-            or (space == "pixels" and auditor._are_barely_near(found.threshold))
-            or not auditor._prefers_training(space, found.threshold)
-        )
+    has_doubt = is_doubtful(auditor, space, found)
     return {
         "samples": found.images,
         "compared": found.training,
@@ -304,8 +300,8 @@ def _copies_row(auditor: Auditor, space: str, found: FoundCopies) -> Row:
         "threshold": found.threshold,
         "limit": found.limit,
         "calibrated_on": found.tests,
-        "many": found.are_many and not is_doubtful,
-        "is_doubtful": is_doubtful,
+        "many": found.are_many and not has_doubt,
+        "is_doubtful": has_doubt,
     }
 
 

@@ -43,6 +43,8 @@ class Forecast(NamedTuple):
 
     experiment: Experiment
     iteration_s: float
+    is_one_node: bool = False
+    """Whether it is for a daemon, which gives the notice on privacy itself."""
 
     @classmethod
     def of(cls, experiment: Experiment, *, is_one_node: bool = False) -> "Forecast":
@@ -51,7 +53,7 @@ class Forecast(NamedTuple):
         With `is_one_node`, the estimate is for a machine that runs only one of the nodes.
         """
         if experiment.model.kind.is_fitted:
-            return cls(experiment, 0.1 * len(experiment.nodes))
+            return cls(experiment, 0.1 * len(experiment.nodes), is_one_node)
         cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
         experiment.model.family.skip_start(cohort)
         cohort.train(1)
@@ -62,7 +64,7 @@ class Forecast(NamedTuple):
         nodes, threads = experiment.round_nodes, experiment.threads
         if is_one_node:
             nodes, threads = 1, experiment.config.daemon.threads
-        return cls(experiment, spent_s / count * nodes / min(nodes, threads))
+        return cls(experiment, spent_s / count * nodes / min(nodes, threads), is_one_node)
 
     def _fitting(self, seconds: float) -> float:
         """Returns the iterations that take so long."""
@@ -135,7 +137,7 @@ class Forecast(NamedTuple):
         if is_timed and self._starts_untrained:
             fitting = self._fitting(_TRAINING_SHARE * experiment.limit_s)
             lines += too_short(experiment.limit_s / 60, fitting)
-        return [*lines, *notice(experiment)]
+        return lines if self.is_one_node else [*lines, *notice(experiment)]
 
 
 def _partners(experiment: Experiment) -> float:

@@ -31,9 +31,10 @@ from p2pgan.library._unfinished import warn_if_unfinished
 from p2pgan.library.paths import check_free, data_dir
 from p2pgan.pixels import Floats, to_uint8
 from p2pgan.run.images import Say
+from p2pgan.run.results._site_images import training_images
 from p2pgan.run.results.best_node import ensemble, taken
 from p2pgan.run.results.evaluation import memorisation
-from p2pgan.run.results.export import export, training_images
+from p2pgan.run.results.export import export
 from p2pgan.run.results.saved import Run
 from p2pgan.text.wording import count_text, printable
 

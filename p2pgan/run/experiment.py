@@ -9,7 +9,6 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
-from operator import attrgetter
 from pathlib import Path
 
 import numpy as np
@@ -27,13 +26,15 @@ from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.gan.sites._joint.moving import move_sites
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.overlay._editions import history_of
 from p2pgan.run._inheritance import earlier_config
 from p2pgan.run._placement import Placement, placement_of
+from p2pgan.run._slots import moves_of
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.scoring import Scoring
@@ -201,6 +202,7 @@ class Experiment(RunPlan):
             raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
         if self.model.sites:
+            move_sites(self._given_model, vectors["G"], moves_of(self.overlay))
             vectors["G"] = self._given_model.family.carried_over(
                 vectors["G"], self.model, *self._carried_slots()
             )
@@ -485,15 +487,3 @@ class Experiment(RunPlan):
         self, totals: Iterable[tuple[int, bytes]]
     ) -> "optional.sums.SharedReference | None":
         return optional.sums.everybody(totals)
-
-    # Aliases, for programs written against 0.1.0.
-    scorer = property(attrgetter("scoring.scorer"))
-    reference = property(attrgetter("scoring.reference"))
-    yardstick = property(attrgetter("scoring.yardstick"))
-    score_images = property(attrgetter("scoring.score_images"))
-    part_of_all = property(attrgetter("scoring.part_of_all"))
-    recognition = property(attrgetter("scoring.recognition"))
-    sampled_nodes = property(attrgetter("scoring.sampled_nodes"))
-    measured_nodes = property(attrgetter("scoring.measured_nodes"))
-    quality = property(attrgetter("scoring.quality"))
-    quality_real = property(attrgetter("scoring.quality_real"))

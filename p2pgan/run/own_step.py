@@ -20,7 +20,7 @@ from p2pgan.data.streams import Stream
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import load, with_local
 from p2pgan.gan.cohort import Cohort, Trainees
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules._local_state import layer_of
 from p2pgan.gan.modules.stepping import OwnStep, on_device, own_randomness
 from p2pgan.gan.modules.task import has

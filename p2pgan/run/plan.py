@@ -24,7 +24,8 @@ from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
-from p2pgan.gan.models import Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.gan.sites.groups import SizeTable

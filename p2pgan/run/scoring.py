@@ -24,7 +24,7 @@ from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import images
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.scoring import merit
 from p2pgan.gan.scoring._margins import KnownReference, Origins
 from p2pgan.gan.scoring.quality import Quality, Yardstick

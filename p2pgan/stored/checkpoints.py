@@ -9,23 +9,26 @@ A file of format 1 may hold the discriminator of a model that is now read only, 
 revision 4 or less. Such a classifier sees pixels in [-1, 1], and its name now ends in `-signed`.
 """
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 from torch import Tensor
 
-from p2pgan.config._model_kind import model_kind
+from p2pgan.config._model_kind import SIGNED, model_kind
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.models import CLASSIFIERS, NO_DISCRIMINATOR, Model, model
-from p2pgan.gan.networks import Network
+from p2pgan.gan.model import NO_DISCRIMINATOR, Model
 
 if TYPE_CHECKING:
     from p2pgan.gan.checkpoint import CheckpointHeader
 
 FORMAT: Final = 2
 
-_SIGNED: Final = "-signed"
+_SIGNED_LAYOUTS: Final = {
+    "classifier-digits": "c81be674e57ceeee-72d1bd23d10ffb1e",
+    "classifier-mnist": "77d0db6e15a2d007-72d1bd23d10ffb1e",
+    "classifier-mnist-cnn": "ff649bf628ef1c1e-72d1bd23d10ffb1e",
+}
+"""The digest of each classifier that sees pixels in [-1, 1]."""
 
 
 class _Versioned(msgspec.Struct):
@@ -49,22 +52,9 @@ def current_header(about: "CheckpointHeader") -> "CheckpointHeader":
     name, layout = about.model, about.layout
     if model_kind(name).is_read_only:
         layout = f"{layout.partition('-')[0]}-{NO_DISCRIMINATOR.digest()}"
-    elif (signed := signed_classifier(name + _SIGNED)) and layout == signed.digest():
-        name = signed.name
+    elif _SIGNED_LAYOUTS.get(name) == layout:
+        name += SIGNED
     return msgspec.structs.replace(about, model=name, layout=layout)
-
-
-def is_signed(name: str) -> bool:
-    """Returns whether `name` is that of a classifier that sees pixels in [-1, 1]."""
-    return name.endswith(_SIGNED) and name.removesuffix(_SIGNED) in CLASSIFIERS
-
-
-def signed_classifier(name: str) -> Model | None:
-    """Returns the classifier with a name that `is_signed`, or `None` for any other name."""
-    if not is_signed(name):
-        return None
-    usual = model(name.removesuffix(_SIGNED))
-    return replace(usual, name=name, generator=Network(usual.generator.layers[1:]))
 
 
 def current_tensors(
@@ -73,7 +63,7 @@ def current_tensors(
     """Returns a checkpoint's header and tensors as the `wanted` model takes them."""
     if model_kind(about.model).is_read_only:
         return about, {name: tensor for name, tensor in tensors.items() if name != "D"}
-    if wanted is None or about.model != wanted.name + _SIGNED:
+    if wanted is None or about.model != wanted.name + SIGNED:
         return about, tensors
     size = wanted.generator.size
     converted = {

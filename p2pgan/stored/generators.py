@@ -16,9 +16,10 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.config._model_kind import ModelKind
-from p2pgan.gan.models import Model
-from p2pgan.gan.sites._family import NamedFamily, model_from
+from p2pgan.gan.model import Model
+from p2pgan.gan.sites._family import Family
 from p2pgan.gan.sites._shared.ages import iterations_of
+from p2pgan.gan.sites.building import model_from
 
 
 class SiteGenerator(nn.Module):
@@ -240,7 +241,7 @@ class PartsGenerator(nn.Module):
         return images[..., : self.side, : self.side].float().tanh()
 
 
-class AveragedFamily(NamedFamily):
+class AveragedFamily(Family):
     """One generator for all sites, which is conditioned on their groups of similar images."""
 
     @staticmethod
@@ -271,7 +272,7 @@ class _Parts(NamedTuple):
         return self.makers()[self.sizes_SKJ > 0]
 
 
-class PartsFamily(NamedFamily):
+class PartsFamily(Family):
     """A generator with a part for each site. After a rotation, a part makes others' images too."""
 
     @staticmethod

@@ -277,7 +277,7 @@ def library(monkeypatch):
     library.write_export.return_value = ""
     for module, names in {
         "cli.results": ["open_run"],
-        "cli.show": ["print_document", "print_personal"],
+        "cli._score_tables": ["print_document", "print_personal"],
         "library.audit": ["audit"],
         "library.evaluation": ["Evaluation", "quality_document"],
         "library.generators": ["choose", "write_export", "interpolation", "write_gif"],

@@ -92,6 +92,7 @@ def test_a_named_model_needs_its_weights_and_damaged_ones_are_refused():
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
+@pytest.mark.filterwarnings("ignore:the training was too short")
 def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatch):
     """On this clock a round takes 10 seconds, and all else none."""
     now = [0.0]
@@ -125,6 +126,7 @@ def test_a_collapsed_generator_fails_the_command_and_is_not_the_best(monkeypatch
     images = JointFamily.images
     monkeypatch.setattr(JointFamily, "images", lambda *given: (0 * x for x in images(*given)))
     monkeypatch.setattr(collapse, "SHORT_ITERATIONS", 0)
+    monkeypatch.setattr(collapse, "shortness", lambda *_: "")
     result = run("train", "north", "south", "-i", "2", "--size", "16", "--out", "run", *QUICK)
     assert result.exit_code == 1
     assert "collapsed" in result.output
@@ -174,7 +176,7 @@ def test_other_commands_take_paths_and_say_what_they_will_do(words, nodes):
     result = run(*words, "-i", "4", "--set", "size=16", "--json", "--no-pictures", *QUICK)
     assert result.exit_code == 0, result.output
     summary = json.loads(result.stdout)
-    assert (summary["algorithm"], summary["nodes"]) == ("gossip-sites", nodes)
+    assert (summary["algorithm"], summary["nodes"]) == ("gossip", nodes)
     for said in ("images to train on", "model: joint-16", "expected: about"):
         assert said in result.stderr
 

@@ -23,7 +23,8 @@ from p2pgan.gan.cohort import Cohort, Inputs, Losses, RowViews, adam_of, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import Latents, LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES
-from p2pgan.gan.models import MODELS, Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.players import Adam, Sgd
 from p2pgan.gan.training_step import Batch
 from p2pgan.types import NETS, Net

@@ -10,7 +10,8 @@ from torch import Tensor
 
 from p2pgan.gan.layers import Layer
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import MODELS, Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.privacy import PrivacyTerms
 from p2pgan.gan.training_step import Batch, Critics, Game

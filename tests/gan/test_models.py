@@ -9,7 +9,8 @@ import torch
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
-from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import MODELS, USUAL_MODEL, model
 from p2pgan.types import NETS
 from p2pgan.user_code import own_name
 

@@ -5,7 +5,7 @@ import pytest
 import torch
 
 from p2pgan.gan.judges import Reminder
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from tests.gan.pairs import CONV, DIGITS
 
 

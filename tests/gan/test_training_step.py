@@ -14,7 +14,8 @@ from torch.utils._python_dispatch import TorchDispatchMode
 
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.losses import LOSSES, Curve, loss
-from p2pgan.gan.models import Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.training_step import Batch, Block, Feed, Game, Logits
 

@@ -72,9 +72,9 @@ def test_a_run_is_scored_and_audited_but_not_trained(archive, folder):
         assert "read only" in str(refusal.exception), refusal.output
         assert "model=joint-8-gray" in refusal.exception.hint
     assert contents(folder) == before
-    assert "FID" in done(f"score {folder} --samples 16")
-    p2pgan(f"audit {folder} --samples 100")
-    assert len(json.loads(Path("audit.json").read_text())["sites"]) == 2
+    assert "FID" in done(f"score {folder} --samples 16 --data images/a")
+    done(f"audit {folder} --data images/a")
+    assert json.loads(Path("audit.json").read_text())["copies"]["pixels"]["samples"]
 
 
 @pytest.mark.parametrize("seed", range(5))

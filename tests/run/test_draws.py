@@ -161,7 +161,7 @@ def test_any_first_part_of_an_even_order_has_the_class_shares(seed):
 def test_equal_generators_have_one_quality_with_a_margin_and_a_share_of_copies():
     plan = unchecked(score=msgspec.structs.replace(ScoreConfig(), final_samples=60))
     vector = generator(plan, 0)
-    quality = plan.quality(vector, "0")
+    quality = plan.scoring.quality(vector, "0")
     assert plan.scoring._pool_quality(dict.fromkeys("012", vector)) == quality
     assert 0 < quality.margin < quality.fid
     assert (quality.copies, quality.copies_limit) == (0, 5 / 61)

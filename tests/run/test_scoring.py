@@ -68,7 +68,7 @@ def test_real_images_score_better_than_untrained_generators() -> None:
 def test_measured_nodes_are_spread_evenly(count: int, measured: str | None) -> None:
     prepared = experiment(nodes=9, score=ScoreConfig(samples=50, final_nodes=count))
     expected = list(prepared.nodes) if measured is None else measured.split()
-    assert prepared.measured_nodes == expected
+    assert prepared.scoring.measured_nodes == expected
 
 
 def test_measuring_does_not_disturb_training_and_repeats() -> None:
@@ -76,11 +76,11 @@ def test_measuring_does_not_disturb_training_and_repeats() -> None:
     measured, plain = prepared.cohort(["0", "1"]), prepared.cohort(["0", "1"])
     for cohort in (measured, plain):
         cohort.train(3)
-    first = prepared.quality(measured.vectors["G"][0], "0")
-    assert first == prepared.quality(measured.vectors["G"][0], "0")
-    assert first == prepared.quality(measured.vectors["G"][0], "1")
+    first = prepared.scoring.quality(measured.vectors["G"][0], "0")
+    assert first == prepared.scoring.quality(measured.vectors["G"][0], "0")
+    assert first == prepared.scoring.quality(measured.vectors["G"][0], "1")
     assert first.samples == 60
-    prepared.quality_real()
+    prepared.scoring.quality_real()
     for cohort in (measured, plain):
         cohort.train(3)
     for net in NETS:
@@ -89,8 +89,8 @@ def test_measuring_does_not_disturb_training_and_repeats() -> None:
 
 def test_real_images_are_of_better_quality_than_untrained_generators() -> None:
     prepared = experiment(score=ScoreConfig(samples=50, final_samples=200))
-    untrained = prepared.quality(prepared.cohort(["0"]).vectors["G"][0], "0")
-    real = prepared.quality_real()
+    untrained = prepared.scoring.quality(prepared.cohort(["0"]).vectors["G"][0], "0")
+    real = prepared.scoring.quality_real()
     assert (real.samples, real.compared, real.nearest_samples) == (200, 197, 197)
     assert real.fid < untrained.fid / 5
     assert real.precision > untrained.precision
@@ -103,13 +103,13 @@ def test_nearest_images_are_of_the_whole_training_set() -> None:
     """Copies of training images, wherever they lie in it, are found out."""
     prepared = experiment(score=ScoreConfig(samples=50, final_samples=200))
     images = torch.from_numpy(to_float(prepared.dataset.images[-200:]))
-    assert prepared.yardstick.quality(images).nearest == 0
+    assert prepared.scoring.yardstick.quality(images).nearest == 0
 
 
 def test_real_images_are_in_random_order() -> None:
     """Precision, recall and nearest images take the first of them only."""
     prepared = experiment(score=ScoreConfig(samples=50, final_samples=1000))
-    chosen, whole = prepared.yardstick.test_MCHW, to_float(prepared.dataset.test_images)
+    chosen, whole = prepared.scoring.yardstick.test_MCHW, to_float(prepared.dataset.test_images)
     assert not np.array_equal(chosen.numpy(), whole)
     assert np.array_equal(np.sort(chosen.numpy(), axis=0), np.sort(whole, axis=0))
 
@@ -118,7 +118,7 @@ def test_the_quality_of_a_diverged_generator_is_nan() -> None:
     prepared = experiment(score=ScoreConfig(samples=50, final_samples=20))
     vector = prepared.cohort(["0"]).vectors["G"][0]
     vector[5] = float("nan")
-    quality = prepared.quality(vector, "0")
+    quality = prepared.scoring.quality(vector, "0")
     assert math.isnan(quality.fid)
     assert math.isnan(quality.nearest)
     assert quality.samples == 20
@@ -137,7 +137,7 @@ def test_a_vote_rests_on_the_judges_shard_alone() -> None:
     shard = prepared.dataset.images[prepared.shards["2"]]
     real = torch.from_numpy(to_float(shard[np.sort(rng.permutation(len(shard))[:1000])]))
     fake = images(prepared.model, first, 50, rng)
-    features = [prepared.scorer(part)[1].double().numpy() for part in (real, fake)]
+    features = [prepared.scoring.scorer(part)[1].double().numpy() for part in (real, fake)]
     (mean_a, cov_a), (mean_b, cov_b) = ((f.mean(0), np.cov(f.T)) for f in features)
     roots = np.sqrt(np.linalg.eigvals(cov_a @ cov_b).astype(complex)).real
     wanted = np.square(mean_a - mean_b).sum() + np.trace(cov_a + cov_b) - 2 * roots.sum()
@@ -188,8 +188,3 @@ def test_a_record_names_the_shared_reference_only_if_there_is_one():
     assert (told.samples, told.nodes_all, told.images_all) == (50, 3, 50)
     alone = scores_record(run.score(vector, "0"), None, iterations=40, epsilon=None)
     assert (alone.fid_all, alone.nodes_all, alone.images_all) == (None, None, None)
-
-
-def test_the_released_name_reaches_the_scorer():
-    run = experiment()
-    assert run.scorer is run.scoring.scorer

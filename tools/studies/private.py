@@ -27,8 +27,8 @@ from p2pgan.library.paths import data_dir
 from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
+from p2pgan.run.results._site_images import training_images
 from p2pgan.run.results.evaluation import synthetic_set
-from p2pgan.run.results.export import training_images
 from p2pgan.run.results.saved import Run
 
 

@@ -16,12 +16,13 @@ from p2pgan.gan.mixture import release
 from p2pgan.gan.mixture._resizing import resized
 from p2pgan.gan.mixture.generator import MixtureGenerator
 from p2pgan.gan.mixture.task import MixtureTask
-from p2pgan.gan.models import Model
-from p2pgan.gan.sites._family import NamedFamily, Setup, model_from
+from p2pgan.gan.model import Model
+from p2pgan.gan.sites._family import Family, Setup
+from p2pgan.gan.sites.building import model_from
 from p2pgan.seeds import SecretStream, stream
 
 
-class MixtureFamily(NamedFamily):
+class MixtureFamily(Family):
     """A Gaussian mixture for each class, which is fitted once to noisy statistics."""
 
     COUNTS = ""

@@ -8,7 +8,7 @@ from torch import Tensor
 
 from p2pgan._devices import in_float64
 from p2pgan.errors import ConfigError
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules._contents import selected_state
 from p2pgan.gan.modules._local_state import layer_of, with_state
 from p2pgan.gan.modules._shared import is_below, with_aliases

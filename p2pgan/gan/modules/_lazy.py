@@ -12,7 +12,8 @@ from torch.nn.modules.lazy import LazyModuleMixin
 from torch.utils._pytree import tree_map_only
 
 from p2pgan.errors import ConfigError
-from p2pgan.gan.models import OWN_MODELS, Completion, Model
+from p2pgan.gan.model import Completion, Model
+from p2pgan.gan.models import OWN_MODELS
 from p2pgan.gan.modules._local_state import layer_of
 from p2pgan.gan.modules._randomness import all_seeded
 from p2pgan.gan.modules._shared import part_at

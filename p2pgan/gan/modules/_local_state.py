@@ -5,7 +5,7 @@ from typing import Any, cast
 
 import torch
 
-from p2pgan.gan import models
+from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules._contents import settings_of
 from p2pgan.gan.modules.attributes import saved_module
 from p2pgan.gan.modules.task import Task
@@ -13,11 +13,11 @@ from p2pgan.gan.modules.task_network import TaskLayer, TaskNetwork
 from p2pgan.user_code import blamed
 
 
-def layer_of(model: models.Model) -> TaskLayer:
+def layer_of(model: Built) -> TaskLayer:
     return cast(TaskNetwork, model.generator).layers[0]
 
 
-def with_state(model: models.Model, state: bytes) -> models.Model:
+def with_state(model: Built, state: bytes) -> Built:
     """Returns the model of a task with a node's local state, for sampling and scoring."""
     layer = replace(layer_of(model), state=state)
     vars(layer)["entries"] = layer_of(model).entries  # fills the cache

@@ -12,7 +12,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.errors import ConfigError
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules import trial
 from p2pgan.gan.modules._randomness import all_seeded
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits

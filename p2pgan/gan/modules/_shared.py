@@ -53,9 +53,9 @@ def shared_entries(task: Task) -> tuple[Entry, ...]:
 
 
 def registered_entries(task: Task) -> tuple[Entry, ...]:
-    """Returns the tensors that runs of revision 4 or less exchanged.
+    """Returns only the tensors of `state_dict`, which some stored runs have exchanged.
 
-    They lack those outside `state_dict`, and count TorchScript's parameters as buffers.
+    TorchScript's parameters then count as buffers.
     """
     has_script = any(isinstance(part, torch.jit.ScriptModule) for part in task.modules())
     return tuple(_without_local(task, entries_of(copied(task) if has_script else task)))

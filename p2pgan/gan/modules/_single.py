@@ -13,6 +13,7 @@ from torch import Tensor, nn
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
+from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules import trial
 from p2pgan.gan.modules._preparing import (
     called,
@@ -74,7 +75,7 @@ def single_of(
     *,
     sends_frozen: bool,
     form: InputForm | None = None,
-) -> models.Model:
+) -> Built:
     """Builds the internal model from a user's `Learner`, or from a function that returns one.
 
     `form` describes its inputs, if real examples have shown them.

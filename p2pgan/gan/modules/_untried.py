@@ -15,6 +15,7 @@ from torch import Tensor, nn
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Linear
+from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules._preparing import called
 from p2pgan.gan.modules._randomness import all_seeded
 from p2pgan.gan.modules._single import InputForm, learner_adapter, single_of
@@ -59,7 +60,7 @@ class _Untried:
 
     def registered(
         self, network: Network, shape: tuple[int, ...], outline: tuple[str, ...]
-    ) -> models.Model:
+    ) -> Built:
         """Registers a model that can load weights, but needs real examples before it trains."""
         place = self.code.place
         objective = Objective(outputs=(), classifies=classifies(self.learner), place=place)
@@ -77,7 +78,7 @@ class _Untried:
         models.OWN_MODELS.add(self.name, model)
         return model
 
-    def from_data(self, inputs: Tensor | None) -> models.Model:
+    def from_data(self, inputs: Tensor | None) -> Built:
         """Tries the learner on real inputs: as floats, and then as integers if they are whole."""
         if inputs is None:
             raise self.error
@@ -95,7 +96,7 @@ class _Untried:
                 has_tokens = any(type(one) is nn.Embedding for one in self.learner.module.modules())
                 raise other if has_tokens else error from None
 
-    def _tried(self, inputs: Tensor, form: InputForm) -> models.Model:
+    def _tried(self, inputs: Tensor, form: InputForm) -> Built:
         context = copy_context()
         context.run(EXAMPLES.set, inputs)
         with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
@@ -104,7 +105,7 @@ class _Untried:
         models.OWN_MODELS.add(self.name, model)
         return model
 
-    def from_outline(self, outline: Sequence[str]) -> models.Model:
+    def from_outline(self, outline: Sequence[str]) -> Built:
         """Builds the model without a trial, for the inputs that a checkpoint's outline names."""
         if not (match := re.fullmatch(r"network: takes \(([\d, ]+)\)( integers)?", outline[0])):
             raise self.error

@@ -14,6 +14,7 @@ from torch import Tensor, nn
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
+from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules import _lazy, task_network, trial
 from p2pgan.gan.modules._preparing import (
     FROZEN,
@@ -74,7 +75,7 @@ class _Reading:
     text_of: Callable[[object], str]
     trial: tuple[int, float]
     sends_frozen: bool = False
-    """Whether frozen weights are part of the vector, as in versions before 0.2.0."""
+    """Whether frozen weights are part of the vector, as they are in some stored runs."""
     has_images: bool = True
 
     def register(self) -> str:
@@ -84,7 +85,7 @@ class _Reading:
             model = context.run(self._model)
         return models.OWN_MODELS.add(model.name, model)
 
-    def _model(self) -> models.Model:
+    def _model(self) -> Built:
         code, value, others = self.code, called(self.code), []
         if isinstance(value, Task):
             return _task_of(code, self.text_of)
@@ -104,7 +105,7 @@ class _Reading:
         return replace(model, others=tuple(others))
 
 
-def _task_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
+def _task_of(code: Brought, text_of: Callable[[object], str]) -> Built:
     """Builds the internal model from a user's `Task`, or from a function that returns one."""
     with blamed("a task that can be copied", code.place, "do not keep files or locks in it"):
         first: Task = copy_of(called(code)).cpu()
@@ -119,7 +120,7 @@ def _task_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
     return _lazy.pending(task_network.model_of(made, code.label, code.place, text))
 
 
-def _of_any_shape(code: Brought) -> models.Model:
+def _of_any_shape(code: Brought) -> Built:
     """Builds the model for a GAN whose examples are not images."""
     model = _made(code)
     latent, labels, samples = trial.latent_of(model, code.place)
@@ -146,7 +147,7 @@ class _AnyGenerator(Adapter):
         return self.module(latents)
 
 
-def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
+def pair_of(code: Brought, *, sends_frozen: bool = False) -> Built:
     """Builds the internal model from a user's generator and discriminator.
 
     `code` holds the two modules, a `p2pgan.Model`, or a function that returns either. With
@@ -198,7 +199,7 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
             return ModuleNetwork((layer,), tuple(lines), lambda seed: adapter(net, seed))
 
         generator, discriminator = network("G", "generator"), network("D", "discriminator")
-    return models.Model(
+    return Built(
         name=own_name(code.label or "modules", generator.digest() + discriminator.digest()),
         latent=latent,
         image_shape=form_g.image_shape,

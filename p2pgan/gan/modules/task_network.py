@@ -15,6 +15,7 @@ from torch import Tensor, nn
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Layer, Linear, Slot
+from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules import _shared
 from p2pgan.gan.modules._contents import selected_state
 from p2pgan.gan.modules._shared import put as put
@@ -173,7 +174,7 @@ class TaskNetwork(Network):
         return samples.eval()
 
 
-def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> models.Model:
+def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> Built:
     """Validates a user's `Task`, and builds the internal model for it.
 
     `made(seed)` builds the task, `label` names it, and `place` is its location for errors. `code`
@@ -191,7 +192,7 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
     layer = TaskLayer(task, place, is_image)
     lazy = [f"task: {name} is lazy" for name in lazy_names(task)]
     head = (f"task: code {hashlib.sha256(code.encode()).hexdigest()[:16]}", *lazy)
-    model = models.Model(
+    model = Built(
         name=own_name(label or type(task).__name__.lower(), ""),
         latent=1,
         image_shape=(shape[0], shape[1], shape[2]) if is_image else task.image_shape,
@@ -205,7 +206,7 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
         step="own",
     )
 
-    def named(layer: TaskLayer) -> models.Model:
+    def named(layer: TaskLayer) -> Built:
         whole = with_layer(model, layer, head, made)
         name = own_name(label or type(task).__name__.lower(), whole.generator.digest())
         return replace(whole, name=name)
@@ -219,8 +220,8 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
 
 
 def with_layer(
-    model: models.Model, layer: TaskLayer, head: tuple[str, ...], made: Callable[[int], Task]
-) -> models.Model:
+    model: Built, layer: TaskLayer, head: tuple[str, ...], made: Callable[[int], Task]
+) -> Built:
     """Returns `model` with the network of `layer`, whose outline begins with the lines `head`."""
     lines = (*head, *(f"task: {e.names[0]} of {e.shape}" for e in layer.entries))
     values = _shared.values_in(layer.task, layer.entries, layer.place)

@@ -71,6 +71,8 @@ def chance_of_preference(places_K: Tensor, patients_M: Tensor, training: int) ->
     """
     hits = len({*patients_M[places_K[places_K < training]].tolist()})
     count = len({*patients_M[places_K].tolist()})
+    if training == len(patients_M):
+        return 1.0
     share = torch.tensor(training / len(patients_M), dtype=torch.float64)
     as_many = torch.arange(hits, count + 1, dtype=torch.float64)
     chance = torch.distributions.Binomial(count, share)

@@ -12,7 +12,7 @@ import os
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -90,6 +90,8 @@ class _Download:
         self._lock, self._sha256, self._timeout_s = lock, sha256, timeout_s
         self._error: Exception | None = None
         self._is_given_up = False
+        self._sends_token = True
+        """A token raises the hub's rate limit, but an expired one bars even public files."""
         self._is_busy = False
         """Whether the hub has last answered with an error, after which the client pauses."""
 
@@ -175,8 +177,11 @@ class _Download:
             except UnavailableError:
                 raise
             except Exception as error:  # noqa: BLE001 - the client passes on its library's errors
-                failures += 1
                 is_refusal = hasattr(error, "response")
+                if self._sends_token and _has_refused_token(error):
+                    self._sends_token = False
+                    continue
+                failures += 1
                 if is_refusal or failures == _ATTEMPTS or self._is_given_up:
                     raise UnavailableError(_first_sentence(error)) from None
 
@@ -187,9 +192,11 @@ class _Download:
             http_stream_backoff,
         )
 
-        headers = {**build_hf_headers(), "Accept-Encoding": "identity"}
+        headers = build_hf_headers(token=None if self._sends_token else False)
+        headers["Accept-Encoding"] = "identity"
         headers |= {"Range": f"bytes={start}-"} if start else {}
-        hooks = get_session().event_hooks["response"]
+        with _socks_as_version_5():
+            hooks = get_session().event_hooks["response"]
         hooks.append(self._note)
         try:
             with http_stream_backoff(
@@ -217,6 +224,28 @@ class _Download:
     def _check_pause(self, pause_s: float) -> None:
         if pause_s > _BUSY_S:
             raise UnavailableError(f"{self._host} says that it is busy", "try again later")
+
+
+def _has_refused_token(error: Exception) -> bool:
+    response = getattr(error, "response", None)
+    if response is None or response.status_code not in (401, 403):
+        return False
+    return "Authorization" in response.request.headers
+
+
+@contextmanager
+def _socks_as_version_5() -> Iterator[None]:
+    """Rewrites the proxies `socks://HOST` that desktops set, a scheme that the client lacks."""
+    proxies = {
+        name: value
+        for name, value in os.environ.items()
+        if name.lower().endswith("_proxy") and value.startswith("socks://")
+    }
+    os.environ.update({name: one.replace("socks", "socks5h", 1) for name, one in proxies.items()})
+    try:
+        yield
+    finally:
+        os.environ.update(proxies)
 
 
 def _first_sentence(error: Exception) -> str:

@@ -11,7 +11,7 @@ from torch import Tensor
 from torch.quasirandom import SobolEngine
 
 from p2pgan.gan.latents import ask_for, unasked
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 
 
 def asked_classes(model: Model, *, conditional: bool) -> int:

@@ -56,6 +56,10 @@ distance between such images, as a share of their contrast."""
 _LEVEL: Final = 2 / 255
 """One gray level, in images from -1 to 1."""
 
+_LEVELS_MIN, _UNEXPLAINED_MIN = 12, 0.05
+"""The fewest gray levels of an image that is not simple, and the least share of a query's detail
+that other patients' images must leave unexplained; see `Matches.are_telling_K`."""
+
 _DOT_SHARE: Final = 0.01
 """The share of an image's pixels that are clipped at each end of its gray levels."""
 
@@ -112,6 +116,12 @@ def are_blank(images_KD: Tensor) -> Tensor:
     return (offsets_KD > clear_K1).float().mean(1) < 0.03
 
 
+def _are_simple(images_KD: Tensor) -> Tensor:
+    """Returns a mask of the images with so few gray levels that another can equal them."""
+    levels_KD = (images_KD / _LEVEL + 0.5).round().sort(1).values
+    return (levels_KD.diff(dim=1) != 0).sum(1) + 1 < _LEVELS_MIN
+
+
 def are_duplicates(ratios_N: Tensor) -> Tensor:
     """Returns a mask of the real images that are duplicates of another patient's training image.
 
@@ -165,6 +175,9 @@ class Matches:
     distances_K: Tensor
     places_K: Tensor
     ratios_K: Tensor
+    are_telling_K: Tensor
+    """Whether chance would hardly make an image as near. It can if the training image is simple, or
+    if the query is no unaltered copy and other patients' images explain nearly all of it too."""
 
 
 def _waves(side: int, border: int, scale: float, move: float) -> Tensor:
@@ -266,11 +279,13 @@ class Search:
         self._patient_count = len(known)
         self._poses = poses = _Poses(height, width)
         self._axes_FA = _axes(poses, training_MHW[:: -(-count // 200)].float())
-        described, sketches, blank = [], [], []
+        described, sketches, blank, simple = [], [], [], []
         for part in torch.split(training_MHW, 1000):
             described.append(self._along_axes(poses.unmoved(part.float())))
             sketches.append(_sketches(part.float()))
             blank.append(are_blank(centers(part.float()).flatten(1)))
+            simple.append(blank[-1] | _are_simple(part.float().flatten(1)))
+        self._are_simple_M = torch.cat(simple)
         self._described_MA, self._sketches_MS = torch.cat(described), torch.cat(sketches)
         self.are_blank_M = torch.cat(blank)
         """A mask of the training images of which only unaltered copies count."""
@@ -283,7 +298,7 @@ class Search:
         queries_KHW = _grays(images)
         if not len(queries_KHW):
             nothing = torch.zeros(0, dtype=torch.float64)
-            return Matches(nothing, nothing.long(), nothing)
+            return Matches(nothing, nothing.long(), nothing, nothing.bool())
         step = _QUERIES_AT_ONCE * SIDE // max(8, *queries_KHW.shape[1:])
         found = [
             self._matches(queries_KHW[part].float(), None if own_K is None else own_K[part])
@@ -291,7 +306,7 @@ class Search:
         ]
         return Matches(*map(torch.cat, zip(*found, strict=True)))
 
-    def _matches(self, queries_KHW: Tensor, own_K: Tensor | None) -> tuple[Tensor, Tensor, Tensor]:
+    def _matches(self, queries_KHW: Tensor, own_K: Tensor | None) -> tuple[Tensor, ...]:
         places_KJ, poses_KJ, are_others_KJ = self._candidates(queries_KHW, own_K)
         candidates_KJHW = self._training_MHW[places_KJ].float()
         scales_KJ2, moves_KJ2 = self._poses.scales_V2[poses_KJ], self._poses.moves_V2[poses_KJ]
@@ -307,7 +322,9 @@ class Search:
         distances_K = (shown_K1HW[:, 0] - centers(queries_KHW)).flatten(1).norm(dim=1)
         distances_K = distances_K.where(are_others_KJ.any(1), math.inf)
         ratios_K[self.are_blank_M[places_K] & are_changed_K] = 1
-        return distances_K.double(), places_K, ratios_K.double()
+        are_special_K = ~are_changed_K | (nearest_KJ[:, -1] >= _UNEXPLAINED_MIN)
+        are_telling_K = are_special_K & ~self._are_simple_M[places_K]
+        return distances_K.double(), places_K, ratios_K.double(), are_telling_K
 
     def _candidates(
         self, queries_KHW: Tensor, own_K: Tensor | None

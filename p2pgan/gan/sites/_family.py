@@ -6,28 +6,30 @@ Shape letters: V values of the generator, D values of the discriminator, K class
 J clusters.
 """
 
+from __future__ import annotations
+
 import math
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from functools import partial
-from typing import Any, NamedTuple, cast
+from dataclasses import replace
+from functools import cache
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 import numpy as np
 import torch
-from torch import Tensor, nn
+from torch import Tensor
 
 from p2pgan.config._model_kind import ModelKind
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.cohort import Cohort
-from p2pgan.gan.models import NO_DISCRIMINATOR, Model
-from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
-from p2pgan.gan.modules.network import ModuleNetwork
-from p2pgan.gan.modules.state import seeded
-from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.gan.sites.groups import SizeTable
-from p2pgan.gan.tasks import Task
+
+if TYPE_CHECKING:
+    from p2pgan.gan.cohort import Cohort
+    from p2pgan.gan.model import Model
+    from p2pgan.gan.modules.layer import ModuleLayer
+    from p2pgan.gan.modules.network import ModuleNetwork
+    from p2pgan.gan.tasks import Task
 
 
 class SiteImages(NamedTuple):
@@ -81,10 +83,21 @@ class Family:
     def __init__(self, model: Model) -> None:
         self.model = model
 
+    @staticmethod
+    def build(kind: ModelKind, classes: int) -> Model:
+        """Builds the model for so many classes, if the family has a pattern of names."""
+        raise NotImplementedError
+
+    @classmethod
+    @cache
+    def named(cls, kind: ModelKind, classes: int) -> Model:
+        """Returns the family's model of this kind. It has no classes for 0."""
+        return replace(cls.build(kind, classes), family_class=cls)
+
     @property
     def layer(self) -> ModuleLayer:
         """The generator's layout and module. The module's own weights are not used."""
-        return cast(ModuleNetwork, self.model.generator).layers[0]
+        return cast("ModuleNetwork", self.model.generator).layers[0]
 
     def sizes(self, generator_V: Tensor) -> Tensor:
         """Returns a view `(K, S, J)` of the table at the end of a generator's flat weights."""
@@ -199,48 +212,3 @@ class Family:
     def disclosures(self, config: RunConfig, nets: str) -> Iterator[str]:
         """Yields in words what leaves a site that shares the networks `nets`."""
         yield f"changes to the {nets}"
-
-
-class NamedFamily(Family, ABC):
-    """A family whose models are built from their names, such as `joint-64-gray`."""
-
-    @staticmethod
-    @abstractmethod
-    def build(kind: ModelKind, classes: int) -> Model:
-        """Builds the model for so many classes, or without classes for 0."""
-
-
-def model_from(
-    kind: ModelKind,
-    classes: int,
-    generator: Callable[..., nn.Module],
-    discriminator: Callable[[], nn.Module] | None,
-    **fields: Any,
-) -> Model:
-    """Returns the model of two modules, with further `fields`.
-
-    `generator` takes the channels, the side, the classes and any slots. The last buffer of its
-    module is the table.
-    """
-    slots = [kind.slots] if kind.slots else []
-    network = _network(partial(generator, kind.channels, kind.side, classes, *slots), kind.name)
-    # The pretrained weights' hash goes into the digest, which sites compare in the handshake.
-    identity = [kind.name, resnet.WEIGHTS.sha256] if kind.is_pretrained else [kind.name]
-    return Model(
-        name=kind.name,
-        image_shape=(kind.channels, kind.side, kind.side),
-        classes=classes,
-        generator=network,
-        discriminator=_network(discriminator, *identity) if discriminator else NO_DISCRIMINATOR,
-        sites=network.slots[-1].shape,
-        **fields,
-    )
-
-
-def _network(build: Callable[[], nn.Module], *identity: str) -> ModuleNetwork:
-    def made(seed: int) -> nn.Module:
-        with torch.inference_mode(False), seeded(seed):
-            return build()
-
-    layer = ModuleLayer(made(0), "--model", ModuleTraits(is_random=False, couples_samples=False))
-    return ModuleNetwork((layer,), (*identity, *(slot.signature for slot in layer.slots())), made)

@@ -33,7 +33,7 @@ class MaskAuditor(Auditor):
         return _as_gray(masks, self._sampler.model.kind.mask_labels), None
 
     def copies(self) -> dict[str, FoundCopies]:
-        return {"pixels": self._judged(self._matches["samples"].ratios_K)}
+        return {"pixels": self._in_pixels()}
 
     def attacks_on_samples(self) -> Iterator[tuple[str, Attack, Attack]]:
         _, found, planted = next(super().attacks_on_samples())

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from torch import Tensor
 
 from p2pgan import optional
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.record._disagreement import disagreement_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Disagreement, SitesCompared

@@ -8,7 +8,7 @@ from typing import Final
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.files import remove_parts
 from p2pgan.gan.checkpoint import Checkpoint, load, save
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.record.rundir import RunDirectory
 
 _PICTURES: Final = (

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from torch import Tensor
 
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.sampler import lacks_text, unknown_classes
 from p2pgan.record._disagreement import disagreement_text
 from p2pgan.record._young import ITERATIONS_MIN

@@ -12,7 +12,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
-from itertools import chain
 from typing import Any, Final
 
 import numpy as np
@@ -33,11 +32,7 @@ from p2pgan.gan.scoring._copies import (
 )
 from p2pgan.gan.scoring._power import CopyPower, MembershipPower
 from p2pgan.gan.scoring._search import (
-    DUPLICATE_MAX,
-    Matches,
-    Search,
     are_blank,
-    are_duplicates,
     in_parts,
 )
 from p2pgan.gan.scoring.leaks import Attack, Estimate, thumbnails
@@ -50,6 +45,7 @@ from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results._site_images import held_out_of, one_of_each
 from p2pgan.run.results._worth import Worth, held_out_patients
+from p2pgan.run.results.copying import LOOKED_UP, CopyCheck
 from p2pgan.run.results.evaluation import synthetic_set
 from p2pgan.seeds import EVERYONE, stream
 
@@ -58,15 +54,9 @@ Row = dict[str, Any]
 Attacks = tuple[Attack, Attack]
 """The result of an attack, and its result with a planted leak."""
 
-_LOOKED_UP, _DESCRIBED, _CALIBRATING = 500, 1000, 1500
-"""Maximum numbers of images for membership attacks, for features, and of the training images that
-show which ratios occur by chance."""
+_DESCRIBED, _CALIBRATING = 1000, 1500
+"""The most images that get features, and that show which ratios occur by chance."""
 
-_COPY_MAX: Final = 0.7
-"""The largest usual ratio of near samples whose number alone proves a leak."""
-
-_COPIED_MIN: Final = 3
-"""The number of patients with a near-exact sample that proves a leak, whatever the ratios."""
 
 _CLASS_MIN: Final = 5
 _PLANTED_COPIES, _PLANTED_SHARE, _PLANTED_NOISE = 0.01, 0.2, 12
@@ -77,7 +67,7 @@ _PLANTED_MAX, _PLANTING_STEPS, _PLANTING_S = 16, 400, 20.0
 """Limits of the leak planted in a discriminator: its images, training steps and seconds."""
 
 
-class Auditor:
+class Auditor(CopyCheck):
     """Measures the quality and privacy leakage of a generator against one site's real images."""
 
     def __init__(
@@ -94,28 +84,22 @@ class Auditor:
         `others` are more samples, which are only searched for copies. `sites` is the number of
         sites in the same audit, which share its rate of false alarms.
         """
-        self._sampler, self._data, self._scorer, self._sites = sampler, data, scorer, sites
+        self._sampler, self._data, self._scorer, self._count = sampler, data, scorer, count
         self._rng = rng = stream(sampler.seed, EVERYONE, "audit")
-        self._count = count
-        self.samples, self._asked = self._drawn()
+        samples, self._asked = self._drawn()
         if others is not None:
-            self.samples = np.concatenate([self.samples, others])
-        self._patients = torch.from_numpy(data.patients_of(np.arange(len(data.images))))
-        self._training = thumbnails(data.images)
-        self._search = Search(in_parts(data.images), self._patients)
-        firsts = one_of_each(self._patients.numpy(), rng)
+            samples = np.concatenate([samples, others])
+        super().__init__(samples, data, rng, _CALIBRATING, sites)
         described = max(200, _DESCRIBED // sites)
-        rest = rng.permutation(np.setdiff1d(np.arange(len(data.images)), firsts))
-        self._described = np.concatenate([firsts, rest])[:described]
+        rest = rng.permutation(np.setdiff1d(np.arange(len(data.images)), self._firsts))
+        self._described = np.concatenate([self._firsts, rest])[:described]
         """The training images that have features. It begins with one of each patient."""
-        self._firsts = firsts[:_CALIBRATING]
-        self._tests = self._independent_tests()
         self._shown = np.concatenate(
             [
                 self._tests,
                 rng.permutation(np.setdiff1d(np.arange(len(data.test_images)), self._tests)),
             ]
-        )[:_LOOKED_UP]
+        )[:LOOKED_UP]
         """The held-out images that have features. It begins with `_tests`."""
         self._described_max = described
 
@@ -136,27 +120,6 @@ class Auditor:
             "training": self._described_as(self._data.images[self._described]),
             "tests": self._described_as(self._data.test_images[self._shown]),
         }
-
-    def _independent_tests(self) -> Labels:
-        """Returns one held-out image of each patient who has none among the training images.
-
-        Without patient ids, an image that is far nearer to a chosen one than to any training image
-        is taken for another slice of it.
-        """
-        patients = held_out_patients(self._data)
-        chosen = one_of_each(patients, self._rng)
-        if self._data.test_patients is not None:
-            are_new = ~np.isin(patients[chosen], self._patients)
-            return chosen[are_new if are_new.any() else slice(1)][:_LOOKED_UP]
-        chosen = chosen[:_LOOKED_UP]
-        tests_MD = thumbnails(self._data.test_images[chosen]).flatten(1)
-        reach_M = torch.cdist(tests_MD, self._training.flatten(1)).amin(1) / 2
-        are_alike_MM = (torch.cdist(tests_MD, tests_MD) < reach_M[:, None]).numpy()
-        kept: list[int] = []
-        for place, are_alike_M in enumerate(are_alike_MM):
-            if not are_alike_M[kept].any():
-                kept.append(place)
-        return chosen[kept]
 
     def _described_as(self, images: ImagesU8) -> Tensor:
         parts = np.split(images, range(250, len(images), 250))
@@ -203,16 +166,6 @@ class Auditor:
         worth = Worth.of(self._sampler, self._data)
         return None if worth is None else worth.accuracies(self._data)[0]
 
-    @cached_property
-    def _matches(self) -> dict[str, Matches]:
-        """The search results of the samples, and of real images among the other patients."""
-        search, data, firsts = self._search, self._data, self._firsts
-        return {
-            "samples": search.matches(in_parts(self.samples)),
-            "training": search.matches(in_parts(data.images[firsts]), self._patients[firsts]),
-            "tests": search.matches(in_parts(data.test_images[self._tests])),
-        }
-
     @property
     def nearest(self) -> dict[str, tuple[Tensor, Tensor]]:
         """The nearest training image of each generated (`samples`) and held-out (`tests`) image.
@@ -227,13 +180,6 @@ class Auditor:
         found = self._matches["samples"]
         closest = found.ratios_K.argsort()[:count].numpy()
         return self.samples[closest], self._data.images[found.places_K.numpy()[closest]]
-
-    @cached_property
-    def _are_distinct(self) -> tuple[Tensor, Tensor]:
-        """Masks of `_firsts` and `_tests`, without the duplicates of other training images."""
-        ratios = [self._matches[name].ratios_K for name in ("training", "tests")]
-        are_distinct = ~are_duplicates(torch.cat(ratios))
-        return are_distinct[: len(self._firsts)], are_distinct[len(self._firsts) :]
 
     def copies(self) -> dict[str, FoundCopies]:
         """Counts the generated images that are suspiciously close to a training image.
@@ -252,55 +198,19 @@ class Auditor:
             FALSE_ALARM / self._sites,
             has_exact=False,
         )
-        return {"pixels": self._judged(self._matches["samples"].ratios_K), "features": in_features}
+        return {"pixels": self._in_pixels(), "features": in_features}
 
-    def _judged(self, ratios_K: Tensor) -> FoundCopies:
-        real_M = torch.cat([self._matches[name].ratios_K for name in ("training", "tests")])
-        real_M, alarm = real_M[torch.cat(self._are_distinct)], FALSE_ALARM / self._sites
-        return FoundCopies.among(ratios_K, real_M, len(self._training), alarm, has_exact=True)
-
-    def _are_barely_near(self, threshold: float) -> bool:
-        """Whether most samples below the ratio `threshold` in pixels are too far to be copies."""
-        ratios_K = self._matches["samples"].ratios_K
-        return bool(ratios_K[ratios_K < threshold].median() > _COPY_MAX)
-
-    def _has_clear_copies(self, threshold: float) -> bool:
-        """Whether the samples below the ratio `threshold` of near-exact ones prove a leak.
-
-        Chance can bring a simple image near one that is as simple, but hardly as near as a
-        duplicate is, and hardly at several patients.
-        """
-        found = self._matches["samples"]
-        are_exact_K = found.ratios_K < threshold
-        patients = {*self._patients[found.places_K[are_exact_K]].tolist()}
-        is_duplicate = bool((found.ratios_K[are_exact_K] < DUPLICATE_MAX).any())
-        return is_duplicate or len(patients) >= _COPIED_MIN
-
-    def _prefers_training(self, space: str, threshold: float) -> bool:
-        """Whether samples below the ratio `threshold` single out training over held-out patients.
-
-        The search is repeated among both, so that a generator that has seen neither has no way to
-        tell them apart.
-        """
-        held_out = held_out_patients(self._data)
-        are_new = np.isin(held_out, held_out[self._tests[self._are_distinct[1].numpy()]])
+    def _chance_of_preference(self, space: str, threshold: float) -> float:
         if space == "pixels":
-            patients_M, others = self._patients, held_out[are_new]
-        else:
-            are_new = are_new[self._shown]
-            patients_M, others = self._patients[self._described], held_out[self._shown][are_new]
-        both_M = torch.cat([patients_M, patients_M.max() + 1 + torch.from_numpy(others)])
-        if space == "pixels":
-            both = chain(in_parts(self._data.images), in_parts(self._data.test_images[are_new]))
-            found = Search(both, both_M).matches(in_parts(self.samples))
-            ratios_K, places_K = found.ratios_K, found.places_K
-        else:
-            samples_KF, training_MF, tests_MF = self._features.values()
-            both_MF = torch.cat([training_MF, tests_MF[are_new]])
-            ratios_K = feature_ratios(samples_KF, both_MF, both_M)
-            places_K = torch.cdist(samples_KF, both_MF).argmin(1)
-        chance = chance_of_preference(places_K[ratios_K < threshold], both_M, len(patients_M))
-        return chance < FALSE_ALARM / self._sites
+            return super()._chance_of_preference(space, threshold)
+        held_out, are_new = (one[self._shown] for one in self._new_patients())
+        patients_M = self._patients[self._described]
+        both_M = torch.cat([patients_M, patients_M.max() + 1 + torch.from_numpy(held_out[are_new])])
+        samples_KF, training_MF, tests_MF = self._features.values()
+        both_MF = torch.cat([training_MF, tests_MF[are_new]])
+        are_near_K = feature_ratios(samples_KF, both_MF, both_M) < threshold
+        places_K = torch.cdist(samples_KF, both_MF).argmin(1)
+        return chance_of_preference(places_K[are_near_K], both_M, len(patients_M))
 
     def _copy_power(self) -> CopyPower:
         """Plants training images under each alteration, to learn which leaks the search finds."""
@@ -332,7 +242,7 @@ class Auditor:
     @cached_property
     def _attacked(self) -> tuple[tuple[Tensor, Tensor], tuple[Tensor, Tensor]]:
         """The training and the held-out images of the attacks, with masks of those that count."""
-        members = self._training[self._firsts[: min(_LOOKED_UP, len(self._described))]]
+        members = self._training[self._firsts[: min(LOOKED_UP, len(self._described))]]
         tests = thumbnails(self._data.test_images[self._tests])
         is_member, is_control = (~are_blank(centers(x).flatten(1)) for x in (members, tests))
         is_member &= self._are_distinct[0][: len(members)]

@@ -32,9 +32,9 @@ from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
-from p2pgan.run._fingerprint import digest_of as digest_of
+from p2pgan.run._fingerprint import digest_of
 from p2pgan.run._guarantee import Guarantee
-from p2pgan.run.results._site_images import training_images as training_images
+from p2pgan.run._slots import follow_names
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results.best_node import ChosenNode
 from p2pgan.run.results.saved import Run
@@ -223,12 +223,13 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
     if run.study is not None or _has_named_nodes(run):  # folders are often named after their site
         about |= {"run": None, "node": None}
     if run.study is not None:
-        about["study"] = _about_study(run, run.study)
+        is_result = run.kept == "last" and run.directory.summary.is_file()
+        about["study"] = run.study.about(is_result=is_result)
     if _slots_follow_names(run):
         about["slots_follow_names"] = True
         run.say(
-            "warning: whoever knows a site's name can find its part of this generator; a new "
-            "study, or nodes whose ids are numbers, would prevent that"
+            "warning: whoever knows a site's name can find its part of this generator; a group "
+            "file from `p2pgan overlay new --sites`, or its next edition, prevents that"
         )
     if run.is_single:
         about = {key: about[key] for key in about if key not in ("latent", "range", "copies")}
@@ -252,23 +253,8 @@ def _slots_follow_names(run: Run) -> bool:
     if not run.model.sites:
         return False
     if run.study is not None:
-        return not run.study.get("has_keyed_slots", False)
-    slots = dict(run.overlay.graph.nodes(data="slot"))
-    nodes = {*run.overlay.nodes, *run.saved_nodes} - {COORDINATOR}
-    return any(not node.isdecimal() and type(slots.get(node)) is not int for node in nodes)
-
-
-def _about_study(run: Run, study: dict[str, Any]) -> dict[str, Any]:
-    """Describes a study for its export, without the names, order or scores of its sites."""
-    is_result = run.kept == "last" and run.directory.summary.is_file()
-    shown = ("iterations", "share", "confirmed", "is_removed")
-    members = [{key: one[key] for key in shown} for one in study["members"]]
-    return {
-        "fingerprint": study["fingerprint"],
-        "digest": study["digest"] if is_result else None,
-        "is_forced": study.get("is_forced", False),
-        "members": sorted(members, key=repr),
-    }
+        return not run.study.has_keyed_slots
+    return follow_names(run.overlay, {*run.overlay.nodes, *run.saved_nodes})
 
 
 def privacy_of(run: Run) -> dict[str, Any] | None:
@@ -279,8 +265,8 @@ def privacy_of(run: Run) -> dict[str, Any] | None:
     """
     guarantee, directory = guarantee_here(run), run.directory
     is_networked = any(log != directory.events for log in directory.event_files())
-    if guarantee and run.study is not None and "guarantee" in run.study:
-        common = msgspec.convert(run.study["guarantee"], Guarantee | None)
+    if guarantee and run.study is not None and run.study.guarantee is not msgspec.UNSET:
+        common = msgspec.convert(run.study.guarantee, Guarantee | None)
         guarantee = common and _guarantee.weakest([common, guarantee])
     elif guarantee and (is_networked or run.config.dataset == OWN):
         guarantee = guarantee.limited(_guarantee.ELSEWHERE)

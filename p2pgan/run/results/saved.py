@@ -4,7 +4,6 @@ Only the directory is read, so runs of simulators and of daemons are treated ali
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, cached_property, lru_cache
 from pathlib import Path
@@ -31,7 +30,8 @@ from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import Checkpoint, about_of, diverged, load, with_local
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.latents import images
-from p2pgan.gan.models import OWN_MODELS, Model, as_stored
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import OWN_MODELS, as_stored
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.quality import Quality
@@ -48,6 +48,7 @@ from p2pgan.run.prepare import prepare
 from p2pgan.run.results.summary import quality_summary
 from p2pgan.run.scoring import sample_noise, spread_out
 from p2pgan.run.systems import system_of
+from p2pgan.stored.study_status import StudyStatus, status_in
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -202,11 +203,9 @@ class Run:
         return self.config.scorer in OF_SINGLE
 
     @cached_property
-    def study(self) -> dict[str, Any] | None:
-        """The last saved status of the multi-site study that this run is part of, or `None`."""
-        with suppress(OSError, msgspec.DecodeError):
-            return msgspec.json.decode(self.directory.study_status.read_bytes(), type=dict)
-        return None
+    def study(self) -> StudyStatus | None:
+        """The last status of the stored study that this folder holds, or `None`."""
+        return status_in(self.directory.path)
 
     def check_generates(self) -> None:
         """Raises a `ConfigError` if the run trained a non-GAN network, which makes no images."""

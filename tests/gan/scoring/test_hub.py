@@ -1,6 +1,7 @@
 """Fetching pretrained weights from a hub on the loopback interface that is slow, dead or wrong."""
 
 import hashlib
+import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -179,3 +180,45 @@ def test_nodes_that_start_together_fetch_once(hub, monkeypatch):
     with ThreadPoolExecutor(3) as pool:
         contents = [*pool.map(lambda _: fetched(FILE, "net").read_bytes(), range(3))]
     assert (contents, hub.asked) == ([DATA] * 3, [None])
+
+
+@pytest.mark.parametrize("status", [401, 403])
+def test_public_weights_arrive_although_the_token_is_refused(hub, monkeypatch, status):
+    monkeypatch.setenv("HF_TOKEN", "hf_expired")
+    hub.answer = lambda one: send(one, status=status if one.headers["Authorization"] else 200)
+    assert fetched(FILE, "net").read_bytes() == DATA
+    assert len(hub.asked) == 2
+
+
+class SocksAndHub(BaseHTTPRequestHandler):
+    """A SOCKS 5 proxy that plays the requested server itself, and so connects to nothing."""
+
+    def handle(self):
+        self.rfile.read(self.rfile.read(2)[1])
+        self.wfile.write(bytes([5, 0]))
+        is_name = self.rfile.read(4)[3] == 3
+        self.rfile.read((self.rfile.read(1)[0] if is_name else 4) + 2)
+        self.wfile.write(bytes([5, 0, 0, 1, 127, 0, 0, 1, 0, 0]))
+        super().handle()
+
+    def do_GET(self):
+        send(self)
+
+    def log_message(self, *words):
+        pass
+
+
+@pytest.mark.parametrize("scheme", ["socks", "socks5", "socks5h"])
+def test_weights_arrive_through_a_socks_proxy(hub, monkeypatch, scheme):
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    with ThreadingHTTPServer(("127.0.0.1", 0), SocksAndHub) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=(0.01,), daemon=True).start()
+        monkeypatch.setenv("ALL_PROXY", address := f"{scheme}://127.0.0.1:{proxy.server_port}")
+        huggingface_hub.close_session()
+        try:
+            assert fetched(FILE, "net").read_bytes() == DATA
+        finally:
+            huggingface_hub.close_session()
+            proxy.shutdown()
+    assert (hub.asked, os.environ["ALL_PROXY"]) == ([], address)

@@ -51,7 +51,7 @@ def test_a_trained_generator_of_cells_is_reported_to_the_site_with_rods(sites, m
     vector = plan.random_vectors["G"].clone()
     plan.size_table.view(vector)[:, [*map(plan.size_table.slot, plan.nodes)], 0] = 1e-3
     plan.model.family.site_table(vector).age.fill_(age)
-    problems = [one for node in plan.nodes for one in _gaps(plan, vector, node, False)]
+    problems = [one for node in plan.nodes for one in _gaps(plan, vector, node)]
     found = [one for one in problems if one.code == "unlike_masks"]
     assert [one.nodes for one in found] == [["1"]] * age
     assert all("as long as wide" in one.text and "mask_shapes" in one.remedy for one in found)

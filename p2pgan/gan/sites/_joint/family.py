@@ -18,9 +18,9 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.cohort import Cohort, adam_of
 from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules.network import ModuleNetwork
-from p2pgan.gan.sites._family import Finding, NamedFamily, Setup, SiteImages, model_from
+from p2pgan.gan.sites._family import Family, Finding, Setup, SiteImages
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages
 from p2pgan.gan.sites._joint.disagreement import ITERATIONS_MIN, findings, taught_classes
 from p2pgan.gan.sites._joint.discriminator import JointDiscriminator
@@ -34,6 +34,7 @@ from p2pgan.gan.sites._joint.tuned import TunedGenerator
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
 from p2pgan.gan.sites._shared.features import Features, frozen_network, views_of
 from p2pgan.gan.sites._shared.merging import Merger
+from p2pgan.gan.sites.building import model_from
 from p2pgan.gan.sites.groups import SIZE_UNIT, SizeTable
 from p2pgan.text.wording import count_text, names_text
 
@@ -41,7 +42,7 @@ _PROBED: Final = 16
 """The number of images in a probe."""
 
 
-class JointFamily(NamedFamily):
+class JointFamily(Family):
     """One averaged generator that reconstructs images from their descriptions."""
 
     BUFFER_LIMITS = tuple(0 if name == "presence_S" else VALUE_MAX for name in SiteTable._fields)

@@ -434,6 +434,6 @@ def test_a_lagging_site_is_named_with_only_the_classes_that_no_other_site_has():
 def test_a_site_is_told_the_size_of_its_clusters_and_the_risk_of_pooling(pools):
     given = {"small_groups": "pool"} if pools else {}
     config = RunConfig(site=SiteConfig(min_patients=17, **given))
-    said = " ".join(MODEL.family.disclosures(config, "generator", rotates=False))
+    said = " ".join(MODEL.family.disclosures(config, "generator"))
     assert "at least 17 patients" in said
     assert ("can tell who was in it" in said) == pools

@@ -13,7 +13,6 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
-from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.sites._joint import step as joint_step
 from p2pgan.gan.sites._joint.momentum import outer_share
 from p2pgan.gan.sites._joint.recipe import BASIC, MASKED, recipe_of
@@ -146,10 +145,10 @@ def test_a_state_without_momentum_resumes_at_rest(plan):
         cohort.train(2)
         average(cohort)
     saved = unpacked(cohort.task.remember(0), "cpu")
-    assert saved.pop("momentum")["_start_P"] is not None
+    assert saved.pop("momentum")["start"] is not None
     cohort.task.recall(0, packed(saved))
     recalled = unpacked(cohort.task.remember(0), "cpu")
-    assert recalled.pop("momentum")["_start_P"] is None
+    assert recalled.pop("momentum")["start"] is None
     assert packed(recalled) == packed(saved)
 
 
@@ -165,16 +164,6 @@ def test_the_norm_gate_admits_any_restored_site_table(plan):
     assert not usual.admit("1", largest.numpy(), 40, 0)
     site_table.restore()
     assert usual.admit("1", largest.numpy(), 41, 0)
-
-
-@pytest.mark.parametrize(
-    ("overlay", "sits_out"), [("complete", False), ("ring", False), ("star", True)]
-)
-def test_a_node_sits_a_round_out_only_where_the_overlay_demands_it(tmp_path, overlay, sits_out):
-    for site in "abcd":
-        write_shaded(tmp_path / site, "dark", 14, side=17)
-    config = defaults_of(f"sites:{tmp_path}", overlay=overlay, exchange__draw="permutation")
-    assert config.exchange.fixed_points == sits_out
 
 
 @pytest.mark.always
