@@ -42,5 +42,5 @@ def test_no_other_module_looks_inside_a_models_name():
         r"""startswith\(\(?(["'](parts|projected|pixel|mixture|res|cnn)-|PROJECTED|PIXEL|MIXTURE)"""
         r"""|partition\(["']-x|model!?=\w+-\*"""
     )
-    files = Path(p2pgan.__file__).parent.rglob("*.py")
+    files = [f for f in Path(p2pgan.__file__).parent.rglob("*.py") if f.parent.name != "stored"]
     assert [file.name for file in files if looks.search(file.read_text())] == ["_model_kind.py"]

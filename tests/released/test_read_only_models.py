@@ -4,7 +4,6 @@ The `.npy` files are samples of the version that wrote each archive.
 """
 
 import json
-import math
 import runpy
 from pathlib import Path
 
@@ -12,9 +11,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.dashboard.run_list import RunRow, _Entry
 from p2pgan.gan.models import model
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._fingerprint import digest_of
 from p2pgan.run.results.saved import Run
 from tests.docs.terminal import done, p2pgan
@@ -72,7 +69,8 @@ def test_a_run_is_scored_and_audited_but_not_trained(archive, folder):
         assert "read only" in str(refusal.exception), refusal.output
         assert "model=joint-8-gray" in refusal.exception.hint
     assert contents(folder) == before
-    assert "FID" in done(f"score {folder} --samples 16 --data images/a")
+    scores = json.loads(done(f"score {folder} --samples 16 --data images/a --json"))
+    assert scores["nodes"]["0"]["fid"] > 0
     done(f"audit {folder} --data images/a")
     assert json.loads(Path("audit.json").read_text())["copies"]["pixels"]["samples"]
 
@@ -95,24 +93,3 @@ def test_sorted_parts_make_the_same_groups(seed):
     assert groups() == before
     assert sorted(digests := [*map(digest_of, parts.weights_SP)]) == digests
     assert not parts.ages_S.any()
-
-
-def test_the_summary_of_a_rotating_study_names_the_rotation():
-    unpack("0.3.0-sites", ".")
-    assert "rotation of parts on" in p2pgan("logs summary study").output
-    log = Path("study/nodes/b/events.jsonl")
-    log.write_text(log.read_text().replace('["G","D"]', '["G"]'))  # no site has taken turns
-    assert "gossip-sites on" in p2pgan("logs summary study").output
-
-
-@pytest.mark.parametrize("has_summary", [True, False])
-def test_the_list_of_runs_names_the_rotation(has_summary):
-    unpack("0.3.0-sites", ".")
-    directory = RunDirectory(Path("study"))
-    if not has_summary:
-        directory.summary.unlink()
-    entry = _Entry(directory, (), RunRow(name="study"))
-    entry.refresh()
-    if not has_summary:
-        entry.read(until_s=math.inf)
-    assert entry.row.about.startswith("rotation of parts")

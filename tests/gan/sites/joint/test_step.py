@@ -13,6 +13,7 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
+from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.sites._joint import step as joint_step
 from p2pgan.gan.sites._joint.momentum import outer_share
 from p2pgan.gan.sites._joint.recipe import BASIC, MASKED, recipe_of
