@@ -17,7 +17,7 @@ _OF_RUNS: Final = ("sample", "score", "audit", "export", "personalise", "persona
 
 _ADVICE: Final = re.compile(r"`(?:--set ([a-z_.]+)=([^`]*)|(--?[a-z-]+)(?: ([^` ]+))?)`")
 _PLACE: Final = re.compile(r"(?<= - at )--[a-z-]+(?:, --[a-z-]+)*")
-_OTHER_COMMAND: Final = re.compile(r"`p2pgan |new run")
+_OTHER_COMMAND: Final = re.compile(r"new run|`p2pgan ")
 
 
 def for_command(command: Any, text: str) -> str:

@@ -30,7 +30,7 @@ from p2pgan.stored.studies import RECORD
 
 _OF_A_RUN: Final = (
     *("run.toml", "nodes", "start.safetensors", "summary.json", "withdrawn.json", "pictures"),
-    *("report.html", "overlay.json", RECORD),
+    *("report.html", "split.json", "overlay.json", RECORD),
 )
 """What belongs to one run. The user's other files stay where they are."""
 

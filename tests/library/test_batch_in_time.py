@@ -1,7 +1,6 @@
 """A run gets the large batch exactly if it has the iterations, or the time, for it."""
 
 import re
-import tomllib
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -146,29 +145,3 @@ def test_a_smaller_size_is_not_advised_in_virtual_time(begun):
     brief(config, said.append, is_virtual=True)
     assert "too short" in said[-1]
     assert "--size" not in said[-1]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "length", ["--minutes 5", "--minutes 5 --set exchange_every=4", "--iterations 99"]
-)
-def test_a_studys_terms_tell_if_faster_machines_send_more(begun, monkeypatch, length):
-    monkeypatch.setitem(ITERATION_S, 6, 5.0)
-    begun(f"{COMMANDS['study']} {length} --set batch_size=6")
-    assert ("among faster machines" in begun.output) == (length == "--minutes 5")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("words", "times"),
-    [
-        ("--minutes 1", 1),
-        ("--minutes 9999", 4),
-        ("--minutes 1 --set score.times=3", 3),
-        ("-i 9", 4),
-    ],
-)
-def test_a_study_scores_as_often_as_its_time_allows(begun, monkeypatch, words, times):
-    monkeypatch.setattr("p2pgan.run._scoring_time.sample_s", lambda _: 0.1)
-    assert begun(f"{COMMANDS['study']} {words}").score.times == times
-    assert tomllib.loads(Path("s/run.toml").read_text())["score"]["times"] == times

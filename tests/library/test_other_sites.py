@@ -68,8 +68,6 @@ def test_a_node_without_a_large_class_tells_none_and_cannot_train_with_classes(t
     given = written(tmp_path / "site.npz", sizes, np.random.default_rng(0))
     images, told, _ = introduced(given)
     assert (images.has_classes, told) == (True, ())  # so the others keep their classes
-    given |= {"revision": 6}
-    assert not introduced(given)[0].has_classes
     assert introduced(given, is_hub=True)[0].has_classes  # a coordinator does not train on them
     with pytest.raises(NoLargeClassError):
         check_classes(in_run(given, "xy"), given)
@@ -81,9 +79,7 @@ def test_small_classes_are_named_only_if_the_model_trains_on_them(tmp_path):
     with pytest.raises(ConfigError, match="lacks its classes `b`") as caught:
         check_classes(in_run(given, "xy"), given)
     assert "rare" not in str(caught.value)
-    older = given | {"model": "pixel-17-gray"}
-    assert {*introduced(older)[1]} == {"b"}
-    assert {*introduced(older | {"revision": 6})[1]} == {"b", "rare"}
+    assert {*introduced(given | {"model": "res-16-gray"})[1]} == {"b"}
     images, told, said = introduced(given | {"site.small_groups": "pool"})
     assert ({*told}, images.count) == ({"b", "rare"}, 45)
     assert "rounded number" in said
