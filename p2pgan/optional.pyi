@@ -4,7 +4,6 @@
 # Views
 from p2pgan.inspect import _named as named_sites
 from p2pgan.run import device_check as device_check
-from p2pgan.daemon import http as health
 
 # File readers
 from p2pgan.data.benchmarks import catalog as catalog
@@ -43,7 +42,6 @@ from p2pgan.node.work import _md_joint as md_joint_work
 # Privacy and shared statistics
 from p2pgan.gan import privacy as privacy
 from p2pgan.run import _min_patients as min_patients
-from p2pgan.gan.mixture import _family as mixture_family
 from p2pgan.gan.mixture import task as mixture_task
 from p2pgan.gan.scoring import sums as sums
 from p2pgan.mixing import common_sum as common_sum
@@ -108,7 +106,6 @@ __all__ = [
     "family",
     "fl_lockstep",
     "fl_rules",
-    "health",
     "image_briefing",
     "image_cache",
     "image_plan",
@@ -128,7 +125,6 @@ __all__ = [
     "md_rules",
     "memory",
     "min_patients",
-    "mixture_family",
     "mixture_task",
     "module_game",
     "module_state",

@@ -3,8 +3,8 @@
     python -m tools.make_golden_joint [--check]
 
 Two sites of drawn color images make three rounds in the simulator, with the real frozen network.
-Each run has a revision whose results no later version may change, so only missing records are
-written. It computes in float32, because only some processors have bfloat16. Its learning rate is a
+Only missing records are written, so delete one whose results are meant to change.
+A run computes in float32, because only some processors have bfloat16. Its learning rate is a
 twentieth of the usual one, at which rounding would change the discriminator's loss by a tenth
 within six iterations.
 """
@@ -30,11 +30,7 @@ from p2pgan.gan.sites._joint import step
 from p2pgan.gan.sites._joint.replay import ReplayBatch
 from tools.make_golden import DIGITS, FOLDER, Curve, difference
 
-RUNS: dict[str, dict[str, Any]] = {
-    "revision-7": {"revision": 7},
-    "revision-8": {"revision": 8},
-    "revision-8-masks": {"revision": 8, "masks": True},
-}
+RUNS: dict[str, dict[str, Any]] = {"images": {}, "masks": {"masks": True}}
 
 TOLERANCE = 0.01
 """The relative difference that another processor's rounding may make. PyTorch's kernels for SSE,

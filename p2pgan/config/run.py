@@ -10,7 +10,6 @@ from typing import Annotated, Final, Literal
 
 from msgspec.structs import force_setattr
 
-from p2pgan.config._behaviors import LATEST, Behaviors
 from p2pgan.config._mask_labels import Meaning
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig, LogConfig, MembershipConfig
@@ -135,11 +134,6 @@ class RunConfig(Table, frozen=True, kw_only=True):
     defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
     config` shows them. `plain`: it gets the defaults listed here."""
-    revision: Annotated[int, between(1, LATEST), LOCAL] = LATEST
-    """Selects the behavior of the version that began a stored run. Set it to 8 to pair a node with
-    one of release 0.6.0, to 7 for 0.5.0, to 6 for 0.4.0, and to 5 for 0.3.0 or for that release's
-    default, a `parts-` model. The manual's page on older models and versions lists what each
-    revision keeps."""
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()
@@ -181,11 +175,6 @@ class RunConfig(Table, frozen=True, kw_only=True):
     def _mask_meaning(self) -> Meaning:
         """What the values in the masks stand for, for use throughout the package."""
         return Meaning(self.mask_labels, self.mask_background, self.mask_void)
-
-    @property
-    def _has(self) -> Behaviors:
-        """The behaviors of the run's revision, for use throughout the package."""
-        return Behaviors(self.revision)
 
     @property
     def scorer(self) -> str:

@@ -382,8 +382,8 @@ class SplitSettings(TypedDict, total=False):
     batches: int | str
     """Number of batches generated per iteration (k), at most n; `log`: ⌊log n⌋, at least 1."""
     logarithm: Literal["binary", "natural"]
-    """Base of the logarithm in `md.batches=log`: `binary`, as in the thesis, or `natural`, which
-    runs stored by 0.1.0 keep. Only the coordinator's value is used."""
+    """Base of the logarithm in `md.batches=log`: `binary`, as in the thesis, or `natural`. Only
+    the coordinator's value is used."""
     moves: bool
     """Move discriminators to random workers after every round."""
     moments: Literal["travel", "reset"]
@@ -431,8 +431,8 @@ class RobustSettings(TypedDict, total=False):
     forward passes per network.
     """
     guard: bool
-    """From revision 8 on, paired nodes limit how far a partner can move their networks, and name
-    and leave out one that is out of line again and again. Coordinators and studies only name it."""
+    """Paired nodes limit how far a partner can move their networks, and name
+    and leave out one that is out of line again and again. A coordinator only names it."""
 
 
 class PrivacySettings(TypedDict, total=False):
@@ -571,7 +571,7 @@ class DaemonSettings(TypedDict, total=False):
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: float
     """A peer saves a checkpoint at the end of a round once this many seconds have passed since the
-    last one; 0: never. With `minutes` and in a study, it waits longer if saving would take over
+    last one; 0: never. With `minutes`, it waits longer if saving would take over
     5 % of the time. Ignored in virtual time."""
     stalled_s: float
     """Seconds without training progress after which a node reports itself as degraded. The first
@@ -774,8 +774,7 @@ class Settings(TypedDict, total=False):
     exchange_epochs: float | None
     """Passes over a node's shard between exchanges. Set this or `exchange_every`, not both."""
     batch_size: int | None
-    """Images per training step; `None`: the model's default. A `parts-` model doubles the batch
-    once its pairs have ended."""
+    """Images per training step; `None`: the model's default."""
     final: Literal["none", "agree", "average"]
     """An optional phase after gossip training: the nodes `agree` on the best node's networks, or
     `average` theirs."""
@@ -786,15 +785,11 @@ class Settings(TypedDict, total=False):
     `cuda:1`. `auto` takes a GPU that passes a check against the CPU."""
     keys: PathLike
     """A folder made by `p2pgan keys new`, with which daemons encrypt and authenticate, or `none`.
-    `auto`: the run's `keys` folder if it exists; `p2pgan up` creates it."""
+    `auto`: the run's `keys` folder, which `p2pgan up` creates. Without one, a node on your own
+    images that only this machine can reach makes keys in your state folder."""
     defaults: Literal["best", "plain"]
     """`best`: a new run gets the best known values for the keys that you do not set, as `p2pgan
-    config` shows them. `plain`: it gets the defaults listed here, which are those of 0.1.0."""
-    revision: int
-    """Selects the behavior of the version that began a stored run. Set it to 8 to pair a node with
-    one of release 0.6.0, to 7 for 0.5.0, to 6 for 0.4.0, and to 5 for 0.3.0 or for that release's
-    default, a `parts-` model. The manual's page on older models and versions lists what each
-    revision keeps."""
+    config` shows them. `plain`: it gets the defaults listed here."""
     train: TrainSettings
     exchange: ExchangeSettings
     swap: SwapSettings

@@ -85,6 +85,8 @@ def described(config: RunConfig, epsilon: float, unit: Unit) -> Guarantee:
     lines = [_CHOICES[choice] for choice in config.privacy.from_images]
     if not is_public:
         lines.append("the layout of the folders, the columns of tables, and the headers of files")
+    if not is_public and config.site.min_patients > 1:
+        lines.append("whether a class or a site has as many patients as `site.min_patients` asks")
     if not model_kind(config.model).traits.is_private:
         lines.append("the number of images or patients at a site, on which DP-SGD depends")
         lines.append(_STARTING_WEIGHTS)

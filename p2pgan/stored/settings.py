@@ -52,6 +52,10 @@ def current(tables: Mapping[str, Any], at: str = "run.toml") -> dict[str, Any]:
     is_on = isinstance(privacy, Mapping) and (privacy.get("noise") or privacy.get("epsilon"))
     if revision <= 2 and isinstance(privacy, Mapping) and not is_on:
         settings["privacy"] = {key: one for key, one in privacy.items() if key != "budget"}
+    if revision < FORMAT:  # it keeps the images that it has trained on, and its ledger's unit
+        _fill_in(settings, "site", burned_in_text="keep")
+        if is_on and settings.get("site", {}).get("together") == "auto":
+            settings["site"] = {**settings["site"], "together": "none"}
     nodes = settings.get("nodes")
     if isinstance(nodes, int) and nodes > _TABLE_NODES_MAX:
         _fill_in(settings, "membership", views="table")

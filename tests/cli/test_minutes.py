@@ -68,7 +68,6 @@ def test_a_limit_that_cannot_hold_is_refused(command, options, words):
 @pytest.mark.parametrize(
     ("command", "words"),
     [
-        ("up --minutes 1 --set revision=6", "before revision 7"),
         ("up --minutes 1 --algorithm gossip-samples", "replay.alone"),
         ("up --minutes 1 --algorithm fl-gan --set train.tracking=true", "train.tracking"),
         ("simulate --minutes 1 --algorithm md-gan --set coordinator.lose_every=9", "loses workers"),

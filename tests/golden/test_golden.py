@@ -36,7 +36,7 @@ def test_training_gives_the_recorded_curves(tool: ModuleType) -> None:
 @pytest.mark.usefixtures("pretrained")
 @pytest.mark.parametrize("name", make_golden_joint.RUNS)
 def test_the_default_model_gives_the_recorded_run(name: str) -> None:
-    """A change that is meant needs a new revision, not a new record."""
+    """If you meant to change it, record anew with `tools/make_golden_joint.py` and say why."""
     differences = make_golden_joint.differences(name)
     assert max(differences.values()) < make_golden_joint.TOLERANCE, differences
 
