@@ -202,12 +202,6 @@ class ControlSocket:
         self._listening.setblocking(False)
         self._selector.register(self._listening, selectors.EVENT_READ)
 
-    def fileno(self) -> int:
-        """Returns a descriptor that is readable when `look` has work to do (Linux and BSD)."""
-        descriptor = self._selector.fileno()  # not all systems have one
-        assert isinstance(descriptor, int)
-        return descriptor
-
     def awaited(self) -> dict[Any, bool]:
         """Returns the sockets for which `look` has work once they are ready, on any system.
 

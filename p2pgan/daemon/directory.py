@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
+from p2pgan._system.folders import entries_of
 from p2pgan._system.locks import alone_in
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
@@ -22,7 +23,6 @@ from p2pgan.config.toml import (
     read_tables,
     to_toml,
 )
-from p2pgan.daemon._claim import claim, is_half_made
 from p2pgan.daemon._local import local_of, node_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.files import write_atomic
@@ -32,6 +32,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.record._earlier import EARLIER
 from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.parts import is_there
 from p2pgan.record.reader import skimmed
@@ -228,6 +229,34 @@ def has_only_begun(directory: RunDirectory, node: str) -> bool:
     return has_come and not is_there(log) and not any(log.parent.glob("*.safetensors"))
 
 
+def claim(directory: RunDirectory) -> None:
+    """Makes an empty folder, unless a node has made a run directory there or is making one.
+
+    Raises:
+        RecordError: if the folder holds anything else, or cannot be made.
+    """
+    try:
+        RunDirectory.create(directory.path, name=directory.path.name)
+    except RecordError:
+        is_made = directory.run_toml.is_file() or (directory.path / EARLIER).is_dir()
+        if not (is_made or _holds_only_beginnings(directory)):
+            raise
+
+
+def _is_half_made(directory: RunDirectory) -> bool:
+    """Returns whether a node was killed while it made the directory, or is making it right now."""
+    return _holds_only_beginnings(directory) and bool(entries_of(directory.path))
+
+
+def _holds_only_beginnings(directory: RunDirectory) -> bool:
+    first = directory.overlay_json.name
+    try:
+        names = {path.name for path in entries_of(directory.path)}
+    except OSError:
+        return False
+    return all(name == first or name.endswith(".part") for name in names)
+
+
 def _make_shared(experiment: Experiment, directory: RunDirectory, run: str) -> None:
     """Creates the run directory, tolerating another node that creates it at the same time."""
     claim(directory)
@@ -317,7 +346,7 @@ def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirec
 def is_unstored(runs: Path, out: Path | None) -> bool:
     """Returns whether a node was killed before it had written `run.toml`, in `out` or in `runs`."""
     paths = [out] if out else runs.glob("*/")
-    return any(is_half_made(RunDirectory(path)) for path in paths)
+    return any(_is_half_made(RunDirectory(path)) for path in paths)
 
 
 def _length(config: RunConfig) -> float:

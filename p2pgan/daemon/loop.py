@@ -7,7 +7,7 @@ checks the training thread and publishes the node's health.
 
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
@@ -20,8 +20,7 @@ from p2pgan.daemon.health import Health, Observed, Reach, Watcher, standing
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.trainer import Trainer
-from p2pgan.node.differences import Differences
-from p2pgan.node.host import Ended, EventHandler, Forger, Host, Recorder, Surroundings
+from p2pgan.node.host import Ended, Host, Recorder, Surroundings
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.links._handover import Giver
@@ -29,7 +28,6 @@ from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.messages import AskStart, ReadLog, StartPart
 from p2pgan.protocol.statistics import PeerMachineStatistics
 from p2pgan.record.schema import PeerRefused
-from p2pgan.types import Net
 
 POLL_MAX_S: Final = 1.0
 """Maximum time that one poll waits; signals and the trainer wake the loop earlier."""
@@ -48,6 +46,13 @@ class NodeLoop:
     """A daemon's event loop, which runs the node's protocol state machine until the node ends.
 
     It feeds the state machine with network messages, timer events and training results.
+
+    Args:
+        settle: flushes the log; it is called before messages are sent.
+        records_lost: returns how many log records could not be written, for the status.
+        scorer: the scorer's name, which labels the scores in control answers and metrics.
+        log_server: lets other machines fetch the log. Without one, they get no answer.
+        giver: answers the nodes that start late.
     """
 
     def __init__(
@@ -59,9 +64,15 @@ class NodeLoop:
         *,
         chunk_bytes: int,
         clock: Callable[[], float] = time.monotonic,
+        settle: Callable[[], None] = lambda: None,
+        records_lost: Callable[[], int] = lambda: 0,
+        scorer: str = "",
+        log_server: LogServer | None = None,
+        giver: Giver | None = None,
     ) -> None:
         self._transport, self._trainer, self._clock = transport, trainer, clock
-        self._scorer = ""
+        self._records_lost, self._scorer = records_lost, scorer
+        self._log_server, self._giver = log_server, giver
         self._timers: dict[str, float] = {}
         around = Surroundings(
             network=transport,
@@ -70,64 +81,23 @@ class NodeLoop:
             record=self._write,
             clock=clock,
             chunk_bytes=chunk_bytes,
-            settle=lambda: self._settle(),
+            settle=settle,
         )
         self._record, self._observed = record, Observed()
         self._watchers: list[Watcher] = []
         self._health: Health | None = None
         self._is_stalled = False
-        self._machine, self._host = machine, Host(machine, around)
+        self._machine, self.host = machine, Host(machine, around)
         self._begun_s = self._polled_s = clock()
         self._pid = 0
         self._meter = WaitMeter(self._begun_s)
         self._reach, self._links_s = Reach(), self._begun_s
         self._requests: deque[ev.Event] = deque()
-        self._settle: Callable[[], None] = lambda: None
-        self._records_lost: Callable[[], int] = lambda: 0
-        self._log_server: LogServer | None = None
-        self._giver: Giver | None = None
 
     @property
     def addresses(self) -> tuple[str, str]:
         """The address at which other nodes connect, and the address of the local control socket."""
         return self._transport.address, self._transport.control
-
-    def provide(
-        self,
-        snapshot: Mapping[Net, bytes],
-        seal: Callable[[bytes], bytes],
-        voice: Forger | None = None,
-        write: Callable[[Net, bytes], bytes] = lambda net, data: data,
-        differences: Differences | None = None,
-    ) -> None:
-        """Sets the initial weights and the hooks for sending and saving; see `Host.provide`."""
-        self._host.provide(snapshot, seal, voice, write, differences)
-
-    def name_scores(self, scorer: str) -> None:
-        """Sets the scorer's name, which labels the scores in control answers and metrics."""
-        self._scorer = scorer
-
-    def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
-        """Replaces the state machine with `through(machine)`, for example to record its events."""
-        self._host.overhear(through)
-
-    def settle_by(self, settle: Callable[[], None]) -> None:
-        """Sets the function that flushes the log; it is called before messages are sent."""
-        self._settle = settle
-
-    def count_lost(self, records_lost: Callable[[], int]) -> None:
-        """Sets the function that returns how many log records could not be written.
-
-        The count is reported in answers to status requests.
-        """
-        self._records_lost = records_lost
-
-    def lend(self, log_server: LogServer, giver: Giver | None = None) -> None:
-        """Sets the server that lets other machines fetch this node's log.
-
-        Without one, such requests get no answer. `giver` answers the nodes that start late.
-        """
-        self._log_server, self._giver = log_server, giver
 
     def watch(self, watcher: Watcher) -> None:
         """Registers a callback for health snapshots."""
@@ -146,24 +116,24 @@ class NodeLoop:
         started = ev.Started(
             pid=pid, address=self._transport.address, control=self._transport.control
         )
-        self._host.feed([started])
+        self.host.feed([started])
         self._polled_s = self._clock()
         self._publish_health()
-        while self._host.ended is None:
+        while self.host.ended is None:
             events = self._poll()
             self._check_clock()
-            self._host.feed(events)
+            self.host.feed(events)
             for done in self._trainer.outcomes():
-                self._host.take(done)
-            self._host.feed(self._due())
+                self.host.take(done)
+            self.host.feed(self._due())
             while self._requests:
-                self._host.feed([self._requests.popleft()])
+                self.host.feed([self._requests.popleft()])
             self._check_trainer()
             self._check_links()
             self._check_waits()
             self._serve_log()
             self._publish_health()
-        return self._host.ended
+        return self.host.ended
 
     def relay_on(self, most_s: float, say: Callable[[str], None]) -> None:
         """Keeps forwarding traffic between other nodes after this node has finished training.
@@ -184,14 +154,14 @@ class NodeLoop:
         """Tells the state machine if the whole process has stood still since the last poll."""
         before_s, self._polled_s = self._polled_s, self._clock()
         if self._polled_s - before_s > _STANDSTILL_S:
-            self._host.feed([ev.Thawed(lost_s=self._polled_s - before_s - POLL_MAX_S)])
+            self.host.feed([ev.Thawed(lost_s=self._polled_s - before_s - POLL_MAX_S)])
 
     def _check_trainer(self) -> None:
         """Tells the state machine when the training thread stalls or recovers."""
         is_stalled = self._trainer.is_stalled()
         if is_stalled != self._is_stalled:
             self._is_stalled = is_stalled
-            self._host.feed([ev.WorkStalled(is_stalled=is_stalled)])
+            self.host.feed([ev.WorkStalled(is_stalled=is_stalled)])
 
     def _check_links(self) -> None:
         """Logs changes in how neighbors are reached, at most once a second.
@@ -205,7 +175,7 @@ class NodeLoop:
         ways = self._transport.ways()
         awaited = {peer: link for peer, link in ways.items() if self._machine.awaits(peer)}
         for link in self._reach.look(awaited, now):
-            self._host.note(link)
+            self.host.note(link)
 
     def _check_waits(self) -> None:
         machine, now = self._machine, self._clock()

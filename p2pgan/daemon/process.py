@@ -158,14 +158,22 @@ def _run_locked(
             log = Log(writer, directory, say, callers)
             log.expect(parts.neighbors, plan, experiment)
             log.begin(plan, experiment, place.resumption)
-            chunk_bytes = plan.config.daemon.chunk_bytes
-            loop = NodeLoop(parts.machine, transport, trainer, log, chunk_bytes=chunk_bytes)
-            loop.name_scores(experiment.config.scorer)
-            loop.settle_by(log.settle)
-            loop.provide(parts.snapshot, parts.seal, parts.attacker, parts.write, parts.differences)
-            loop.overhear(tape.through)
-            loop.lend(log_server, _giver(plan.config, overlay.nodes))
-            loop.count_lost(lambda: writer.lost)
+            loop = NodeLoop(
+                parts.machine,
+                transport,
+                trainer,
+                log,
+                chunk_bytes=settings.chunk_bytes,
+                settle=log.settle,
+                records_lost=lambda: writer.lost,
+                scorer=experiment.config.scorer,
+                log_server=log_server,
+                giver=_giver(plan.config, overlay.nodes),
+            )
+            loop.host.provide(
+                parts.snapshot, parts.seal, parts.attacker, parts.write, parts.differences
+            )
+            loop.host.overhear(tape.through)
             loop.watch(partial(_stop_if_diverged, plan, experiment, loop))
             loop.watch(lambda health: log.tell_lasting(health.waits))
             for watcher in health_watchers:

@@ -12,13 +12,13 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     told_settings,
 )
-from p2pgan.daemon._listening import prepared_address
 from p2pgan.daemon._local import Local
 from p2pgan.daemon.joining import Newcomer
 from p2pgan.daemon.network.circuits.routing import Station
 from p2pgan.daemon.network.keys import Keyring, check_exposure, is_local
 from p2pgan.daemon.network.local_keys import local_keys
-from p2pgan.daemon.network.names import is_wildcard, look_up
+from p2pgan.daemon.network.names import is_wildcard, look_up, places_of
+from p2pgan.daemon.network.sockets import allow_descriptors
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import Reached, remove_parts
@@ -230,6 +230,19 @@ def open_transport(
     address = prepared_address(address, say, is_open=keys is None and plan.is_insecure)
     station = Station(plan.node, plan.config.daemon.relays, _as_bytes(keys))
     return Transport(address, neighbors, say=say, keys=keys, station=station)
+
+
+def prepared_address(address: str, say: Callable[[str], None], *, is_open: bool) -> str:
+    """Returns the address to give to the transport, and raises the limit on open files.
+
+    A transport without keys takes a name such as Debian's own host name for a local one. A node
+    that `is_open` to anyone, by `--insecure`, listens on all interfaces instead.
+    """
+    if is_open and (places := places_of(address, may_be_open=True)).remark:
+        say(f"warning: {places.remark}")
+        (address,) = places.addresses
+    allow_descriptors()
+    return address
 
 
 def _as_bytes(keys: Keyring | None) -> NodeKeys | None:

@@ -8,7 +8,9 @@ while the loop runs, since a suspended process has not hung. Native code that ha
 the GIL stops the loop too, and only other processes notice.
 """
 
+import ctypes
 import math
+import platform
 import queue
 import threading
 import time
@@ -16,7 +18,6 @@ import traceback
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from p2pgan.daemon._heap import HeapTrimmer
 from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -33,6 +34,9 @@ which a site model prepares its images."""
 
 TURN_MAX_S: Final = 2.0
 """A longer gap between the loop's checks means that the process was suspended or starved."""
+
+TRIM_EVERY_S: Final = 30.0
+"""Trims are rare, because they also release what `keep_freed_memory` holds for the next step."""
 
 FIRST_SLICE: Final = 4
 """Iterations of the first slice, before their speed is known."""
@@ -177,3 +181,20 @@ class Trainer:
 
 def _in_a_line(error: BaseException) -> str:
     return traceback.format_exception_only(error)[-1].strip().replace("\n", " ")
+
+
+class HeapTrimmer:
+    """Releases the heap's unused pages from time to time. It does nothing without glibc.
+
+    PyTorch asks for aligned blocks, and glibc often cannot reuse a freed one for the next request.
+    It keeps such holes, so a daemon would grow with its rounds.
+    """
+
+    def __init__(self) -> None:
+        self._libc = ctypes.CDLL(None) if platform.libc_ver()[0] == "glibc" else None
+        self._trimmed_s = time.monotonic()
+
+    def trim_if_due(self) -> None:
+        if self._libc is not None and time.monotonic() - self._trimmed_s >= TRIM_EVERY_S:
+            self._libc.malloc_trim(ctypes.c_size_t(0))
+            self._trimmed_s = time.monotonic()

@@ -400,7 +400,7 @@ class Node:
         self.loop = NodeLoop(
             part.machine, self.transport, self.trainer, self.records.append, chunk_bytes=65_536
         )
-        self.loop.provide(part.snapshot, part.seal)
+        self.loop.host.provide(part.snapshot, part.seal)
         self.thread = threading.Thread(target=self._run, name=node, daemon=True)
 
     def _run(self) -> None:

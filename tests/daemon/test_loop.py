@@ -410,7 +410,7 @@ def test_traffic_is_written_after_rounds_and_before_the_last_word(
 class Bench:
     """A loop in virtual time, around a machine that gives `orders` at its start."""
 
-    def __init__(self, *orders: do.Instruction) -> None:
+    def __init__(self, *orders: do.Instruction, **more) -> None:
         self.now, self.orders = 0.0, list(orders)
         self.heard, self.log, self.told, self.turns = [], [], [], []
         self.machine = SimpleNamespace(
@@ -427,7 +427,7 @@ class Bench:
         )
         self.trainer = Mock(outcomes=list, is_stalled=lambda: False)
         parts = self.machine, self.transport, self.trainer, self.log.append
-        self.loop = NodeLoop(*parts, chunk_bytes=4, clock=lambda: self.now)
+        self.loop = NodeLoop(*parts, chunk_bytes=4, clock=lambda: self.now, **more)
         self.loop.watch(self.told.append)
 
     def handle(self, event, now):
@@ -500,8 +500,7 @@ def test_a_declined_request_is_not_carried_out_and_a_stop_is_never_declined(
 
 def test_a_status_has_the_lost_records_the_relayed_traffic_the_waits_and_the_refusals():
     refusal = PeerRefused(peer="c", reason="run", by="us", detail="seed")
-    bench = Bench(Record.of(refusal, 1))
-    bench.loop.count_lost(lambda: 7)
+    bench = Bench(Record.of(refusal, 1), records_lost=lambda: 7)
     bench.transport.relayed, bench.machine.waiting_for = (2, 300), ("b",)
     bench.run([], [ControlRequest(body=control.encode(control.StatusRequest()))])
     (status,) = bench.answers()
@@ -548,9 +547,9 @@ def test_health_is_published_at_intervals_but_a_divergence_at_once():
 
 
 def test_a_request_for_the_log_goes_to_its_server_and_never_to_the_machine():
-    bench, server = Bench(), Mock(answers=Mock(side_effect=[[(b"r", "part")], []]))
+    server = Mock(answers=Mock(side_effect=[[(b"r", "part")], []]))
+    bench = Bench(log_server=server)
     request = ev.Received(route=b"r", message=ReadLog(clock=0, begin=0), caller="reader")
-    bench.loop.lend(server)
     bench.run([request])
     server.ask.assert_called_once_with(b"r", "reader", request.message)
     bench.transport.reply.assert_called_once_with(b"r", "part")

@@ -13,11 +13,12 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
 import zmq
 from zmq.utils import z85
 
+from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.sockets import DOMAIN, MESSAGES_AT_ONCE, Context, Socket, cut
 from p2pgan.protocol.links.neighborhood import REFUSED_S
 
@@ -44,17 +45,6 @@ CONNECTIONS_MAX: Final = 8
 """Maximum connections per key. A neighbor has one, and its user's commands may add some."""
 
 
-class KnownKeys(Protocol):
-    """The public keys that are allowed to connect to this node."""
-
-    @property
-    def folder(self) -> object:
-        """The folder for authorized keys, as named in warnings."""
-
-    def node_of(self, key: str) -> str | None:
-        """Returns the node with this public key, or `None` if the key is not authorized."""
-
-
 class Authenticator:
     """Decides which incoming connections to accept, by their public keys.
 
@@ -65,7 +55,7 @@ class Authenticator:
         self,
         context: Context,
         poller: zmq.Poller,
-        keys: KnownKeys,
+        keys: Keyring,
         say: Callable[[str], None],
         check_keys: Callable[[], None] = lambda: None,
     ) -> None:
