@@ -133,6 +133,7 @@ def test_nodes_agree_over_real_sockets(start: Callable[..., list[Node]], until: 
         made[name] = Voter(name)
         return LastStepSettings(
             name="agree",
+            result_bytes=12_000,
             groups=(("G", "D"),),
             around={node: frozenset(members) - {node} for node in members},
             rounds=30,
