@@ -1,4 +1,4 @@
-"""The guard of paired nodes, which bounds how far a partner's networks can move a node's own.
+"""The guard of peers, which bounds how far a partner's networks can move a node's own.
 
 Honest partners differ by about what each has trained since they last mixed. A node therefore takes
 as the *usual* distance twice its own recent step, or the median distance of its other partners if
@@ -98,6 +98,10 @@ class Guard:
         self.since = 0
         """The round at which its records begin. No partner counts as absent before that."""
 
+    def judges(self, theirs: Networks) -> bool:
+        """Returns whether these networks include the guard's group."""
+        return self._own.keys() <= theirs.keys()
+
     def trained(self, shortfall: float = 1.0) -> None:
         """Measures the node's own step. A usual round is `shortfall` times as long as its last."""
         step = _distance(self._own, self._from) * allowance(shortfall)
@@ -179,7 +183,7 @@ class Guard:
 
 def admitted(guards: Iterable[Guard], peer: str, theirs: Networks, apart: float) -> Verdict:
     """Judges networks of the last mean, in which the groups of all `guards` travel together."""
-    return min(guard.admit(peer, theirs, apart) for guard in guards)
+    return min(guard.admit(peer, theirs, apart) for guard in guards if guard.judges(theirs))
 
 
 def step_of(update: Networks, model: Networks) -> float:

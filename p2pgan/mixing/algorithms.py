@@ -215,6 +215,18 @@ class Algorithm:
         return self.own is not None and self.own.algorithm.mix is not None
 
     @property
+    def tuned_as(self) -> str:
+        """The built-in algorithm whose tuned defaults this one takes."""
+        if not is_own(self.name):
+            return self.name
+        return "gossip-ind" if len(self.groups) > 1 else "gossip"
+
+    @property
+    def has_own_period(self) -> bool:
+        """Whether a user's algorithm says how long its rounds are."""
+        return self.own is not None and self.own.algorithm.exchange_every is not None
+
+    @property
     def own_drawn(self) -> tuple[tuple[Net, ...], ...]:
         """The entries of `groups` whose receivers a custom function chooses: all or none."""
         return self.groups if self.has_own_draw else ()
@@ -229,8 +241,10 @@ class Algorithm:
         """The networks (`G`, `D`) that a node may ever send to another node.
 
         This also covers the vote on the best networks after training, and initializing a node that
-        joins late.
+        joins late. A draw of the user's that chooses apart may mean to keep discriminators local.
         """
+        if self.has_own_draw and len(self.groups) > 1 and is_own(self.name):
+            return ("G",)
         return self.mixed if self.family == "average" else NETS
 
     def reads(self, key: str) -> bool:
@@ -453,12 +467,9 @@ def algorithm(name: str) -> Algorithm:
     """
     if is_own(name):
         code = OWN_ALGORITHMS[name]
-        return Algorithm(
-            name=name,
-            groups=ALGORITHMS["gossip-ind" if code.algorithm.apart else "gossip"].groups,
-            usual_period=code.algorithm.exchange_every,
-            own=code,
-        )
+        base = ALGORITHMS["gossip-ind" if code.algorithm.apart else "gossip"]
+        period = code.algorithm.exchange_every or base.usual_period
+        return replace(base, name=name, usual_period=period, own=code)
     if name not in ALGORITHMS:
         raise unknown_name(ConfigError, "an algorithm", name, ALGORITHMS, "--algorithm")
     return ALGORITHMS[name]

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from functools import cached_property
+from typing import Any
 
 import numpy as np
 from torch import Tensor
@@ -10,7 +11,10 @@ from torch import Tensor
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 
-__all__ = ["Algorithm", "Arrival", "Exchange", "Rule"]
+
+def _no_merit(vector: Tensor) -> float:
+    del vector
+    raise ValueError("only `mix` can call `at.merit`; keep its results in `at.memory`")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,9 +40,17 @@ class Exchange:
     """The total number of rounds in the run; under a time limit, one that is never reached."""
     nets: tuple[Net, ...] = NETS
     """The networks that the draw chooses receivers for, or the one being mixed: `G`, `D`."""
-    memory: dict[str, Tensor] = field(default_factory=dict, repr=False)
-    """State that a mixer keeps between rounds, per node and network. It is saved in checkpoints. A
-    draw cannot keep state."""
+    memory: dict[str, Any] = field(default_factory=dict, repr=False)
+    """Tensors and numbers that the node keeps between rounds and in its checkpoints. Each network
+    has a memory. A draw gets that of the first of `nets`, and so sees what the mixer stores."""
+    layers: Mapping[str, slice] = field(default_factory=dict, repr=False)
+    """Where each tensor of `nets` lies in its network's vector, in order. A name begins with the
+    network, as in `G.0.weight`. Your own modules' tensors keep their names."""
+    losses: Mapping[Net, float] = field(default_factory=dict)
+    """The node's mean losses in this round, for `G` and `D`; NaN if it has not trained."""
+    merit: Callable[[Tensor], float] = field(default=_no_merit, repr=False)
+    """`at.merit(vector)` rates a vector of the network being mixed on the node's own images, from 0
+    upward; higher is better. Only a mixer can call it, and no rating is sent."""
     seed: int = 0
     """The run's seed."""
     is_mixing: bool = False
@@ -76,7 +88,8 @@ class Arrival:
     sender: str
     """Id of the neighbor."""
     vector: Tensor
-    """A flat float32 copy of the network: its parameters, then its buffers."""
+    """A flat float32 copy of the network: its parameters, then its buffers. If it is the late
+    answer of a partner, it has the steps added that the receiver has made meanwhile."""
     round: int = 1
     """The round in which the sender sent it. In lockstep this is also the receiver's round."""
     weight: float = 0.5
@@ -97,15 +110,16 @@ class Algorithm:
     """
 
     draw: Callable[[Exchange], Iterable[str]] | None = None
-    """`draw(at)` returns the ids of the neighbors to send to. It is called if any is reachable."""
+    """`draw(at)` returns the ids of the neighbors to send to. It is called if any is reachable.
+    Without it, neighbors meet in pairs."""
     mix: Callable[[Exchange, Tensor, Sequence[Arrival]], Tensor] | None = None
     """`mix(at, own, arrivals)` returns the node's new vector. It is called for each network that
-    has arrivals."""
+    has arrivals, but for those that the guard drops."""
     _: KW_ONLY
     apart: bool = False
     """Whether receivers are drawn separately for the two networks, as in `gossip-ind`."""
-    exchange_every: int = 20
-    """The number of iterations per round, unless the run's settings override it."""
+    exchange_every: int | None = None
+    """The iterations per round, unless the run's settings give them; `None`: as in `gossip`."""
     name: str = ""
     """The label in logs, tables and figures. It defaults to the variable's or a function's name."""
 

@@ -6,7 +6,7 @@ Shape letters: K vectors, P values of each, S a sample of these.
 import math
 import reprlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
@@ -16,8 +16,9 @@ import torch
 from torch import Tensor
 
 from p2pgan.errors import ConfigError
+from p2pgan.mixing.averaging import Incoming, merge, shares
 from p2pgan.mixing.own import Algorithm, Arrival, Exchange
-from p2pgan.types import Net
+from p2pgan.types import NETS, Net
 from p2pgan.user_code import blamed, defined_at, one_line
 
 Adjacency = Mapping[str, tuple[str, ...]]
@@ -32,14 +33,28 @@ ROUNDING: Final = 1e-6
 WEIGHT_ERROR: Final = 1e-2
 """The largest rounding error that a logged weight may have."""
 
-_NO_MEMORY: Final[Any] = MappingProxyType({})
-
 
 class OwnCode(NamedTuple):
     """A user's algorithm and the `FILE:LINE` where it is defined."""
 
     algorithm: Algorithm
     place: str
+
+
+@dataclass
+class OwnState:
+    """What one node's draw and mixer know beside the overlay."""
+
+    memories: dict[Net, dict[str, Any]] = field(default_factory=lambda: {net: {} for net in NETS})
+    losses: dict[Net, float] = field(default_factory=lambda: dict.fromkeys(NETS, math.nan))
+
+
+class Came(NamedTuple):
+    """A received network, with the weight that `gossip` gives it."""
+
+    sender: str
+    round: int
+    incoming: Incoming
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,14 +66,22 @@ class OwnExchange:
     """The overlay that the run began with."""
     seed: int
     rounds: int
+    layers: Mapping[Net, Mapping[str, slice]] = field(default_factory=dict)
 
     def targets(
-        self, node: str, round_: int, nets: tuple[Net, ...], ready: Collection[str], now: Adjacency
+        self,
+        node: str,
+        state: OwnState,
+        round_: int,
+        nets: tuple[Net, ...],
+        ready: Collection[str],
+        now: Adjacency,
     ) -> list[str]:
         """Calls the user's `draw` function, and returns the chosen neighbors that are reachable.
 
         Args:
             node: the id of the sending node.
+            state: its memory and its losses.
             round_: its round, counted from 1.
             nets: the networks to send.
             ready: the neighbors that can be reached.
@@ -66,13 +89,14 @@ class OwnExchange:
         Raises:
             ConfigError: if `draw` raises, or returns anything but distinct neighbors.
         """
-        draw, at = self.code.algorithm.draw, self.at(node, round_, nets, ready, now)
+        draw, at = self.code.algorithm.draw, self.at(node, round_, nets, ready, now, state)
         assert draw is not None
         place, hint = defined_at(draw) or self.code.place, _moment(at)
         with blamed("`draw` to run without an error", place, hint):
             drawn: object = draw(at)
             if isinstance(drawn, Iterable) and not isinstance(drawn, str):
                 drawn = [str(peer) if isinstance(peer, str) else peer for peer in drawn]
+        _check_memory(at.memory, "draw", place)
         if not isinstance(drawn, list) or not all(isinstance(peer, str) for peer in drawn):
             expected = f"`draw` to return a list of node ids, such as `{[*at.neighbors[:1]]}`"
             raise ConfigError(expected=expected, got=described(drawn), at=place, hint=hint)
@@ -98,8 +122,12 @@ class OwnExchange:
         is_newcomer = at.node not in self.first or peer not in self.first
         return is_newcomer or peer in at.overlay[at.node] + self.first[at.node]
 
-    def arrivals(self, round_: int, nets: tuple[Net, ...]) -> list[list[int]]:
+    def arrivals(
+        self, round_: int, nets: tuple[Net, ...], states: Sequence[OwnState] = ()
+    ) -> list[list[int]]:
         """Calls the user's `draw` for every node, and returns each node's senders, by index.
+
+        Without the nodes' `states`, it is a trial with empty memories and losses of 1.
 
         Raises:
             ConfigError: if `draw` raises, or returns anything but distinct neighbors.
@@ -107,12 +135,19 @@ class OwnExchange:
         heard: dict[str, list[int]] = {node: [] for node in self.first}
         for sender, (node, around) in enumerate(self.first.items()):
             if around:
-                for peer in self.targets(node, round_, nets, around, self.first):
+                state = states[sender] if states else OwnState(losses=dict.fromkeys(NETS, 1.0))
+                for peer in self.targets(node, state, round_, nets, around, self.first):
                     heard[peer].append(sender)
         return list(heard.values())
 
     def at(
-        self, node: str, round_: int, nets: tuple[Net, ...], ready: Collection[str], now: Adjacency
+        self,
+        node: str,
+        round_: int,
+        nets: tuple[Net, ...],
+        ready: Collection[str],
+        now: Adjacency,
+        state: OwnState,
     ) -> Exchange:
         """Builds the `Exchange` that is passed to the user's `draw` and `mix` functions.
 
@@ -125,44 +160,50 @@ class OwnExchange:
             round=round_,
             rounds=self.rounds,
             nets=nets,
-            memory=_NO_MEMORY,
+            memory=state.memories[nets[0]],
+            layers={name: part for net in nets for name, part in self.layers.get(net, {}).items()},
+            losses=MappingProxyType(state.losses),
             seed=self.seed,
         )
 
     @torch.no_grad()
     def mix(
-        self, at: Exchange, own_P: Tensor, arrivals: Sequence[Arrival], memory: dict[str, Tensor]
+        self,
+        at: Exchange,
+        own_P: Tensor,
+        came: Sequence[Came],
+        own_weight: float,
+        merit: Callable[[Tensor], float],
     ) -> list[float]:
         """Calls the user's `mix` function on one network, and writes the result to `own_P`.
 
-        `memory` is the state that the function keeps between rounds. Returns the estimated share of
-        each of the received `arrivals` in the result, for the log.
+        A result that differs from the mean of `gossip` only by rounding is replaced by that mean,
+        since training would amplify the difference until it looks like an effect of the rule.
 
+        Returns:
+            The share of each received network in the result, as far as it can be told.
         Raises:
-            ConfigError: if the function raises, returns an invalid tensor, or stores anything but
-                tensors in `memory`.
+            ConfigError: if the function raises, returns an invalid tensor, or stores in its memory
+                what cannot be saved.
         """
-        mix = self.code.algorithm.mix
+        mix, order = self.code.algorithm.mix, self._order(at.overlay)
         assert mix is not None
-        place, hint, order = (
-            defined_at(mix) or self.code.place,
-            _moment(at),
-            self._order(at.overlay),
-        )
+        place, hint = defined_at(mix) or self.code.place, _moment(at)
+        arrivals = _arrivals(own_P, came, own_weight)
         copies = [replace(arrival, vector=arrival.vector.clone()) for arrival in arrivals]
         copies.sort(key=lambda arrival: order(arrival.sender))
         with blamed("`mix` to run without an error", place, hint):
-            mixed = mix(replace(at, memory=memory, is_mixing=True), own_P.clone(), copies)
+            mixed = mix(replace(at, merit=merit, is_mixing=True), own_P.clone(), copies)
         vectors = [own_P, *(arrival.vector for arrival in arrivals)]
         mixed_P = checked_vector(mixed, vectors, "`mix` function", place, hint)
-        for name, kept in memory.items():
-            if not _is_saveable(name, kept):
-                expected = (
-                    "`mix` to store only non-bfloat16 tensors with string keys in `at.memory`"
-                )
-                got = f"{described(kept)} with the key `{name!r}`"
-                raise ConfigError(expected=expected, got=got, at=place)
-        weights = fitted_weights(mixed_P, vectors)
+        _check_memory(at.memory, "mix", place)
+        usual_P = own_P.clone()
+        weights = merge(usual_P, [one.incoming for one in came], own_weight)
+        rounding_P = ROUNDING * torch.stack(vectors).abs().amax(0)
+        if ((mixed_P - usual_P).abs() <= rounding_P).all():
+            mixed_P = usual_P
+        else:
+            weights = fitted_weights(mixed_P, vectors)
         own_P.copy_(mixed_P)
         return weights
 
@@ -175,8 +216,32 @@ class OwnExchange:
         return {node: place for place, node in enumerate(self.first)}
 
 
-def _is_saveable(name: object, kept: object) -> bool:
-    return isinstance(name, str) and isinstance(kept, Tensor) and kept.dtype != torch.bfloat16
+def _arrivals(own_P: Tensor, came: Sequence[Came], own_weight: float) -> list[Arrival]:
+    """Returns arrivals for which `own + Σ weight (vector - own)` is what `merge` makes of them."""
+    means = [one.incoming.weight for one in came if one.incoming.base_P is None]
+    of_means = iter(shares(own_weight, means)[1:].tolist())
+    arrivals = []
+    for sender, round_, (vector_P, weight, base_P) in came:
+        if base_P is None:
+            arrival = Arrival(sender=sender, vector=vector_P, weight=next(of_means))
+        else:
+            share = weight / (own_weight + weight)
+            arrival = Arrival(sender=sender, vector=own_P + (vector_P - base_P), weight=share)
+        arrivals.append(replace(arrival, round=round_))
+    return arrivals
+
+
+def _check_memory(memory: Mapping[Any, object], hook: str, place: str) -> None:
+    for name, kept in memory.items():
+        is_tensor = isinstance(kept, Tensor) and kept.dtype != torch.bfloat16
+        is_number = isinstance(kept, float) or (isinstance(kept, int) and abs(kept) < 2**63)
+        if not (isinstance(name, str) and (is_tensor or is_number)):
+            raise ConfigError(
+                expected=f"`{hook}` to store only numbers and non-bfloat16 tensors, with string "
+                "keys, in `at.memory`",
+                got=f"{described(kept)} with the key `{name!r}`",
+                at=place,
+            )
 
 
 def checked_vector(

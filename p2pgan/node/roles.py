@@ -43,6 +43,7 @@ from p2pgan.protocol.settings import (
     SwapSettings,
 )
 from p2pgan.run import compatibility
+from p2pgan.run._merging import has_exact_mean, push_guard
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.validation import check_own_draw
@@ -277,7 +278,7 @@ def peer_settings(
         draw_apart=draw if design.sends_apart else None,
         exchange=design.algorithm.traits.trade,
         pairing=(lambda now: design.pairings.of(now).partner) if design.is_paired else None,
-        own=_own(design, seat.node),
+        own=_own(design, seat),
         swap=_swap(design, rng) if design.algorithm.swapped else None,
         images_bytes=design.images_bytes,
         rounds_alone=design.rounds_alone,
@@ -303,6 +304,7 @@ def peer_settings(
         slow_transfer_s=None if design.sparse else _slow_transfer_s(design),
         is_couple=len(overlay.nodes) == 2,
         is_guarded=design.is_guarded,
+        push_guard=push_guard(design),
         earlier_iterations=design.earlier_iterations,
     )
 
@@ -315,13 +317,17 @@ def _slow_transfer_s(plan: RunPlan) -> float:
     return _SLOW_TRANSFER_S if is_free and not needs_whole else math.inf
 
 
-def _own(plan: RunPlan, node: str) -> OwnSettings | None:
+def _own(plan: RunPlan, place: NodePlace) -> OwnSettings | None:
     """Returns the settings of a user-defined algorithm, or `None` for a built-in one."""
     chosen = plan.algorithm
     if chosen.own is None:
         return None
-    draw = partial(plan.own_exchange.targets, node) if chosen.has_own_draw else None
-    return OwnSettings(overlay=plan.own_exchange.first, draw=draw, mixes=chosen.has_own_mixer)
+    draw = partial(plan.own_exchange.targets, place.node, place.own_state)
+    return OwnSettings(
+        overlay=plan.own_exchange.first,
+        draw=draw if chosen.has_own_draw else None,
+        mixes=chosen.has_own_mixer,
+    )
 
 
 def sum_settings(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings | None:
@@ -381,7 +387,7 @@ def _last_step(
     # Under a robust rule, no single node may decide the result.
     result: Literal["first", "near"] = "first" if config.robust.is_trusting else "near"
     if config.final == "average":
-        is_exact = plan.is_paired or config.membership.views == "partial"
+        is_exact = has_exact_mean(plan)
         return LastStepSettings(
             name="average",
             groups=(plan.algorithm.shared,) if is_exact else plan.algorithm.last_step_groups,

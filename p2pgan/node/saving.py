@@ -3,7 +3,7 @@
 import itertools
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from os import urandom
 from pathlib import Path
 from typing import Final
@@ -20,6 +20,7 @@ from p2pgan.files import Reached, unwatched, write_atomic
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
+from p2pgan.mixing.own_calls import OwnState
 from p2pgan.node.wire import NodeKeys
 from p2pgan.record.schema import SamplesSaved
 from p2pgan.run._guarantee import LEDGER, read_ledger, stored
@@ -358,6 +359,8 @@ class NodePlace:
     """The node's keys; with `None`, nodes trust the ids that callers claim."""
     write: Callable[[Path, bytes], None] = write_checkpoint
     """Writes a file atomically, or raises `CheckpointError`."""
+    own_state: OwnState = field(default_factory=OwnState)
+    """What a user's draw and mixer share. The machine calls the draw while no job changes it."""
 
     def save(self, checkpoint: Checkpoint, model: Model) -> Path:
         """Writes a checkpoint and returns its path.

@@ -1,6 +1,6 @@
 """Decides when a member whose networks are out of line is named, and when it is cleared.
 
-Paired peers, lockstep, coordinators and studies all count in this way. One odd arrival may be an
+Peers, lockstep and coordinators all count in this way. One odd arrival may be an
 accident, such as the first one after an outage.
 """
 

@@ -88,6 +88,16 @@ class StopTraining(Instruction, frozen=True, kw_only=True):
     """End the running `Train` early. Its `TrainingDone` reports the iterations completed."""
 
 
+class Scene(Value, frozen=True, kw_only=True):
+    """What a user's mixer is told beside the networks."""
+
+    round: int
+    ready: tuple[str, ...]
+    """Neighbors that can be reached."""
+    overlay: Mapping[str, tuple[str, ...]] | None
+    """The neighbors of every node; `None`: unchanged."""
+
+
 class Mix(Instruction, frozen=True, kw_only=True):
     """Merge weights received from peers into this node's networks, then report `MixingDone`.
 
@@ -108,6 +118,8 @@ class Mix(Instruction, frozen=True, kw_only=True):
     """Maps an arrival's exchange id to the id of the sent vector that serves as its base."""
     kept: Mapping[str, bytes] = msgspec.field(default_factory=dict)
     """The `needed` vectors by exchange id, filled in by the shell."""
+    scene: Scene | None = None
+    """If set, the user's mixer merges. Its shares are NaN unless it computes a weighted mean."""
 
     @property
     def came(self) -> tuple[Arrival, ...]:
@@ -128,19 +140,6 @@ class Mix(Instruction, frozen=True, kw_only=True):
         `kept` maps transfer ids to the bytes that this node sent.
         """
         return replace(self, kept={exchange: kept[exchange] for exchange in self.needed})
-
-
-class OwnMix(Mix, frozen=True, kw_only=True):
-    """Merge received weights with the user's own mixing function, then report `MixingDone`.
-
-    The coefficients in `MixingDone` are NaN unless that function computes a weighted mean.
-    """
-
-    round: int
-    ready: tuple[str, ...]
-    """Neighbors that can be reached."""
-    overlay: Mapping[str, tuple[str, ...]] | None
-    """The neighbors of every node; `None`: unchanged."""
 
 
 class GuardedMix(Mix, frozen=True, kw_only=True):

@@ -391,6 +391,10 @@ class NodeSettings:
         return -(-self.iterations // self.exchange_every)
 
 
+PushGuard = Literal["off", "names", "drops"]
+"""What a node that pushes does about a sender that is out of line. A published algorithm only
+`names` it, and merges as ever."""
+
 Adjacency = Mapping[str, tuple[str, ...]]
 """The neighbors of every node."""
 
@@ -435,7 +439,7 @@ class PeerSettings(NodeSettings):
     overlay, or for `None` on the first one."""
     swap: SwapSettings | None = None
     own: OwnSettings | None = None
-    """A user's algorithm, which is a kind of `push`."""
+    """A user's draw or mixer, each of which replaces only its own part of the exchange."""
     images_bytes: int = 0
     """Size of the images that are sent at an exchange, if any are."""
     rounds_alone: int = 0
@@ -475,7 +479,8 @@ class PeerSettings(NodeSettings):
     is_couple: bool = False
     """Whether the run has two nodes, so that neither can be behind the work of a group."""
     is_guarded: bool = False
-    """Whether merges pass the guard, and a partner that stays out of line is left out."""
+    """Whether pairs merge through the guard, and a partner that stays out of line is left out."""
+    push_guard: PushGuard = "off"
     earlier_iterations: float = 0
     """The iterations that the generator had made before this run."""
 
@@ -521,7 +526,8 @@ class PeerSettings(NodeSettings):
     def gift_nets(self) -> Nets:
         """The networks whose weights a joining node gets. Networks that nodes keep private are left
         out."""
-        return self.groups[0] if self.exchange == "push" and len(self.groups) == 1 else NETS
+        may_keep_local = len(self.groups) == 1 or bool(self.own and self.own.draw)
+        return self.groups[0] if self.exchange == "push" and may_keep_local else NETS
 
     def groups_for(self, purpose: Purpose) -> tuple[Nets, ...]:
         """Returns the combinations of networks that a peer may send for this `purpose`.

@@ -6,15 +6,20 @@ Shape letters: V values of a network.
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any
+from typing import Any, Final
 
 from torch import Tensor
 
 from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.mixing._guard import Guard, Networks, Verdict
 from p2pgan.mixing.mixers import MeritFunction, Mixer, mixer
+from p2pgan.protocol.settings import PushGuard
 from p2pgan.run.plan import RunPlan
 from p2pgan.types import Net
+from p2pgan.user_code import is_own
+
+_AVERAGING: Final = ("average", "sum-weights", "push-sum", "pairwise")
+_OUR_GOSSIP: Final = ("gossip", "gossip-ind", "gossip-sites")
 
 Details = dict[str, Any]
 """The fields of a `vector_mixed` record that only the code which has merged the vector knows."""
@@ -30,9 +35,35 @@ def trained_values(plan: RunPlan, vectors: Mapping[Net, Tensor], nets: Iterable[
     return {net: vectors[net][: plan.model.networks[net].parameters].detach() for net in nets}
 
 
+def push_guard(plan: RunPlan) -> PushGuard:
+    """Returns what nodes that are not paired do about a sender that is out of line.
+
+    Only p2pgan's own gossip and a user's variant of it drop such networks, since that would change
+    a published algorithm. A robust rule is a defense of its own.
+    """
+    chosen, config = plan.algorithm, plan.config
+    is_judged = chosen.family in _AVERAGING and not (plan.is_paired or plan.model.kind.is_fitted)
+    if not (plan.is_watchful and is_judged and config.robust.is_trusting):
+        return "off"
+    is_ours = chosen.name in _OUR_GOSSIP or is_own(chosen.name)
+    return "drops" if is_ours and config.defaults != "plain" else "names"
+
+
+def push_verdict(verdict: Verdict) -> Verdict:
+    """Returns a verdict without clipping, as honest pushes are further apart than honest pairs."""
+    return Verdict() if verdict.factor else verdict
+
+
+def has_exact_mean(plan: RunPlan) -> bool:
+    """Returns whether `final=average` is the exact mean along a tree, and not rounds of pushes."""
+    return (
+        plan.is_paired or plan.config.membership.views == "partial" or is_own(plan.algorithm.name)
+    )
+
+
 def guards_of(plan: RunPlan, own: Mapping[Net, Tensor]) -> dict[tuple[Net, ...], Guard]:
     """Builds a node's guard for each group of networks that travel together, if it has guards."""
-    groups = plan.algorithm.groups if plan.is_guarded else ()
+    groups = plan.algorithm.groups if plan.is_guarded or push_guard(plan) != "off" else ()
     return {nets: Guard(trained_values(plan, own, nets)) for nets in groups}
 
 

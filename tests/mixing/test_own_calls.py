@@ -6,8 +6,9 @@ import pytest
 import torch
 
 from p2pgan.errors import ConfigError
-from p2pgan.mixing.own import Algorithm, Arrival, Rule
-from p2pgan.mixing.own_calls import OwnCode, OwnExchange, fitted_weights
+from p2pgan.mixing.averaging import Incoming, merge
+from p2pgan.mixing.own import Algorithm, Rule
+from p2pgan.mixing.own_calls import Came, OwnCode, OwnExchange, OwnState, fitted_weights
 from p2pgan.mixing.robust import OwnRule, aggregate
 
 PATH = {"a": ("b",), "b": ("a", "c"), "c": ("b",)}
@@ -18,10 +19,10 @@ def exchange(**functions):
     return OwnExchange(code=OwnCode(Algorithm(**functions), "x.py:1"), first=PATH, seed=0, rounds=9)
 
 
-def mixed(mix, own):
+def mixed(mix, own, came=()):
     found = exchange(mix=mix)
-    at = found.at("a", 1, ("G",), ["b"], PATH)
-    return found.mix(at, own, [Arrival(sender="b", vector=torch.ones(3))], {})
+    at = found.at("a", 1, ("G",), ["b"], PATH, OwnState())
+    return found.mix(at, own, came or [Came("b", 1, Incoming(torch.ones(3)))], 1.0, len)
 
 
 def line_of(function):
@@ -34,12 +35,13 @@ def line_of(function):
         (lambda at: ["c"], "only the node's neighbors.*got `'c'`"),
         (lambda at: ["a"], "only the node's neighbors"),
         (lambda at: ["z"], "only the node's neighbors"),
+        (lambda at: [at.merit(None)], "only `mix` can call"),
         (lambda at: "b", "a list of node ids"),
         (lambda at: [1], "a list of node ids"),
         (lambda at: None, "a list of node ids"),
         (lambda at: ["b", "b"], "at most once"),
         (lambda at: (1 / 0 for _ in "b"), "ZeroDivisionError"),
-        (lambda at: at.memory.update(x=1), "`draw` to run"),
+        (lambda at: at.memory.update(x="text") or [], "`draw` to store"),
     ],
 )
 def test_a_wrong_draw_is_told_with_its_line(draw, said):
@@ -49,11 +51,16 @@ def test_a_wrong_draw_is_told_with_its_line(draw, said):
 
 def test_a_neighbor_that_is_gone_is_skipped():
     now = PATH | {"b": ("c",)}
-    assert exchange(draw=lambda at: ["a", "c"]).targets("b", 1, ("G",), ["c"], now) == ["c"]
+    assert exchange(draw=lambda at: ["a", "c"]).targets("b", OwnState(), 1, ("G",), ["c"], now) == [
+        "c"
+    ]
 
 
 def test_targets_have_the_overlays_order():
-    assert exchange(draw=lambda at: ["c", "a"]).targets("b", 1, ("G",), "ca", PATH) == ["a", "c"]
+    assert exchange(draw=lambda at: ["c", "a"]).targets("b", OwnState(), 1, ("G",), "ca", PATH) == [
+        "a",
+        "c",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -65,7 +72,7 @@ def test_targets_have_the_overlays_order():
         (lambda at, own, came: own.long(), "int64"),
         (lambda at, own, came: own.div_(0), "NaN"),
         (lambda at, own, came: came[1], "IndexError"),
-        (lambda at, own, came: own + at.memory.setdefault("n", 1), "at.memory"),
+        (lambda at, own, came: own + len(at.memory.setdefault("n", [])), "at.memory"),
     ],
 )
 def test_a_wrong_mixer_is_told_with_its_line_and_changes_nothing(mix, said):
@@ -103,3 +110,21 @@ def test_the_weights_of_a_mean_are_found(weights, spread):
 )
 def test_no_weights_are_made_up(made, vectors):
     assert all(map(math.isnan, fitted_weights(made, vectors)))
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_the_plain_mean_gives_the_bits_of_gossip_for_fresh_and_late_arrivals(seed):
+    rng = torch.Generator().manual_seed(seed)
+    own, *vectors = torch.randn(5, 300, generator=rng)
+    weights = (3 * torch.rand(2, generator=rng)).tolist()
+    bases = vectors[2:] if seed % 2 else [None, None]
+    incoming = [Incoming(*one) for one in zip(vectors, weights, bases, strict=False)]
+    wanted = own.clone()
+    shares = merge(wanted, incoming)
+
+    def plain(at, own, arrivals):
+        return own + sum(one.weight * (one.vector - own) for one in arrivals)
+
+    came = [Came(sender, 1, one) for sender, one in zip("bc", incoming, strict=True)]
+    assert mixed(plain, own, came) == shares
+    assert torch.equal(own, wanted)

@@ -22,17 +22,15 @@ from p2pgan.gan.cohort import Losses, Trainees
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.mixing._guard import Networks, admitted
-from p2pgan.mixing.averaging import Incoming, merge, shares
+from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.mixing.drift import movement
-from p2pgan.mixing.own import Arrival as OwnArrival
-from p2pgan.mixing.own_calls import Adjacency
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import NodePlace, WorkState, ledger_of
 from p2pgan.node.vectors import part
+from p2pgan.node.work.own_mixer import OwnMixer
 from p2pgan.node.work.scoring import ScoredWork
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
 from p2pgan.run._fingerprint import fingerprint_of
 from p2pgan.run._merging import (
@@ -41,6 +39,8 @@ from p2pgan.run._merging import (
     RowKeeper,
     guards_of,
     mixer_of,
+    push_guard,
+    push_verdict,
     trained_values,
 )
 from p2pgan.run.experiment import Experiment
@@ -48,56 +48,6 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.run.round import Round
 from p2pgan.text.notes import note
 from p2pgan.types import NETS, Net
-
-
-class OwnMixer:
-    """Runs a user-defined mixer for one node, and keeps the mixer's state between rounds."""
-
-    def __init__(self, plan: RunPlan, node: str) -> None:
-        self._plan, self._node = plan, node
-        self._overlay: Adjacency | None = None
-        self._memory: dict[Net, dict[str, Tensor]] = {net: {} for net in NETS}
-
-    def __call__(
-        self, order: OwnMix, net: Net, own_E: Tensor, incoming: Mapping[str, Incoming]
-    ) -> list[float]:
-        """Runs the user's mixing function on the network `net`, changing its weights `own_E`.
-
-        `incoming` holds the received weights by message id. Returns a mixing coefficient for each.
-        """
-        exchange = self._plan.own_exchange
-        self._overlay = order.overlay or self._overlay or exchange.first
-        by_exchange = {arrival.exchange: arrival for arrival in order.arrivals}
-        weights = shares(order.own, [part.weight for part in incoming.values()])[1:].tolist()
-        arrivals = [
-            OwnArrival(
-                sender=by_exchange[key].peer,
-                vector=part.vector_P,
-                round=by_exchange[key].round,
-                weight=weight,
-            )
-            for (key, part), weight in zip(incoming.items(), weights, strict=True)
-        ]
-        at = exchange.at(self._node, order.round, (net,), order.ready, self._overlay)
-        return exchange.mix(at, own_E, arrivals, self._memory[net])
-
-    def memory(self) -> dict[str, Tensor]:
-        """Returns copies of the mixer's state, keyed by their names in a checkpoint."""
-        return {
-            f"{net}.memory.{name}": kept.detach().clone(memory_format=torch.contiguous_format)
-            for net, memory in self._memory.items()
-            for name, kept in memory.items()
-        }
-
-    def recall(self, net: Net, saved: Mapping[str, Tensor], device: torch.device) -> None:
-        """Restores the user-defined mixer's state for `net` from a checkpoint's tensors."""
-        prefix = f"{net}.memory."
-        self._memory[net] = {
-            name.removeprefix(prefix): kept.to(device, copy=True)
-            for name, kept in saved.items()
-            if name.startswith(prefix)
-        }
-
 
 _REPLACED: Final = 0.95
 """A partner with a greater share replaces an old generator, whose moving average then restarts."""
@@ -153,8 +103,9 @@ class CohortWork(ScoredWork):
             for net in NETS
         }
         self._guards = guards_of(experiment, self._exchanged)
+        self._push_guard = push_guard(experiment)
         self._out_of_line: list[str] = []
-        self._own_mixer = OwnMixer(experiment, seat.node)
+        self._own_mixer = OwnMixer(experiment, seat.node, seat.own_state)
         self._details: dict[str, Details] = {}
         config = experiment.config
         self._movement = movement(experiment.algorithm, config.exchange, self._networks)
@@ -226,10 +177,18 @@ class CohortWork(ScoredWork):
         self._iterations += iterations
         self._round.end(self._played or self._every)
         loss_g, loss_d = float(losses.g[self._index]), float(losses.d[self._index])
+        self._note_losses({"G": loss_g, "D": loss_d}, iterations)
         if not math.isfinite(loss_g):  # an infinite loss signals a diverged generator
             is_sound = self._cohort.vectors["G"][self._index].sum().isfinite()
             loss_g = math.nan if is_sound else math.inf
         return loss_g, loss_d
+
+    def _note_losses(self, latest: Mapping[Net, float], iterations: int) -> None:
+        """Adds the losses of some iterations to the round's means, which a user's hooks see."""
+        means, share = self._place.own_state.losses, iterations / (self._played or self._every)
+        for net, loss in latest.items():
+            is_first = share >= 1 or math.isnan(means[net])
+            means[net] = loss if is_first else means[net] + share * (loss - means[net])
 
     def step_metrics(self) -> dict[str, float | None] | None:
         if self._experiment.model.step != "own":
@@ -295,19 +254,14 @@ class CohortWork(ScoredWork):
             if parts:
                 if not order.own:  # networks without weight may have diverged
                     own_E.nan_to_num_(0, 0, 0)
-                if isinstance(order, do.OwnMix):
-                    merged = self._own_mixer(order, net, own_E, parts)
-                else:
-                    sent = {o.arrival.peer: parts[o.exchange] for o in whole if o.exchange in parts}
-                    vectors = {peer: came.vector_P for peer, came in sent.items()}
-                    counted = [came.weight for came in sent.values()] if is_paired else ()
-                    is_exact = is_paired and whole[0].arrival.purpose == "average"
-                    mixes = merge if is_exact else self._mixers[net]
-                    with (
-                        counts_guarded(self._experiment.size_table, net, own_E, vectors),
-                        self._rows_kept(net, own_E, vectors.values(), counted),
-                    ):
-                        merged = mixes(own_E, list(parts.values()), order.own)
+                sent = {o.arrival.peer: parts[o.exchange] for o in whole if o.exchange in parts}
+                vectors = {peer: came.vector_P for peer, came in sent.items()}
+                counted = [came.weight for came in sent.values()] if is_paired else ()
+                with (
+                    counts_guarded(self._experiment.size_table, net, own_E, vectors),
+                    self._rows_kept(net, own_E, vectors.values(), counted),
+                ):
+                    merged = self._merge(order, net, parts)
                 notes.add(net, [*parts], merged)
                 if net == "G" and is_paired and max(merged) > _REPLACED:
                     self._scored.copy_(self._networks["G"])
@@ -320,17 +274,27 @@ class CohortWork(ScoredWork):
         self._details = notes.details()
         return weights | notes.weights()
 
+    def _merge(self, order: do.Mix, net: Net, parts: Mapping[str, Incoming]) -> list[float]:
+        """Merges by the user's mixer, the exact mean or the run's rule. Returns the shares."""
+        own_E = self._own(net)
+        if order.scene is not None:
+            return self._own_mixer(order, net, own_E, parts, partial(self._merit, net))
+        is_exact = self._experiment.is_paired and order.arrivals[0].purpose == "average"
+        return (merge if is_exact else self._mixers[net])(own_E, [*parts.values()], order.own)
+
     def _guard(
         self, order: do.GuardedMix, decoded: dict[tuple[str, Net], Incoming], notes: MergeNotes
     ) -> None:
         """Lowers the weights in `decoded` as the guard demands, and removes what has none."""
         self._out_of_line = []
-        for nets in {one.nets for one in order.arrivals if one.purpose == "mix"}:
+        for nets in {one.nets for one in order.came if one.purpose != "average"}:
             self._guards[nets].trained(self._experiment.exchange_every / self._every)
         for arrival, weight, apart in zip(order.arrivals, order.weights, order.apart, strict=True):
-            came = {net: decoded.pop((arrival.exchange, net)) for net in arrival.nets}
+            if not arrival.data:  # the node's own networks have come back
+                continue
+            came = {net: decoded[arrival.exchange, net] for net in arrival.nets}
             theirs = self._trained({net: one.vector_P for net, one in came.items()})
-            if arrival.purpose == "mix":
+            if arrival.purpose != "average":
                 bases = {net: one.base_P for net, one in came.items() if one.base_P is not None}
                 ours = self._trained(bases or {net: self._own(net) for net in came})
                 verdict = self._guards[arrival.nets].meet(
@@ -343,13 +307,20 @@ class CohortWork(ScoredWork):
                 )
             else:
                 verdict = admitted(self._guards.values(), arrival.peer, theirs, apart)
-            notes.judged(arrival.exchange, verdict)
             if not verdict.factor:
                 self._out_of_line.append(arrival.exchange)
-            if allowed := verdict.weight(weight, order.own):
-                for net, one in came.items():
+            if self._push_guard == "names":
+                continue
+            if self._push_guard == "drops":
+                verdict = push_verdict(verdict)
+            notes.judged(arrival.exchange, verdict)
+            allowed = verdict.weight(weight, order.own)
+            for net, one in came.items():
+                if allowed:
                     decoded[arrival.exchange, net] = one._replace(weight=allowed)
-            else:
+                else:
+                    del decoded[arrival.exchange, net]
+            if not allowed:
                 notes.drop(arrival.exchange, came)
 
     def _trained(self, vectors: Mapping[Net, Tensor]) -> Networks:

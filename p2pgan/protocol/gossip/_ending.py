@@ -19,6 +19,8 @@ from p2pgan.protocol.gossip._confirmation import Confirmation
 from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import OF_THE_MEAN, LastMean
 from p2pgan.protocol.gossip._pace import Pace
+from p2pgan.protocol.gossip._shares import EQUAL
+from p2pgan.protocol.gossip.push_watch import PushWatch
 from p2pgan.protocol.gossip.strategies import Strategy
 from p2pgan.protocol.instructions import Adopt, CancelTimer, Mix, SetTimer
 from p2pgan.protocol.links.handshake import Link
@@ -41,6 +43,7 @@ class Peer(NamedTuple):
     mix: Callable[[Mix | None], None]
     go: Callable[[Cause], None]
     """Enters the next phase, and starts any scoring or saving that belongs to it."""
+    watch: PushWatch | None
 
 
 class Ending:
@@ -66,7 +69,8 @@ class Ending:
         self._step: optional.last_step_machine.LastStep | LastMean | None = None
         self._vote: Confirmation | None = None
         if step := self._settings.last_step:
-            has_partial_views = step.is_exact and self._settings.pairing is None
+            around = self._settings.around
+            has_partial_views = around is not None and around.views is not None
             awaited = () if has_partial_views else self._settings.neighbors
             self._vote = Confirmation(self._core, step, *self._links, awaited)
             self._vote.is_again, self._vote.rows = self._settings.is_again, peer.members
@@ -311,6 +315,8 @@ class _MeanEnding(Ending):
             transfer_s = trade.transfers.slowest_s
             suspects = trade.suspicions.suspects if self._settings.is_guarded else None
             self._step.count_by(trade.record, suspects)
+        elif (watch := self._peer.watch) and watch.drops:
+            self._step.count_by(EQUAL, watch.suspicions.suspects)
         used_s = self._pace.limit.used_s(self._core.now)
         self._step.begin(used_s, transfer_s, is_sound=not self.has_diverged)
         self._vote.report_missing(self._step.left_out)
@@ -438,8 +444,9 @@ class _EndingInRounds(Ending):
             self._is_due = False
             self._set_round_timer()
             step.play(peer.next_round())
-            arrivals = self._trade.exchanges.take("average")
-            peer.mix(Mix(arrivals=arrivals) if arrivals else None)
+            if arrivals := self._trade.exchanges.take("average"):
+                mix = Mix(arrivals=arrivals)
+                peer.mix(peer.watch.without_named(mix) if peer.watch else mix)
 
     def _record_step(self) -> None:
         if self._step.held is not None:

@@ -27,7 +27,8 @@ from p2pgan.protocol.gossip._pace import Pace, TimeNews
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
-from p2pgan.protocol.gossip.strategies import Held, ImagePush, OwnPush, Push, Strategy
+from p2pgan.protocol.gossip.push_watch import PushWatch
+from p2pgan.protocol.gossip.strategies import Held, ImagePush, Push, Strategy
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import Elapsed, Fetch, Message, Offer, Readiness, Standing
@@ -62,13 +63,17 @@ class PeerMachine(Machine):
     __slots__ = ("_asked", "_ending", "_gifts", "_has_exchanged", "_has_trained", "_is_cut",
                  "_last_scores", "_mixing", "_pace", "_patience", "_round_end", "_settings",
                  "_time", "_trade", "_trained", "_trained_at_s", "_wants_pause",
-                 "_wants_scores")  # fmt: skip
+                 "_wants_scores", "_watch")  # fmt: skip
 
     def __init__(self, settings: PeerSettings) -> None:
         super().__init__(settings, settings)
         self._settings, self._pace = settings, Pace(settings)
         self._time = TimeNews(self._core, settings, self._pace)
         self._trade = self._new_strategy()
+        self._watch: PushWatch | None = None
+        if settings.push_guard != "off":
+            drops = settings.push_guard == "drops"
+            self._watch = PushWatch(self._core, self._neighborhood, drops=drops)
         self._round_end: int | None = None
         """The iterations at the end of the current round; `None` until that has begun."""
         is_new = settings.around is not None and settings.around.is_new
@@ -96,6 +101,7 @@ class PeerMachine(Machine):
             is_mixing=lambda: self._mixing is not None,
             mix=self._mix,
             go=self._go,
+            watch=self._watch,
         )
         self._ending = ending_of(peer, self._trade, self._pace)
         if settings.state:
@@ -106,8 +112,7 @@ class PeerMachine(Machine):
         settings, links = self._settings, (self._neighborhood, self._exchanges)
         if settings.pairing is not None:
             return FreshPairs(self._core, settings, *links, self._pace)
-        kind = STRATEGIES[settings.exchange] if settings.own is None else OwnPush
-        return kind(self._core, settings, *links)
+        return STRATEGIES[settings.exchange](self._core, settings, *links)
 
     @property
     def weight(self) -> float:
@@ -329,7 +334,7 @@ class PeerMachine(Machine):
         self._trade.trained(self._trained.iterations)
         if late := self._trade.take_late():
             self._enter(Cause.TRAINED)
-            self._mix(late)
+            self._mix_in_round(late)
         else:
             self._exchange()
 
@@ -357,7 +362,7 @@ class PeerMachine(Machine):
         self._round = max(self._round, self._trade.rounds_over)
         self._enter(cause)
         self._lonely_rounds += self._trade.is_alone
-        self._mix(self._trade.take(self._next_round()))
+        self._mix_in_round(self._trade.take(self._next_round()))
         if self._mixing is None:
             self._finish_round()
 
@@ -377,6 +382,14 @@ class PeerMachine(Machine):
         else:
             self._begin()
 
+    def _mix_in_round(self, mix: do.Mix | None) -> None:
+        """Starts a merge during the training, through any guard and any mixer of the user's."""
+        own, view, round_ = self._settings.own, self._trade.own_view, self._next_round()
+        if mix and own and own.mixes and view:
+            scene = view.scene(mix, round_, self._neighborhood.ready())
+            mix = msgspec.structs.replace(mix, scene=scene)
+        self._mix(self._watch.guarded(mix, round_) if mix and self._watch else mix)
+
     def _mix(self, mix: do.Mix | None) -> None:
         self._mixing = mix
         if mix is not None:
@@ -395,6 +408,8 @@ class PeerMachine(Machine):
         if self.phase is Phase.CONCLUDING:
             self._ending.mixed(mix, weights, event.out_of_line)
             return
+        if self._watch:
+            self._watch.judged(mix, event.out_of_line, self._next_round())
         self._trade.used(mix, weights, event.out_of_line)
         self._trade.mixed(mix)
         if self._has_exchanged:
@@ -523,6 +538,7 @@ class PeerMachine(Machine):
             decided=exchanges.decided,
             used_s=pace.used_s if pace.limit.is_set else msgspec.UNSET,
         )
+        state = self._watch.remembered(state) if self._watch else state
         return msgspec.msgpack.encode(self._trade.remembered(self._ending.remembered(state)))
 
     def _restore(self, state: PeerState) -> None:
@@ -536,6 +552,8 @@ class PeerMachine(Machine):
         self._exchanges.recall(state.sent, state.met, state.decided)
         self._trade.recall(msgspec.structs.replace(state, round=self._round))
         self._ending.recall(state)
+        if self._watch:
+            self._watch.recall(state)
 
     # -- shutdown and peers ------------------------------------------------------------------------
 
@@ -596,6 +614,8 @@ class PeerMachine(Machine):
     def _spoiled(self, link: Link, reason: str) -> None:
         self._trade.failed_gate(link.peer, reason)
         self._ending.failed_gate(link.peer, reason)
+        if self._watch:
+            self._watch.failed_gate(link.peer, reason, self._next_round())
 
     def _unwanted(self, arrival: Arrival) -> str:
         """After its training, a node refuses networks whose sender relies on their being merged."""

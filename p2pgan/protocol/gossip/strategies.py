@@ -12,11 +12,12 @@ from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._lanes import Lanes
-from p2pgan.protocol.instructions import Mix, OwnMix
+from p2pgan.protocol.gossip.own_view import OwnView
+from p2pgan.protocol.instructions import Mix
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import Nets, Readiness
-from p2pgan.protocol.settings import Adjacency, PeerSettings
+from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 
 SLOW_ROUNDS: Final = 128
@@ -41,13 +42,14 @@ class Strategy(ABC):
     `go_on` in that order.
     """
 
-    __slots__ = ("core", "exchanges", "neighborhood", "settings")
+    __slots__ = ("core", "exchanges", "neighborhood", "own_view", "settings")
 
     def __init__(
         self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
     ) -> None:
         self.core, self.settings = core, settings
         self.neighborhood, self.exchanges = neighborhood, exchanges
+        self.own_view = OwnView(core, settings.own.overlay) if settings.own else None
 
     def drawn(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
         """Randomly chooses which of the connected peers in `ready` (not empty) get this node's
@@ -240,7 +242,7 @@ class Push(Strategy):
             if slow_s is not None and self._is_sending(nets, for_s=slow_s):
                 self._slow_until = round + SLOW_ROUNDS
             encodes = slow_s is None or round < self._slow_until
-            peers = self.targets(ready, round, nets, taken=peers)
+            peers = self._targets(ready, round, nets, taken=peers)
             if lanes:
                 peers = lanes.with_room(peers)
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
@@ -256,14 +258,13 @@ class Push(Strategy):
             return lanes.is_sending(since_s=self.core.now - for_s)
         return self.exchanges.is_sending(nets, for_s)
 
-    def targets(
-        self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()
+    def _targets(
+        self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str]
     ) -> Sequence[str]:
-        """Returns the connected peers (from `ready`) that get the networks `nets` in this round.
-
-        `taken` lists the peers that already get the node's other network in this round.
-        """
-        del round, nets
+        """Returns who gets `nets` in this round. `taken` already get the node's other network."""
+        own = self.settings.own
+        if own and own.draw and self.own_view:
+            return own.draw(round, nets, ready, self.own_view.overlay(ready))
         return self.drawn(ready, taken)
 
     def take(self, round: int) -> Mix | None:
@@ -305,71 +306,3 @@ def weighted(settings: PeerSettings, arrivals: tuple[Arrival, ...], round: int) 
         return Mix(arrivals=arrivals)
     weights = tuple(rule.of(arrival.weight, round - arrival.round) for arrival in arrivals)
     return Mix(arrivals=arrivals, own=rule.own, weights=weights)
-
-
-class OwnPush(Push):
-    """The exchange strategy for a user-defined algorithm.
-
-    It works like `Push`, but the user's functions may choose the receivers and merge the weights.
-    """
-
-    __slots__ = ("_overlay", "_own", "_seen", "_told")
-
-    def __init__(
-        self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
-    ) -> None:
-        super().__init__(core, settings, neighborhood, exchanges)
-        assert settings.own is not None
-        self._own = settings.own
-        self._overlay = self._told = settings.own.overlay
-        """The current overlay, and the one last passed to the shell."""
-        self._seen: object = None
-        """The last `OverlayView` merged into the overlay."""
-
-    def targets(
-        self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()
-    ) -> Sequence[str]:
-        if self._own.draw is None:
-            return self.drawn(ready, taken)
-        return self._own.draw(round, nets, ready, self._overlay_with(ready))
-
-    def take(self, round: int) -> Mix | None:
-        mix = super().take(round)
-        if mix is None or not self._own.mixes:
-            return mix
-        ready, before = self.neighborhood.ready(), self._told
-        self._told = self._overlay_with([*ready, *(arrival.peer for arrival in mix.arrivals)])
-        return OwnMix(
-            arrivals=mix.arrivals,
-            own=mix.own,
-            weights=mix.weights,
-            round=round,
-            ready=ready,
-            overlay=None if self._told is before else self._told,
-        )
-
-    def _overlay_with(self, peers: Sequence[str]) -> Adjacency:
-        """Returns each node's neighbors in the current overlay graph.
-
-        Any of `peers` that the graph does not have yet is added, with this node as its neighbor.
-        """
-        view, us = self.core.view, self.core.us.node
-        if view is not None and view is not self._seen:
-            self._overlay, self._seen = updated(self._overlay, view.neighbors), view
-        if unknown := {peer: (us,) for peer in peers if peer not in self._overlay}:
-            self._overlay = updated(self._overlay, unknown)
-        return self._overlay
-
-
-def updated(overlay: Adjacency, rows: Mapping[str, Collection[str]]) -> Adjacency:
-    """Returns the adjacency map `overlay` with the neighbor lists in `rows` replaced or added.
-
-    If nothing changes, the same object is returned.
-    """
-    places = {node: place for place, node in enumerate({**overlay, **rows})}
-    changed = {
-        node: tuple(sorted(around, key=places.__getitem__))
-        for node, around in rows.items()
-        if node not in overlay or {*around} != {*overlay[node]}
-    }
-    return {**overlay, **changed} if changed else overlay

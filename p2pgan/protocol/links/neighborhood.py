@@ -488,7 +488,7 @@ class Neighborhood:
         key = (node, text if text.startswith(OTHER_SETTINGS) else code, by)
         if key not in self._recorded and len(self._recorded) < MAX_REFUSALS_RECORDED:
             self._recorded.add(key)
-            detail = text if text.startswith(_DETAILED) else None
+            detail = text if text.startswith(_DETAILED) or code == "protocol" else None
             self._core.log(schema.PeerRefused(peer=node, reason=code, by=by, detail=detail))
 
     def validate(self) -> None:

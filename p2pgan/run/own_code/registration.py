@@ -8,7 +8,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.autograd_loss import differentiated
 from p2pgan.gan.losses import OWN_LOSSES
 from p2pgan.gan.own_loss import Loss
-from p2pgan.mixing.algorithms import OWN_ALGORITHMS
+from p2pgan.mixing.algorithms import ALGORITHMS, OWN_ALGORITHMS
 from p2pgan.mixing.own import Algorithm, Rule
 from p2pgan.mixing.own_calls import OwnCode, described
 from p2pgan.mixing.robust import OWN_RULES, OwnRule
@@ -27,8 +27,10 @@ def register_algorithm(code: Brought) -> str:
     own = _instance(code, Algorithm, "draw=..., mix=...")
     _check_functions(code, {"draw": "at", "mix": "at, own, arrivals"}, optional=True)
     _check_field(code, "apart", "`True` or `False`", fits=isinstance(own.apart, bool))
-    _check_count(code, "exchange_every")
-    name = _name(code, own.draw, own.mix, own.apart, own.exchange_every)
+    if own.exchange_every is not None:
+        _check_count(code, "exchange_every")
+    period = own.exchange_every or ALGORITHMS["gossip"].usual_period
+    name = _name(code, own.draw, own.mix, own.apart, period)
     return OWN_ALGORITHMS.add(name, OwnCode(own, code.place))
 
 

@@ -1,6 +1,6 @@
-"""The guards of paired nodes in lockstep, and a coordinator's watch over its workers.
+"""The guards of peers in lockstep, and a coordinator's watch over its workers.
 
-Shape letters: N nodes, O nodes of this rank, E values of a network as it is exchanged.
+Shape letters: N nodes, O nodes of this rank, S senders, E values of a network as it is exchanged.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -14,25 +14,25 @@ from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.protocol._suspicions import Steps, Suspicions
 from p2pgan.protocol.gossip._last_mean import precedence, rounds_to_mean
-from p2pgan.record.schema import PeerOutOfLine
-from p2pgan.run._merging import Details, guards_of, trained_values
+from p2pgan.record.schema import OutOfLineReason, PeerOutOfLine
+from p2pgan.run._merging import Details, guards_of, push_guard, push_verdict, trained_values
 from p2pgan.run.plan import RunPlan
 from p2pgan.sim.lockstep._last_mean import MeanTree, trusted
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import NETS, Net
 
-Received = Mapping[Net, Sequence[Tensor]]
-"""What each node of this rank has received from its partner."""
+Received = Mapping[Net, Sequence[Mapping[int, Tensor]]]
+"""What each node of this rank has received, by sender."""
 
-Gaps = Iterator[tuple[int, Gap]]
-"""The nodes of this rank that have a partner, each with what it measures."""
+Gaps = Iterator[tuple[int, int, Gap]]
+"""A node of this rank, one of its senders, and what the node measures."""
 
 Forge = Callable[[Net, int, Tensor], Tensor]
 """Returns what a node sends in place of a network that it holds."""
 
 
 class Guards:
-    """Judges every node's partner. Each rank measures for its own nodes, and knows all verdicts."""
+    """Judges every node's senders. Each rank measures for its own nodes, and knows all verdicts."""
 
     STATE: ClassVar = {"guards": "_guards", "suspicions": "_suspicions"}
 
@@ -41,7 +41,8 @@ class Guards:
         self._guards = [[*guards_of(plan, self._own(one)).values()] for one in range(len(rank.own))]
         self._trained = [trained_values(plan, self._own(one), NETS) for one in range(len(rank.own))]
         self._turns = [*map(len, plan.overlay.neighbor_indices())]
-        self._suspicions = [Suspicions(leaves_out=True) for _ in plan.nodes]
+        self._pushes = push_guard(plan)
+        self._suspicions = [Suspicions(leaves_out=self._pushes != "names") for _ in plan.nodes]
         self._refused: list[set[str]] = [set() for _ in plan.nodes]
         """The neighbors whose networks each node has found out of line in the last mean."""
         self._news: list[tuple[str, PeerOutOfLine]] = []
@@ -53,24 +54,33 @@ class Guards:
 
     def limited(self, received: Received, arrivals: Arrivals, rows: Rows, round_: int) -> Rows:
         """Returns the mixing matrix `rows` with the shares that the guards allow."""
-        return self._judged(tuple(received), self._gaps(received, arrivals), arrivals, rows, round_)
+        return self._judged(tuple(received), self._gaps(received), arrivals, rows, round_)
 
     def limited_as_held(
         self, nets: tuple[Net, ...], arrivals: Arrivals, rows: Rows, round_: int
     ) -> Rows:
         """Does the same for an exchange that forges nothing."""
-        if len(self._rank.own) == self._rank.nodes:
+        if self._plan.is_paired and len(self._rank.own) == self._rank.nodes:
             return self._judged(nets, self._mutual_gaps(nets, arrivals), arrivals, rows, round_)
-        partners = [sources[0] if sources else node for node, sources in enumerate(arrivals)]
-        received = {net: self._rank.fetch(partners, self._exchanged[net]) for net in nets}
+        received = {net: self._fetched(net, arrivals) for net in nets}
         return self.limited(received, arrivals, rows, round_)
 
-    def _gaps(self, received: Received, arrivals: Arrivals) -> Gaps:
+    def _fetched(self, net: Net, arrivals: Arrivals) -> list[dict[int, Tensor]]:
+        came: list[dict[int, Tensor]] = [{} for _ in self._rank.own]
+        for turn in range(max(map(len, arrivals))):
+            senders = [one[turn] if turn < len(one) else node for node, one in enumerate(arrivals)]
+            vectors = self._rank.fetch(senders, self._exchanged[net])
+            for place, node in enumerate(self._rank.own):
+                if turn < len(arrivals[node]):
+                    came[place][senders[node]] = vectors[place]
+        return came
+
+    def _gaps(self, received: Received) -> Gaps:
         for place, node in enumerate(self._rank.own):
-            if arrivals[node]:
-                sent = {net: vectors[place] for net, vectors in received.items()}
-                ours = {net: self._trained[place][net] for net in sent}
-                yield node, gap_between(trained_values(self._plan, sent, sent), ours)
+            ours = {net: self._trained[place][net] for net in received}
+            for sender in next(iter(received.values()))[place]:
+                sent = {net: vectors[place][sender] for net, vectors in received.items()}
+                yield node, sender, gap_between(trained_values(self._plan, sent, sent), ours)
 
     def _mutual_gaps(self, nets: Sequence[Net], arrivals: Arrivals) -> Gaps:
         """Measures each pair once. Its nodes come in a row, while their networks are cached."""
@@ -78,30 +88,63 @@ class Guards:
             if sources and node < (partner := sources[0]):
                 ours = {net: self._trained[node][net] for net in nets}
                 gap = gap_between(self._trained[partner], ours)
-                yield from ((node, gap), (partner, gap.mirrored()))
+                yield from ((node, partner, gap), (partner, node, gap.mirrored()))
+
+    def _verdicts(
+        self, nets: tuple[Net, ...], gaps: Gaps, arrivals: Arrivals, round_: int
+    ) -> list[list[Verdict]]:
+        """Returns the verdicts of all nodes on each of their senders."""
+        ids, group, first = (
+            self._plan.nodes,
+            self._plan.algorithm.groups.index(nets),
+            self._rank.own.start,
+        )
+        own_OS2 = np.zeros((len(self._rank.own), max(1, *map(len, arrivals)), 2))
+        measured = set[int]()
+        for node, sender, gap in gaps:
+            guard, peer = self._guards[node - first][group], ids[sender]
+            apart = None if peer in self._left_out(node) else 0.0
+            if node not in measured:
+                measured.add(node)
+                guard.trained()
+            verdict = guard.judge(peer, gap, round=round_, turn=self._turns[node], apart=apart)
+            own_OS2[node - first, [*arrivals[node]].index(sender)] = verdict
+        all_NS2 = self._rank.gather(own_OS2.reshape(len(own_OS2), -1)).reshape(len(ids), -1, 2)
+        return [
+            [Verdict(*one) for one in row_S2[: len(senders)].tolist()]
+            for row_S2, senders in zip(all_NS2, arrivals, strict=True)
+        ]
 
     def _judged(
         self, nets: tuple[Net, ...], gaps: Gaps, arrivals: Arrivals, rows: Rows, round_: int
     ) -> Rows:
-        ids, group = self._plan.nodes, self._plan.algorithm.groups.index(nets)
-        own = dict.fromkeys(self._rank.own, Verdict())
-        for node, gap in gaps:
-            guard, peer = self._guards[node - self._rank.own.start][group], ids[arrivals[node][0]]
-            apart = None if peer in self._suspicions[node].named else 0.0
-            guard.trained()
-            own[node] = guard.judge(peer, gap, round=round_, turn=self._turns[node], apart=apart)
-        own_O2 = np.array([*own.values()])
-        verdicts = [Verdict(*one) for one in self._rank.gather(own_O2).tolist()]
-        factors_N, self.details[nets] = np.ones(len(ids)), {}
-        for node, (sources, verdict) in enumerate(zip(arrivals, verdicts, strict=True)):
-            for partner in sources:
-                suspicions, peer = self._suspicions[node], ids[partner]
-                factors_N[node] = 0 if peer in suspicions.named else verdict.factor
+        ids, factors, self.details[nets] = self._plan.nodes, {}, {}
+        for node, verdicts in enumerate(self._verdicts(nets, gaps, arrivals, round_)):
+            for sender, found in zip(arrivals[node], verdicts, strict=True):
+                peer, verdict = ids[sender], self._applied(found)
+                if (factor := 0.0 if peer in self._left_out(node) else verdict.factor) < 1:
+                    factors[node, sender] = factor
                 if verdict.factor < 1:
                     self.details[nets][peer, ids[node]] = {"excess": verdict.excess}
-                if news := suspicions.note(peer, round_, None if verdict.factor else "distance"):
+                reason: OutOfLineReason | None = None if found.factor else "distance"
+                if news := self._suspicions[node].note(peer, round_, reason):
                     self._news.append((ids[node], news))
-        return rows if (factors_N == 1).all() else _scaled(rows, factors_N)
+        return _scaled(rows, factors)
+
+    def _applied(self, verdict: Verdict) -> Verdict:
+        """Returns as much of a verdict as the run acts on."""
+        if self._pushes == "off":
+            return verdict
+        return push_verdict(verdict) if self._pushes == "drops" else Verdict()
+
+    def _left_out(self, node: int) -> Collection[str]:
+        return () if self._pushes == "names" else self._suspicions[node].named
+
+    def without_named(self, arrivals: Arrivals, rows: Rows) -> Rows:
+        """Returns the matrix for a round of the last step, in which nothing more is judged."""
+        ids = self._plan.nodes
+        edges = ((node, sender) for node, senders in enumerate(arrivals) for sender in senders)
+        return _scaled(rows, {(i, j): 0.0 for i, j in edges if ids[j] in self._left_out(i)})
 
     def merged(self, nets: tuple[Net, ...], arrivals: Arrivals) -> None:
         group = self._plan.algorithm.groups.index(nets)
@@ -122,6 +165,8 @@ class Guards:
 
     def check_last(self, diverged: Collection[int], forged: Forge) -> None:
         """Grows the trees that daemons would, until every node lets its part of the mean pass."""
+        if self._pushes == "names":
+            return
         plan = self._plan
         order = sorted(range(len(plan.nodes)), key=lambda node: precedence(plan.nodes[node]))[::-1]
         while True:
@@ -165,6 +210,8 @@ class Guards:
     @property
     def kept_out(self) -> list[set[str]]:
         """The neighbors that each node keeps out of the last mean."""
+        if self._pushes == "names":
+            return self._refused
         pairs = zip(self._suspicions, self._refused, strict=True)
         return [suspicions.suspects | refused for suspicions, refused in pairs]
 
@@ -194,11 +241,21 @@ class WorkerWatch:
         return self._steps.note({self._plan.nodes[i]: (lengths[i], 1) for i in workers}, round_)
 
 
-def _scaled(rows: Rows, factors_N: np.ndarray) -> Rows:
-    """Multiplies the share of each node's partner by its factor. The node keeps the rest."""
-    nodes_N = np.arange(len(factors_N))
-    shape = len(nodes_N), len(nodes_N)
-    w_NN = sparse_matrix((factors_N, (nodes_N, nodes_N)), shape) @ rows.w_MN[rows.row_of_N]
-    w_NN = sparse_matrix(w_NN + sparse_matrix((1 - factors_N, (nodes_N, nodes_N)), shape))
-    w_NN.eliminate_zeros()  # a stored zero would let a NaN through
-    return Rows(w_NN, nodes_N)
+def _scaled(rows: Rows, factors: Mapping[tuple[int, int], float]) -> Rows:
+    """Multiplies the shares of some senders, keyed by receiver and sender, by their factors.
+
+    The receiver keeps what a clipped sender loses. One that is dropped is as if it had not sent.
+    """
+    if not factors:
+        return rows
+    w_NN = rows.w_MN[rows.row_of_N].tolil()
+    for (node, sender), factor in factors.items():
+        share = w_NN[node, sender]
+        w_NN[node, sender] = factor * share
+        if factor or share >= 1:
+            w_NN[node, node] += (1 - factor) * share
+        else:
+            w_NN[[node]] /= 1 - share
+    scaled_NN = sparse_matrix(w_NN)
+    scaled_NN.eliminate_zeros()  # a stored zero would let a NaN through
+    return Rows(scaled_NN, np.arange(len(rows.row_of_N)))

@@ -10,7 +10,7 @@ Shape letters: N nodes, O nodes of one rank, E values of a network as it is exch
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import ClassVar
+from typing import Any, ClassVar
 
 import numpy as np
 import torch
@@ -22,7 +22,7 @@ from p2pgan._devices import to_device
 from p2pgan.config.robust import AIMED
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.mixing.averaging import Incoming, Rows
-from p2pgan.mixing.own import Arrival
+from p2pgan.mixing.own_calls import Came, OwnState
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.run._merging import Details, MergeNotes, mixer_of
@@ -100,6 +100,24 @@ class Attackers:
             vectors_NE[index] = self.sent(net, index, None, vectors_NE[index], crowd)
 
 
+class OwnStates:
+    """The memories and the latest losses of all nodes, for a user's draw and mixer."""
+
+    STATE: ClassVar = {"of_draws": "_of_draws"}
+
+    def __init__(self, experiment: Experiment) -> None:
+        self.of_mixers: dict[tuple[Net, int], dict[str, Any]] = {}
+        """The memories by network and node. `NodewiseExchange` saves them."""
+        self._of_draws: dict[tuple[Net, int], dict[str, Any]] = {}
+        """The memories of an algorithm that has no mixer."""
+        self._memories = self.of_mixers if experiment.algorithm.has_own_mixer else self._of_draws
+        self.losses_N2 = np.full((len(experiment.nodes), len(NETS)), np.nan)
+
+    def of(self, node: int) -> OwnState:
+        memories = {net: self._memories.setdefault((net, node), {}) for net in NETS}
+        return OwnState(memories, dict(zip(NETS, self.losses_N2[node].tolist(), strict=True)))
+
+
 class NodewiseExchange:
     """Merges received networks one node at a time, when one matrix product cannot do it.
 
@@ -114,7 +132,9 @@ class NodewiseExchange:
         "copies": "_copies",
     }
 
-    def __init__(self, experiment: Experiment, exchanged: Mapping[Net, Tensor]) -> None:
+    def __init__(
+        self, experiment: Experiment, exchanged: Mapping[Net, Tensor], own_states: OwnStates
+    ) -> None:
         """Takes the untrained weights in `exchanged`: a matrix per network, with a row per node.
 
         `mix` later changes these matrices in place.
@@ -130,8 +150,7 @@ class NodewiseExchange:
             ]
             for net, vectors_NE in exchanged.items()
         }
-        self._memories: dict[tuple[Net, int], dict[str, Tensor]] = {}
-        """The state of a user's mixer, by network and node."""
+        self._own_states, self._memories = own_states, own_states.of_mixers
         self._copies: dict[tuple[Sequence[Net], int], optional.copies.Copies] | None = None
         if experiment.sparse:
             groups, nodes = experiment.algorithm.groups, range(len(experiment.nodes))
@@ -158,16 +177,14 @@ class NodewiseExchange:
         return {net: one.to(self._exchanged[net]) for net, one in zip(nets, nearest, strict=True)}
 
     def _own_mix(
-        self, net: Net, node: int, round_: int, incoming: Mapping[int, Incoming]
+        self, net: Net, node: int, round_: int, incoming: Mapping[int, Incoming], own: float
     ) -> list[float]:
         exchange, ids = self._experiment.own_exchange, self._experiment.nodes
-        arrivals = [
-            Arrival(sender=ids[source], vector=one.vector_P, round=round_, weight=one.weight)
-            for source, one in incoming.items()
-        ]
-        at = exchange.at(ids[node], round_, (net,), exchange.first[ids[node]], exchange.first)
-        memory = self._memories.setdefault((net, node), {})
-        return exchange.mix(at, self._exchanged[net][node], arrivals, memory)
+        came = [Came(ids[source], round_, one) for source, one in incoming.items()]
+        first, state = exchange.first, self._own_states.of(node)
+        at = exchange.at(ids[node], round_, (net,), first[ids[node]], first, state)
+        merit = partial(self._merit, net, node)
+        return exchange.mix(at, self._exchanged[net][node], came, own, merit)
 
     def _merit(self, net: Net, node: int, vector_E: Tensor) -> float:
         experiment = self._experiment
@@ -203,7 +220,7 @@ class NodewiseExchange:
         nets: Sequence[Net],
         rows: Rows,
         round_: int | None = None,
-        limited: Callable[[Mapping[Net, Sequence[Tensor]]], Rows] | None = None,
+        limited: Callable[[Mapping[Net, Sequence[Mapping[int, Tensor]]]], Rows] | None = None,
     ) -> Rows:
         """Merges into every node the networks `nets` that it receives, in place.
 
@@ -211,7 +228,7 @@ class NodewiseExchange:
             rows: the mixing matrix of a plain average, which says who sends to whom.
             round_: the round, passed to a custom merge function; `None` when averaging after
                 training.
-            limited: returns the matrix that the guards of paired nodes allow, given what each node
+            limited: returns the matrix that the guards allow, given what each node
                 has received.
         Returns:
             The mixing matrix with the shares that were actually used. If two networks were merged,
@@ -222,9 +239,7 @@ class NodewiseExchange:
         senders = [sources.tolist() for sources, _, _ in heard]
         messages = self._messages(nets, senders, is_training=round_ is not None)
         if limited is not None:
-            rows = limited(
-                {net: [*map(_only, messages[net], self._exchanged[net])] for net in nets}
-            )
+            rows = limited(messages)
             heard = [_row(rows, node) for node in range(len(heard))]
         for net in nets:
             for node, (sources, weights, own) in enumerate(heard):
@@ -236,10 +251,10 @@ class NodewiseExchange:
                     for j, weight in zip(sources.tolist(), weights.tolist(), strict=True)
                 }
                 sent = {ids[j]: one.vector_P for j, one in incoming.items()}
-                if round_ is not None and self._experiment.algorithm.has_own_mixer:
-                    used = self._own_mix(net, node, round_, incoming)
-                else:
-                    with counts_guarded(self._experiment.size_table, net, own_E, sent):
+                with counts_guarded(self._experiment.size_table, net, own_E, sent):
+                    if round_ is not None and self._experiment.algorithm.has_own_mixer:
+                        used = self._own_mix(net, node, round_, incoming, own)
+                    else:
                         used = self._mixers[net][node](own_E, [*incoming.values()], own)
                 without_negative_moments(own_E, self._networks[net])
                 notes[node].add(net, [*sent], used)
@@ -255,11 +270,6 @@ class NodewiseExchange:
         shape = (len(heard), len(heard))
         w_NN = csr_array((np.concatenate(values), np.concatenate(columns), starts), shape=shape)
         return Rows(w_NN, np.arange(len(heard)))
-
-
-def _only(came: Mapping[int, Tensor], own_E: Tensor) -> Tensor:
-    """Returns the one vector that a paired node has received, or its own if it has no partner."""
-    return next(iter(came.values()), own_E)
 
 
 def _row(rows: Rows, node: int) -> tuple[np.ndarray, np.ndarray, float]:

@@ -40,7 +40,7 @@ from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.protocol.gossip._shares import is_listable
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
-from p2pgan.run._merging import has_clocks
+from p2pgan.run._merging import has_clocks, has_exact_mean, push_guard
 from p2pgan.run._reading import has_secrets
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
@@ -48,7 +48,7 @@ from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep._guards import Guards, WorkerWatch
 from p2pgan.sim.lockstep._last_mean import Conclusion
-from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
+from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange, OwnStates
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
@@ -98,6 +98,7 @@ class Lockstep(Simulation):
         "federation": "_federation",
         "guards": "_guards",
         "watch": "_watch",
+        "own_states": "_own_states",
     }
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -134,11 +135,12 @@ class Lockstep(Simulation):
         is_seen = experiment.algorithm.is_federated and not experiment.config.fl.secure
         if experiment.is_watchful and is_seen:
             self._watch = WorkerWatch(experiment, self.rank, self.cohort.exchanged)
-        if experiment.is_guarded:
+        if experiment.is_guarded or push_guard(experiment) != "off":
             self._guards = Guards(experiment, self.rank, self.cohort.exchanged)
         self._attackers, self._lossy = Attackers(experiment), LossyExchange(experiment, self.rank)
         self._federation: optional.fl_lockstep.Federation | None = None
         self._one_by_one: NodewiseExchange | None = None
+        self._own_states = OwnStates(experiment)
         if experiment.algorithm.is_federated:
             kind = (
                 optional.changes_lockstep.AsyncFederation
@@ -149,7 +151,7 @@ class Lockstep(Simulation):
                 kind if experiment.sends_changes else optional.fl_lockstep.Federation
             )(experiment, self.rank, self.cohort.exchanged)
         elif self._attackers or not experiment.algorithm.mixes_linearly(experiment.config):
-            self._one_by_one = NodewiseExchange(experiment, self.cohort.exchanged)
+            self._one_by_one = NodewiseExchange(experiment, self.cohort.exchanged, self._own_states)
 
     def state(self) -> Iterator[bytes]:
         yield from super().state()
@@ -322,7 +324,7 @@ class Lockstep(Simulation):
                 agreed, origin = self._agree()
             else:
                 self.scored_round = None  # averaging outdates the scores
-                if self.experiment.is_paired:
+                if has_exact_mean(self.experiment):
                     self._take_mean()
                 else:
                     with self._rows_kept(self.cohort.vectors["G"]):
@@ -510,6 +512,9 @@ class Lockstep(Simulation):
         algorithm, config = self.experiment.algorithm, self.experiment.config
         groups, swapped = algorithm.due(self.round, config), algorithm.swaps_due(self.round, config)
         with self._timed("exchange_s"):
+            if algorithm.own is not None:
+                own_O2 = np.array([*zip(losses.g, losses.d, strict=True)], dtype=np.float64)
+                self._own_states.losses_N2 = self.rank.gather(own_O2)
             self._silent = self._without_news() if groups else frozenset()
             self._round.end(self.iterations - iterations_before)
             exchanges = [(nets, self._exchange(nets, weights)) for nets in groups]
@@ -579,6 +584,8 @@ class Lockstep(Simulation):
             self._send_images(heard.arrivals)
             return heard
         (arrivals, rows), guards, limited = heard, self._guards, None
+        if guards is not None and self.last_rounds:
+            rows, guards = guards.without_named(arrivals, rows), None
         if guards is not None:
             limited = partial(guards.limited, arrivals=arrivals, rows=rows, round_=self.round)
         if self._one_by_one is not None:
@@ -637,7 +644,8 @@ class Lockstep(Simulation):
         drawn: Arrivals
         algorithm, draw = self.experiment.algorithm, self._draw
         if algorithm.has_own_draw and not self.last_rounds:
-            drawn = self.experiment.own_exchange.arrivals(self.round, nets)
+            states = [*map(self._own_states.of, range(self.rank.nodes))]
+            drawn = self.experiment.own_exchange.arrivals(self.round, nets, states)
         elif self.experiment.is_paired and not self.last_rounds:
             partner_of, group = self.experiment.pairings.first.partner, algorithm.groups.index(nets)
             partners = (partner_of(node, self.round, group) for node in self.experiment.nodes)
@@ -672,7 +680,9 @@ class Lockstep(Simulation):
             log.details = self._one_by_one.details.get(log.nets, {})
         if self.experiment.algorithm.traits.trade == "pair" and not self.last_rounds:
             return log.between_pairs(heard.arrivals)
-        limited = self._guards.details.get(log.nets, {}) if self._guards is not None else {}
+        limited = (
+            self._guards.details.get(log.nets, {}) if self._guards and not self.last_rounds else {}
+        )
         log.details = {**log.details, **limited}
         is_uneven = self._weights or self._one_by_one is not None or self._guards is not None
         return log.between_nodes(heard.arrivals, heard.rows if is_uneven else None)

@@ -5,9 +5,7 @@ import multiprocessing
 import queue
 import socket
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
 
 import msgspec
 import networkx as nx
@@ -24,11 +22,11 @@ from p2pgan.config.training import EngineConfig, ReplayConfig, ScoreConfig, Trai
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Memory, load
 from p2pgan.gan.cohort import Losses
-from p2pgan.mixing.averaging import Incoming, mix, mixing_rows
+from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.mixing.drift import Tracking
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import Resumption
-from p2pgan.node.work.gossip import CohortWork, OwnMixer, own_cohort
+from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
@@ -596,37 +594,6 @@ def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, ov
         with p2pgan.Node("new", join=member.address, resume=True, algorithm=renamed, **newcomer):
             assert calls.poll(60)
             assert calls.recv()[0] == count + 1
-
-
-def test_a_custom_mixer_gets_each_arrival_with_its_sender_round_and_share() -> None:
-    exchange, own_E = Mock(), torch.zeros(1)
-    came = [
-        Arrival(peer=peer, exchange=f"x{peer}", nets=NETS, round=round_, data=b"")
-        for peer, round_ in (("a", 4), ("b", 5))
-    ]
-    order = SimpleNamespace(arrivals=came, own=1.0, round=7, ready=("a",), overlay=None)
-    incoming = {
-        "xb": Incoming(vector_P=own_E + 8, weight=5.0),
-        "xa": Incoming(vector_P=own_E + 9, weight=2.0),
-    }
-    OwnMixer(SimpleNamespace(own_exchange=exchange), "me")(order, "D", own_E, incoming)
-    exchange.at.assert_called_once_with("me", 7, ("D",), ("a",), exchange.first)
-    found = [
-        (one.sender, one.round, one.weight, one.vector.item())
-        for one in exchange.mix.call_args.args[2]
-    ]
-    assert found == [("b", 5, 5 / 8, 8), ("a", 4, 2 / 8, 9)]
-
-
-def test_a_custom_mixer_recalls_the_memory_of_each_network_apart() -> None:
-    mixer = OwnMixer(SimpleNamespace(), "me")
-    saved = {
-        "G.memory.x": torch.tensor(1),
-        "D.memory.x": torch.tensor(2),
-        "D.moments": torch.tensor(3),
-    }
-    mixer.recall("D", saved, torch.device("cpu"))
-    assert mixer.memory() == {"D.memory.x": 2}
 
 
 @pytest.mark.parametrize(("kept", "share"), [((), 0.75), (("x",), 1.0)])

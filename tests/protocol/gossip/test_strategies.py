@@ -9,7 +9,8 @@ import p2pgan
 from p2pgan.errors import LocalProtocolError
 from p2pgan.mixing.weights import Averaging, SumWeights
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, OwnPush, Push, updated
+from p2pgan.protocol.gossip.own_view import updated
+from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Push
 from p2pgan.protocol.settings import OverlayView, OwnSettings
 from p2pgan.types import MOST_WEIGHT
 from tests.protocol.cores import Node, arrival_from
@@ -233,11 +234,11 @@ def test_an_own_algorithm_draws_on_the_current_overlay_and_its_mixer_is_told_of_
 
     own = OwnSettings(overlay={"A": ("B",), "B": ("A",)}, draw=draw, mixes=True)
     node = Node(own=own)
-    push = OwnPush(*node.parts)
+    push = Push(*node.parts)
     assert pushed(node, push, 1) == "B"
     node.core.view = OverlayView(neighbors={"A": {"C"}, "B": {"C"}, "C": {"A", "B"}}, edges=2)
     assert pushed(node, push, 2) == "C"
     for overlay in ({"A": ("C",), "B": ("C",), "C": ("A", "B")}, None):
         push.keep(arrival_from("C"))
-        mix = push.take(2)
-        assert (mix.round, mix.ready, mix.overlay) == (2, ("B", "C"), overlay)
+        scene = push.own_view.scene(push.take(2), 2, ("B", "C"))
+        assert (scene.round, scene.ready, scene.overlay) == (2, ("B", "C"), overlay)

@@ -17,6 +17,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Summing
 from p2pgan.protocol.vectors.retransmission import RESEND_MAX_S
 from p2pgan.record import schema
+from p2pgan.run._merging import push_guard
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Obey, Read, See, handlers
 from p2pgan.sim.virtual.checks.members import HEALED_S, LEAVES
 from p2pgan.sim.virtual.world import MachineStep
@@ -366,14 +367,19 @@ class Mixtures(Invariant):
             net: vectors[row].numpy(force=True).astype(np.float64)
             for net, vectors in self._vectors.items()
         }
+        if order.scene is not None:  # a user's mixer may compute anything
+            return
         # Completed now, since the next instruction makes the host forget those vectors.
         self._begun[step.node] = Begun(host.complete(order), before)
 
     def _mixed(self, step: MachineStep) -> None:
         assert isinstance(step.event, ev.MixingDone)
+        if step.node not in self._begun:
+            return
         mix, before = self._begun.pop(step.node)
         logged = dict(step.event.weights)
-        whole = [one for one in parts_of(mix) if one.exchange not in step.event.out_of_line]
+        dropped = () if push_guard(self.ground.design) == "names" else step.event.out_of_line
+        whole = [one for one in parts_of(mix) if one.exchange not in dropped]
         may_clip = isinstance(mix, do.GuardedMix) and mix.arrivals[0].purpose == "mix"
         for net in NETS:
             parts = [one for one in whole if net in one.arrival.nets]

@@ -1,0 +1,83 @@
+"""A user's rule replaces only what it gives, on both clocks."""
+
+import math
+from pathlib import Path
+
+import pytest
+
+import p2pgan
+
+RULES = Path(__file__).parents[2] / "examples" / "rules"
+SMALL = {"nodes": 4, "overlay": "ring", "progress": False, "pictures": False, "device": "cpu"}
+SCORES = {"scorer": "random", "times": 1, "samples": 32, "final_samples": 0}
+
+pytestmark = pytest.mark.parametrize("clock", ["lockstep", "virtual"])
+
+
+def plain(at, own, arrivals):
+    return own + sum(one.weight * (one.vector - own) for one in arrivals)
+
+
+def in_turn(at):
+    return [at.neighbors[at.round % len(at.neighbors)]]
+
+
+def simulated(out, clock, **settings):
+    settings = {"iterations": 40, "score": SCORES, **SMALL} | settings
+    return p2pgan.simulate(out=out, clock=clock, **settings).summary
+
+
+@pytest.mark.parametrize("apart", [False, True])
+def test_the_plain_mean_is_gossip(tmp_path, clock, apart):
+    theirs = simulated(tmp_path / "a", clock, algorithm="gossip-ind" if apart else "gossip")
+    ours = simulated(tmp_path / "b", clock, algorithm=p2pgan.Algorithm(mix=plain, apart=apart))
+    assert ours["outcome"]["fingerprint"] == theirs["outcome"]["fingerprint"]
+    assert ours["traffic"]["messages"] == theirs["traffic"]["messages"]
+
+
+@pytest.mark.parametrize("hooks", [{"mix": plain}, {"draw": in_turn}], ids=["mix", "draw"])
+def test_a_rule_keeps_the_guard_and_the_last_mean(tmp_path, clock, hooks):
+    attack = {"kind": "sign-flip", "members": ["2"]}
+    settings = {"attack": attack, "overlay": "complete", "iterations": 100, "exchange_every": 5}
+    outcome = simulated(tmp_path, clock, algorithm=p2pgan.Algorithm(**hooks), **settings)["outcome"]
+    assert (outcome["state"], outcome["missing"]) == ("finished", ["2"])
+    assert outcome["confirmed"][:2] == ["0", "1"]
+
+
+def test_a_draw_that_keeps_discriminators_local_sends_none_in_the_last_mean(tmp_path, clock):
+    rule = p2pgan.Algorithm(lambda at: in_turn(at) * (at.nets == ("G",)), apart=True)
+    summary = simulated(tmp_path, clock, algorithm=rule)
+    assert summary["consensus"]["g"] == 0 < summary["consensus"]["d"]
+    sent = [line for line in (tmp_path / "events.jsonl").open() if '"vector_sent"' in line]
+    assert sent
+    assert not any('"D"' in line for line in sent)
+
+
+def test_both_hooks_share_a_memory_and_see_layers_losses_and_merits(tmp_path, clock):
+    seen = {}
+
+    def draw(at):
+        at.memory["draws"] = at.memory.get("draws", 0) + 1
+        seen[at.node] = dict(at.memory), dict(at.losses), [*at.layers]
+        return at.neighbors
+
+    def mix(at, own, arrivals):
+        assert sum(len(own[values]) for values in at.layers.values()) == len(own)
+        at.memory.update({one.sender: at.merit(one.vector) for one in arrivals})
+        return plain(at, own, arrivals)
+
+    simulated(tmp_path, clock, algorithm=p2pgan.Algorithm(draw, mix, exchange_every=10))
+    memory, losses, layers = seen["0"]
+    assert memory.keys() == {"draws", "1", "3"}
+    assert memory["draws"] == 4
+    assert memory["1"] >= 0
+    assert all(math.isfinite(losses[net]) and losses[net] != 1 for net in "GD")
+    assert {"G.0.weight", "D.0.bias"} <= {*layers}
+
+
+@pytest.mark.parametrize("name", ["by_merit", "base_layers", "by_age"])
+def test_the_examples_end_with_one_generator(tmp_path, clock, name):
+    file = RULES / f"{name}.py"
+    outcome = simulated(tmp_path, clock, algorithm=f"{file}:{name}")["outcome"]
+    assert (outcome["state"], outcome["confirmed"]) == ("finished", [*"0123"])
+    assert len(file.read_text().splitlines()) <= 30
