@@ -147,8 +147,11 @@ class Guard:
 
     def admit(self, peer: str, theirs: Networks, apart: float) -> Verdict:
         """Judges networks of the last mean. That is exact, so they count in full or not at all."""
+        return self.admit_measured(peer, gap_between(theirs, self._own), apart)
+
+    def admit_measured(self, peer: str, gap: Gap, apart: float) -> Verdict:
+        """Does what `admit` does, for networks that are already measured."""
         known = self._partners.pop(peer, None)
-        gap = gap_between(theirs, self._own)
         verdict, _ = self._verdict(gap, apart, known[2] if known else 1.0)
         if known:
             self._partners[peer] = known

@@ -16,7 +16,7 @@ from p2pgan import optional
 from p2pgan.compression.formats import numbers, words
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError
-from p2pgan.files import Reached, unwatched, write_atomic
+from p2pgan.files import Reached, inherit_privacy, unwatched, write_atomic
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
@@ -192,6 +192,7 @@ def _write(folder: Path, iterations: int, png: bytes) -> Path:
         path = folder / (f"{iterations}.png" if number == 1 else f"{iterations}-{number}.png")
         if not path.exists():
             path.write_bytes(png)
+            inherit_privacy(path)
             return path
         if path.read_bytes() == png:
             return path

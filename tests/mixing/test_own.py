@@ -13,6 +13,7 @@ from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.run.results.saved import Run
 
 BRIEF = {"nodes": 4, "iterations": 6, "exchange_every": 2, "score": {"samples": 20, "every": 0}}
+BRIEF["final"] = "none"
 BRIEF["train"] = {"ema": 0.0}  # saved generators are then those that were mixed
 CLOCKS = pytest.mark.parametrize("clock", ["lockstep", "virtual"])
 

@@ -8,7 +8,7 @@ import pytest
 import p2pgan
 
 RULES = Path(__file__).parents[2] / "examples" / "rules"
-SMALL = {"nodes": 4, "overlay": "ring", "progress": False, "pictures": False, "device": "cpu"}
+SMALL = {"nodes": 4, "overlay": "ring", "progress": False, "device": "cpu"}
 SCORES = {"scorer": "random", "times": 1, "samples": 32, "final_samples": 0}
 
 pytestmark = pytest.mark.parametrize("clock", ["lockstep", "virtual"])
@@ -39,7 +39,9 @@ def test_the_plain_mean_is_gossip(tmp_path, clock, apart):
 def test_a_rule_keeps_the_guard_and_the_last_mean(tmp_path, clock, hooks):
     attack = {"kind": "sign-flip", "members": ["2"]}
     settings = {"attack": attack, "overlay": "complete", "iterations": 100, "exchange_every": 5}
-    outcome = simulated(tmp_path, clock, algorithm=p2pgan.Algorithm(**hooks), **settings)["outcome"]
+    with pytest.warns(UserWarning, match="`2` were out of line"):
+        summary = simulated(tmp_path, clock, algorithm=p2pgan.Algorithm(**hooks), **settings)
+    outcome = summary["outcome"]
     assert (outcome["state"], outcome["missing"]) == ("finished", ["2"])
     assert outcome["confirmed"][:2] == ["0", "1"]
 
@@ -48,7 +50,8 @@ def test_a_draw_that_keeps_discriminators_local_sends_none_in_the_last_mean(tmp_
     rule = p2pgan.Algorithm(lambda at: in_turn(at) * (at.nets == ("G",)), apart=True)
     summary = simulated(tmp_path, clock, algorithm=rule)
     assert summary["consensus"]["g"] == 0 < summary["consensus"]["d"]
-    sent = [line for line in (tmp_path / "events.jsonl").open() if '"vector_sent"' in line]
+    lines = (tmp_path / "events.jsonl").read_text().splitlines()
+    sent = [line for line in lines if '"vector_sent"' in line]
     assert sent
     assert not any('"D"' in line for line in sent)
 

@@ -446,7 +446,9 @@ class _EndingInRounds(Ending):
             step.play(peer.next_round())
             if arrivals := self._trade.exchanges.take("average"):
                 mix = Mix(arrivals=arrivals)
-                peer.mix(peer.watch.without_named(mix) if peer.watch else mix)
+                if peer.watch and peer.watch.drops:
+                    mix = peer.watch.guarded(mix, peer.next_round() - 1)
+                peer.mix(mix)
 
     def _record_step(self) -> None:
         if self._step.held is not None:

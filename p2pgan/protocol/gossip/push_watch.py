@@ -22,17 +22,14 @@ class PushWatch:
         self._core, self._neighborhood, self.drops = core, neighborhood, drops
         self.suspicions = Suspicions(leaves_out=drops)
 
-    def without_named(self, mix: Mix) -> Mix:
-        """Returns a merge in which the senders that are left out have no weight."""
-        named = self.suspicions.named if self.drops else ()
-        weights = zip(mix.arrivals, mix.weights or [1.0] * len(mix.arrivals), strict=True)
-        return replace(mix, weights=tuple(w * (one.peer not in named) for one, w in weights))
-
     def guarded(self, mix: Mix, round: int) -> GuardedMix:
         """Returns the instruction to judge and merge the arrivals of the node's `round`."""
         apart = tuple(float(abs(round - arrival.round)) for arrival in mix.arrivals)
         turn = len(self._neighborhood.ready())
-        return GuardedMix(**asdict(self.without_named(mix)), apart=apart, turn=turn)
+        named = self.suspicions.named if self.drops else ()
+        weights = zip(mix.arrivals, mix.weights or [1.0] * len(mix.arrivals), strict=True)
+        mix = replace(mix, weights=tuple(w * (one.peer not in named) for one, w in weights))
+        return GuardedMix(**asdict(mix), apart=apart, turn=turn)
 
     def judged(self, mix: Mix, out_of_line: Collection[str], round: int) -> None:
         for arrival in mix.came:

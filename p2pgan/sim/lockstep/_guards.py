@@ -52,12 +52,17 @@ class Guards:
     def _own(self, place: int) -> dict[Net, Tensor]:
         return {net: matrix_OE[place] for net, matrix_OE in self._exchanged.items()}
 
-    def limited(self, received: Received, arrivals: Arrivals, rows: Rows, round_: int) -> Rows:
-        """Returns the mixing matrix `rows` with the shares that the guards allow."""
+    def limited(
+        self, received: Received, arrivals: Arrivals, rows: Rows, round_: int | None
+    ) -> Rows:
+        """Returns the mixing matrix `rows` with the shares that the guards allow.
+
+        `round_` is `None` in a round of the last step, whose verdicts are no strikes.
+        """
         return self._judged(tuple(received), self._gaps(received), arrivals, rows, round_)
 
     def limited_as_held(
-        self, nets: tuple[Net, ...], arrivals: Arrivals, rows: Rows, round_: int
+        self, nets: tuple[Net, ...], arrivals: Arrivals, rows: Rows, round_: int | None
     ) -> Rows:
         """Does the same for an exchange that forges nothing."""
         if self._plan.is_paired and len(self._rank.own) == self._rank.nodes:
@@ -91,7 +96,7 @@ class Guards:
                 yield from ((node, partner, gap), (partner, node, gap.mirrored()))
 
     def _verdicts(
-        self, nets: tuple[Net, ...], gaps: Gaps, arrivals: Arrivals, round_: int
+        self, nets: tuple[Net, ...], gaps: Gaps, arrivals: Arrivals, round_: int | None
     ) -> list[list[Verdict]]:
         """Returns the verdicts of all nodes on each of their senders."""
         ids, group, first = (
@@ -103,11 +108,14 @@ class Guards:
         measured = set[int]()
         for node, sender, gap in gaps:
             guard, peer = self._guards[node - first][group], ids[sender]
-            apart = None if peer in self._left_out(node) else 0.0
-            if node not in measured:
-                measured.add(node)
-                guard.trained()
-            verdict = guard.judge(peer, gap, round=round_, turn=self._turns[node], apart=apart)
+            if round_ is None:
+                verdict = guard.admit_measured(peer, gap, 0.0)
+            else:
+                if node not in measured:
+                    measured.add(node)
+                    guard.trained()
+                apart = None if peer in self._left_out(node) else 0.0
+                verdict = guard.judge(peer, gap, round=round_, turn=self._turns[node], apart=apart)
             own_OS2[node - first, [*arrivals[node]].index(sender)] = verdict
         all_NS2 = self._rank.gather(own_OS2.reshape(len(own_OS2), -1)).reshape(len(ids), -1, 2)
         return [
@@ -116,7 +124,7 @@ class Guards:
         ]
 
     def _judged(
-        self, nets: tuple[Net, ...], gaps: Gaps, arrivals: Arrivals, rows: Rows, round_: int
+        self, nets: tuple[Net, ...], gaps: Gaps, arrivals: Arrivals, rows: Rows, round_: int | None
     ) -> Rows:
         ids, factors, self.details[nets] = self._plan.nodes, {}, {}
         for node, verdicts in enumerate(self._verdicts(nets, gaps, arrivals, round_)):
@@ -127,7 +135,9 @@ class Guards:
                 if verdict.factor < 1:
                     self.details[nets][peer, ids[node]] = {"excess": verdict.excess}
                 reason: OutOfLineReason | None = None if found.factor else "distance"
-                if news := self._suspicions[node].note(peer, round_, reason):
+                if round_ is not None and (
+                    news := self._suspicions[node].note(peer, round_, reason)
+                ):
                     self._news.append((ids[node], news))
         return _scaled(rows, factors)
 
@@ -139,12 +149,6 @@ class Guards:
 
     def _left_out(self, node: int) -> Collection[str]:
         return () if self._pushes == "names" else self._suspicions[node].named
-
-    def without_named(self, arrivals: Arrivals, rows: Rows) -> Rows:
-        """Returns the matrix for a round of the last step, in which nothing more is judged."""
-        ids = self._plan.nodes
-        edges = ((node, sender) for node, senders in enumerate(arrivals) for sender in senders)
-        return _scaled(rows, {(i, j): 0.0 for i, j in edges if ids[j] in self._left_out(i)})
 
     def merged(self, nets: tuple[Net, ...], arrivals: Arrivals) -> None:
         group = self._plan.algorithm.groups.index(nets)

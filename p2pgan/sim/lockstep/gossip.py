@@ -584,16 +584,13 @@ class Lockstep(Simulation):
             self._send_images(heard.arrivals)
             return heard
         (arrivals, rows), guards, limited = heard, self._guards, None
-        if guards is not None and self.last_rounds:
-            rows, guards = guards.without_named(arrivals, rows), None
+        round_ = None if self.last_rounds else self.round
         if guards is not None:
-            limited = partial(guards.limited, arrivals=arrivals, rows=rows, round_=self.round)
+            limited = partial(guards.limited, arrivals=arrivals, rows=rows, round_=round_)
         if self._one_by_one is not None:
-            rows = self._one_by_one.mix(
-                nets, rows, None if self.last_rounds else self.round, limited
-            )
+            rows = self._one_by_one.mix(nets, rows, round_, limited)
         else:
-            rows = guards.limited_as_held(nets, arrivals, rows, self.round) if guards else rows
+            rows = guards.limited_as_held(nets, arrivals, rows, round_) if guards else rows
             for net in nets:
                 self._lossy.mix(net, rows, self.cohort.exchanged[net], arrivals)
         if guards is not None:
@@ -680,9 +677,7 @@ class Lockstep(Simulation):
             log.details = self._one_by_one.details.get(log.nets, {})
         if self.experiment.algorithm.traits.trade == "pair" and not self.last_rounds:
             return log.between_pairs(heard.arrivals)
-        limited = (
-            self._guards.details.get(log.nets, {}) if self._guards and not self.last_rounds else {}
-        )
+        limited = self._guards.details.get(log.nets, {}) if self._guards else {}
         log.details = {**log.details, **limited}
         is_uneven = self._weights or self._one_by_one is not None or self._guards is not None
         return log.between_nodes(heard.arrivals, heard.rows if is_uneven else None)

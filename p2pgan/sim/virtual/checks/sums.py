@@ -142,7 +142,8 @@ class Masses(Invariant):
         }
 
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
-        return {do.SendVector: self._sends, do.Mix: self._mixes, do.Forget: self._forgets}
+        mixes = dict.fromkeys((do.Mix, do.GuardedMix), self._mixes)
+        return {do.SendVector: self._sends, do.Forget: self._forgets, **mixes}
 
     def records(self) -> Mapping[str, Read]:
         return handlers(
