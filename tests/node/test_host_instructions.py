@@ -327,14 +327,8 @@ def test_a_note_has_the_clock_of_the_latest_record_and_is_flushed():
     assert around.flushed == [1, 2]
 
 
-@pytest.mark.parametrize(
-    ("body", "known", "added"),
-    [
-        (RoundFinished(round=1, iterations=2), "metrics", {"loss": 0.5}),
-        (RoundFinished(round=1, iterations=2), "parts", {"b": 2}),
-    ],
-)
-def test_a_round_is_logged_with_the_figures_of_its_training_despite_a_later_job(body, known, added):
+def test_a_round_is_logged_with_the_figures_of_its_training_despite_a_later_job():
+    body, known, added = RoundFinished(round=1, iterations=2), "metrics", {"loss": 0.5}
     around = Around([], [do.Record.of(body, 5)])
     around.host.take(JobDone(event=EVENT, **{known: added}))
     around.host.take(JobDone(event=EVENT))

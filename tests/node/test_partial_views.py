@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from p2pgan.config.daemon import TABLE_NODES_MAX
-from p2pgan.config.toml import as_continued, config_from, merge, nested, told_settings
+from p2pgan.config.toml import config_from, merge, nested, told_settings
 from p2pgan.daemon import joining
 from p2pgan.errors import ConfigError
 from p2pgan.node.members import KnownMembers
@@ -20,6 +20,7 @@ from p2pgan.protocol.messages import PROTOCOL_VERSION, Contact, Hello, Member
 from p2pgan.sim.virtual.roles import addresses_of
 from p2pgan.sim.virtual.run import physics_of
 from p2pgan.sim.virtual.standin import stand_in
+from p2pgan.stored.settings import current
 
 LARGE = TABLE_NODES_MAX + 1
 PARTIAL = {"membership.views": "partial"}
@@ -47,7 +48,7 @@ def test_auto_takes_partial_views_for_large_runs_that_need_no_table() -> None:
 
 def test_a_large_stored_run_keeps_its_table() -> None:
     stored = {"nodes": LARGE, "membership": {"preset": "lan"}}
-    assert as_continued(stored)["membership"] == {"preset": "lan", "views": "table"}
+    assert current({**stored, "run": {}})["membership"] == {"preset": "lan", "views": "table"}
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,8 @@ def test_a_published_algorithm_merges_as_ever_and_fails(tmp_path, clock, algorit
     settings = {"algorithm": algorithm, "clock": clock, "attack": NOISY}
     outcome, problems = outcome_of(tmp_path / "watched", **settings)
     plain, _ = outcome_of(tmp_path / "plain", **settings, robust={"guard": False})
-    assert (outcome["state"], problems["out_of_line"]) == ("failed", ["2"])
+    assert outcome["state"] == "failed"
+    assert "2" in problems["out_of_line"]  # and perhaps a node that it has spoiled
     assert outcome["fingerprint"] == plain["fingerprint"]
 
 

@@ -20,7 +20,7 @@ from p2pgan.record.reader import read
 from p2pgan.record.schema import FaultInjected, Scores, VectorMixed
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.lockstep.exchange import Attackers, NodewiseExchange
+from p2pgan.sim.lockstep.exchange import Attackers, NodewiseExchange, OwnStates
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS, Net
 from tests.sim.lockstep.untrained import small_plan
@@ -48,7 +48,7 @@ def test_without_lies_it_is_the_product() -> None:
     experiment = experiment_of()
     vectors, rows = networks(experiment), mixing_rows(ARRIVALS)
     wanted = {net: matrix.clone() for net, matrix in vectors.items()}
-    given = NodewiseExchange(experiment, vectors).mix(NETS, rows)
+    given = NodewiseExchange(experiment, vectors, OwnStates(experiment)).mix(NETS, rows)
     for net in NETS:
         mix(rows, wanted[net])
         torch.testing.assert_close(vectors[net], wanted[net], rtol=1e-5, atol=1e-6)
@@ -60,7 +60,7 @@ def test_only_the_chosen_network_of_the_hostile_member_is_a_lie() -> None:
     experiment = experiment_of(attack=attack)
     vectors = networks(experiment)
     before = {net: matrix.clone() for net, matrix in vectors.items()}
-    NodewiseExchange(experiment, vectors).mix(NETS, mixing_rows(ARRIVALS))
+    NodewiseExchange(experiment, vectors, OwnStates(experiment)).mix(NETS, mixing_rows(ARRIVALS))
     for net, factor in (("G", 1.0), ("D", 3.0)):
         x_NE = before[net]  # type: ignore[index]
         wanted_E = (x_NE[2] + x_NE[0] + factor * x_NE[3]) / 3
@@ -91,7 +91,7 @@ def test_a_receiver_is_pushed_away_from_the_honest_mean() -> None:
     experiment = experiment_of(attack=attack)
     vectors = networks(experiment)
     before_NE = vectors["G"].clone()
-    NodewiseExchange(experiment, vectors).mix(("G",), mixing_rows(ARRIVALS))
+    NodewiseExchange(experiment, vectors, OwnStates(experiment)).mix(("G",), mixing_rows(ARRIVALS))
     away_E = before_NE[0] - before_NE[[0, 2, 3]].mean(0)
     torch.testing.assert_close(vectors["G"][0], before_NE[0] + away_E / 2, rtol=1e-4, atol=1e-5)
 

@@ -13,11 +13,10 @@ def test_one_measurement_of_a_pair_gives_what_each_node_would_measure(
     mutual_gaps, compared = Guards._mutual_gaps, []
 
     def checked(guards, nets, arrivals):
-        partners = [sources[0] if sources else 0 for sources in arrivals]
-        received = {net: [guards._exchanged[net][one] for one in partners] for net in nets}
-        gaps = dict(mutual_gaps(guards, nets, arrivals))
-        compared.append(len(gaps) == 4 and gaps == dict(guards._gaps(received, arrivals)))
-        return iter(gaps.items())
+        received = {net: guards._fetched(net, arrivals) for net in nets}
+        gaps = [*mutual_gaps(guards, nets, arrivals)]
+        compared.append(len(gaps) == 4 and sorted(gaps) == sorted(guards._gaps(received)))
+        return iter(gaps)
 
     monkeypatch.setattr(Guards, "_mutual_gaps", checked)
     settings = {"iterations": 3, "exchange_every": 1, "score": {"times": 1, "samples": 20}}
