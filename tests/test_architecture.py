@@ -110,6 +110,7 @@ class Import:
     """Executed when the importing module is: neither in a function nor for type checkers only."""
     is_on_demand: bool = False
     """Reached through `p2pgan.optional`."""
+    is_for_types: bool = False
 
 
 @dataclass(frozen=True)
@@ -141,7 +142,10 @@ class Source:
 
     @cached_property
     def imports(self) -> Sequence[Import]:
-        later = {line for lines in self._executed_later() for line in lines}
+        for_types = {line for lines in self._for_types() for line in lines}
+        later = for_types | {
+            line for one in self.functions() for line in range(one.lineno, one.end_lineno + 1)
+        }
         found: list[Import] = []
         for node in self.nodes:
             if isinstance(node, ast.Import):
@@ -151,7 +155,8 @@ class Source:
                 names = [_imported(node.module or "", alias.name) for alias in node.names]
             else:
                 continue
-            found += [Import(name, node.lineno, node.lineno not in later) for name in names]
+            line, is_for_types = node.lineno, node.lineno in for_types
+            found += [Import(one, line, line not in later, False, is_for_types) for one in names]
         for name, line in self.names:
             feature = name.removeprefix("optional.")
             if feature != name and feature in optional.MODULES:
@@ -160,12 +165,10 @@ class Source:
             return [imported for imported in found if imported.is_at_head]
         return found
 
-    def _executed_later(self) -> Iterator[range]:
-        """Lines of functions, and of what is for type checkers only."""
+    def _for_types(self) -> Iterator[range]:
+        """Lines of what is for type checkers only."""
         for node in self.nodes:
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-                yield range(node.lineno, (node.end_lineno or node.lineno) + 1)
-            elif isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test):
+            if isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test):
                 last = node.body[-1]
                 yield range(node.lineno, (last.end_lineno or last.lineno) + 1)
 
@@ -259,9 +262,10 @@ def nothing_is_unpickled_or_evaluated(source: Source) -> Breaches:
 
 def environment_is_for_the_command_line(source: Source) -> Breaches:
     # These read `P2PGAN_DATA_DIR`, `P2PGAN_WEIGHTS_DIR` and Slurm's variables.
-    others = ("library/paths.py", "gan/scoring/resnet.py", "comparison/cluster/engines.py")
+    others = ("library/paths.py", "comparison/cluster/engines.py")
+    others += ("gan/scoring/resnet.py", "gan/scoring/_hub.py")
     # This one reads no variable, but hands them all on to a node's process.
-    may_read = source.part == "cli" or source.inside in (*others, "daemon/up/children.py")
+    may_read = source.part == "cli" or source.inside.startswith((*others, "daemon/up/children.py"))
     for name, line in source.names:
         if not may_read and name in ("os.environ", "os.getenv", "os.putenv", "environ"):
             yield line, f"uses {name}"
@@ -498,7 +502,9 @@ def circle(modules: Sequence[Source]) -> list[str]:
     """Modules that import each other in a circle; empty if there is none."""
     graph = {
         source.module: {
-            i.module for i in source.imports if part_of(i.module) and not i.is_on_demand
+            i.module
+            for i in source.imports
+            if part_of(i.module) and not (i.is_on_demand or i.is_for_types)
         }
         for source in modules
     }

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
@@ -55,6 +56,8 @@ def check(config: RunConfig, clock: Clock | None, chosen: Algorithm | None = Non
     Raises:
         ConfigError: for the first conflict, with both settings and the reason.
     """
+    if model_kind(config.model).is_read_only:  # it never trains, so no setting takes effect
+        return
     run = Choices(config, chosen or algorithm(config.algorithm), clock)
     refuse(conflicts(config, clock, run.algorithm), run)
 
