@@ -102,7 +102,7 @@ class Resolved:
         keys = {"exchange.draw"} if is_chosen else keys - {"exchange.draw"}
         if not (names := ", ".join(f"`{key}`" for key in sorted(keys))):
             return []
-        return [f"note: because of {names}, nodes push their networks, and have no guard"]
+        return [f"note: because of {names}, nodes push their networks"]
 
     def open(self, values: Mapping[str, Any]) -> dict[str, Any]:
         """Returns those of `values` whose keys neither the user nor an earlier default has set."""

@@ -107,7 +107,7 @@ class Situation:
             if site.labels or place not in self.small
         }
         sees_all = config.partition == "iid" or chosen.is_pooled or bool(chosen.swapped)
-        is_gossip = chosen.name in ("gossip", "gossip-ind")
+        is_gossip = chosen.tuned_as in ("gossip", "gossip-ind")
         holds = {
             "own images": has_own_images(config),
             "built-in data": not has_own_images(config),
@@ -124,14 +124,14 @@ class Situation:
             "peers": bool(chosen.mixed) and not chosen.has_coordinator,
             "alone": not chosen.groups and not chosen.has_coordinator,
             "partners for all": config.overlay == "complete" and self.nodes != 1,
-            "may pair": is_gossip and self._may_pair,
+            "may pair": is_gossip and self._may_pair and not chosen.has_own_draw,
             "pairs": config.exchange.draw == "pairs" and chosen.family == "average",
             "pushes": is_gossip and config.exchange.draw != "pairs" and self._may_pair,
             "over 10 nodes": (is_gossip or config.exchange.draw == "pairs")
             and self.nodes > _FEW_NODES,
             "many nodes": (config.nodes or 0) > _MANY_NODES,
             "sparse codec": config.codec.sparse not in ("auto", "none"),
-            "period in passes": config.exchange_epochs is not None,
+            "period in passes": config.exchange_epochs is not None or chosen.has_own_period,
             "conditional": config.train.conditional,
             "hinge or nonsaturating": config.train.loss in ("hinge", "nonsaturating"),
             "other draw": kind.is_site_model and _has_other_draw(config),
@@ -142,7 +142,7 @@ class Situation:
             "GPU": kind.is_joint and self._has_gpu,
             "own samples": config.samples != SamplesConfig(),
         }
-        names = {self.way, self.model.name, kind.family, chosen.name, config.train.loss}
+        names = {self.way, self.model.name, kind.family, chosen.tuned_as, config.train.loss}
         return names | {trait for trait in holds if holds[trait]}
 
     @property

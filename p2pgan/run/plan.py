@@ -37,6 +37,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.protocol.links._settings import Listed, listed
 from p2pgan.run._slots import size_table_of
+from p2pgan.run.layer_names import layers_of
 from p2pgan.run.systems import System, system_of
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.wording import count_text
@@ -339,7 +340,11 @@ class RunPlan(ABC):
         rows = zip(self.nodes, self.overlay.neighbor_indices(), strict=True)
         first = {node: tuple(self.nodes[i] for i in sorted(around)) for node, around in rows}
         return OwnExchange(
-            code=self.algorithm.own, first=first, seed=self.config.seed, rounds=self.rounds
+            code=self.algorithm.own,
+            first=first,
+            seed=self.config.seed,
+            rounds=self.rounds,
+            layers={net: layers_of(net, one) for net, one in self.model.networks.items()},
         )
 
     @property

@@ -83,7 +83,7 @@ def _of_pairs(run: Choices) -> Conflicts:
         if not run.text(key).startswith("clipped-gossip"):
             why = "a paired node has one arrival, and cannot outvote it"
             yield Conflict(key, why, "`clipped-gossip`", "set `exchange.draw=push`", pairs)
-    if run.algorithm.has_own_draw or run.algorithm.has_own_mixer:
+    if run.algorithm.has_own_draw:
         why = "the algorithm has a rule of exchange of its own"
         yield Conflict("exchange.draw", why, beside=("algorithm",))
 

@@ -14,7 +14,7 @@ FORMAT: Final = 1
 _RENAMED: Final = {"liars": "attackers", "telling": "lossy"}
 
 
-def current(saved: dict[str, Any], owner: Any) -> dict[str, Any]:
+def current(saved: dict[str, Any] | None, owner: Any) -> dict[str, Any]:
     """Returns the saved state of the object `owner` by the names in its `STATE`.
 
     A name that the version which saved it did not have is left out, so that it starts afresh.
@@ -22,6 +22,8 @@ def current(saved: dict[str, Any], owner: Any) -> dict[str, Any]:
     Raises:
         CheckpointError: if a newer version saved it.
     """
+    if saved is None:  # the run had no such object, as pushing nodes had no guard
+        return {}
     version = saved.get("format", 0)
     if version > FORMAT:
         raise CheckpointError(
