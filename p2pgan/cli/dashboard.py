@@ -1,6 +1,5 @@
 """`p2pgan dashboard`: a page to watch runs on."""
 
-import os
 from collections.abc import Sequence
 from importlib.util import find_spec
 from pathlib import Path
@@ -71,7 +70,7 @@ def dashboard(
     port: Annotated[
         int,
         typer.Option(
-            min=0, max=65535, help="Port to listen on; 0 reuses the last port, or picks a free one."
+            min=0, max=65535, help="Port to listen on; 0 picks the first free one from 8765."
         ),
     ] = 0,
     url: Annotated[
@@ -88,9 +87,6 @@ def dashboard(
         list[str] | None,
         typer.Option(metavar="NAME", help="Another accepted host name, or *.DOMAIN; repeatable."),
     ] = None,
-    new_token: Annotated[
-        bool, typer.Option("--new-token", help="Replace the saved access token.")
-    ] = False,
     open_it: Annotated[bool, typer.Option("--open", help="Open it in the browser.")] = False,
 ) -> None:
     """Watch runs in the browser, live or afterwards.
@@ -112,10 +108,7 @@ def dashboard(
     if not watched and not member:
         watched.append(default_path())
     _check_address(host, port, url, prefix)
-    access = Access(
-        names=host_names(allow_host or ()), prefix=prefix, file=_kept_file(), warn=_warn
-    )
-    access.recall(renew=new_token)
+    access = Access(names=host_names(allow_host or ()), prefix=prefix, say=say)
     if member:
         mirror = mirror_of(member, keys)
         watched.append(mirror.copy(None).path)
@@ -143,20 +136,10 @@ def _check_address(host: str, port: int, url: str | None, prefix: str | None) ->
             hint="set `--port` to the port that the proxy forwards to",
         )
     if not is_loopback(host):
-        _warn(
-            "other machines can reach the page, and its traffic is not encrypted; "
+        say(
+            "warning: other machines can reach the page, and its traffic is not encrypted; "
             "an `ssh -L` tunnel is safer"
         )
-
-
-def _warn(line: str) -> None:
-    say(f"warning: {line}")
-
-
-def _kept_file() -> Path:
-    from platformdirs import user_state_path
-
-    return Path(os.environ.get("XDG_STATE_HOME") or user_state_path()) / "p2pgan" / "dashboard.json"
 
 
 def _check_installed() -> None:

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
@@ -36,6 +37,18 @@ def _opened(run: Path, *, is_raw: bool) -> "Log":
     from p2pgan.record.rundir import open_log
 
     return open_log(run) if is_raw else named(open_log(run))
+
+
+def _check_replaceable(out: Path, what: str, signature: str, *, force: bool) -> None:
+    """Refuses an existing file, unless `force` is set and it holds the `signature` of our own."""
+    with suppress(OSError):  # writing then says what is wrong
+        if out.is_file() and signature.encode() not in out.read_bytes():
+            raise RecordError(
+                message=f"the file exists, and is no {what} that this command has written",
+                at=str(out),
+                hint="choose another name with `--out`",
+            )
+    check_free(out, RecordError, force=force)
 
 
 @app.command(rich_help_panel=OVERVIEW)
@@ -310,12 +323,12 @@ def graph(
 
     Example: p2pgan logs graph runs/demo --out demo.gexf
     """
-    from p2pgan.inspect.exports.graph import graph_of
+    from p2pgan.inspect.exports.graph import DESCRIPTION, graph_of
     from p2pgan.overlay.files import format_of, write
     from p2pgan.record.rundir import open_log
     from p2pgan.text.wording import count_text
 
-    check_free(out, RecordError, force=force)
+    _check_replaceable(out, "graph", DESCRIPTION, force=force)
     chosen = format or format_of(out)
     overlay = graph_of(open_log(run), chosen)
     write(overlay, out, chosen)
@@ -546,10 +559,9 @@ def report(
     run: Run,
     out: Annotated[
         Path | None,
-        typer.Option(
-            metavar="FILE.html", help="File to write or replace.  [default: in the run directory]"
-        ),
+        typer.Option(metavar="FILE.html", help="File to write.  [default: in the run directory]"),
     ] = None,
+    force: ForceOption = False,
     as_json: JsonOption = False,
 ) -> None:
     """Write a run as one self-contained HTML page.
@@ -560,13 +572,16 @@ def report(
     """
     from datetime import UTC, datetime
 
+    from p2pgan.inspect.report.page import SIGNATURE
     from p2pgan.inspect.report.page import report as page_of
     from p2pgan.protocol.vectors.gate import MEANINGS
     from p2pgan.record.rundir import open_log, write_text_atomic
 
+    force = force or out is None  # the usual report is renewed as a run goes on
     out = out or (run if run.is_dir() else run.parent) / "report.html"
     if out.suffix.lower() not in (".html", ".htm"):
         raise ConfigError(expected="a name that ends in `.html`", got=f"`{out}`", at="--out")
+    _check_replaceable(out, "report", SIGNATURE, force=force)
     page = page_of(open_log(run), datetime.now(UTC), MEANINGS)
     write_text_atomic(out, page)
     if as_json:

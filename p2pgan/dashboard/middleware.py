@@ -73,7 +73,7 @@ class Guard:
                     headers.append("Set-Cookie", value)
             await send(message)
 
-        # A link may hold an earlier token, or that of a proxy.
+        # A link may hold the token of another start, or that of a proxy.
         token = given if self._is_token(given) else asked.cookies.get(cookie, "")
         refusal = self._refusal(scope, asked.headers, token)
         await (refusal or self._app)(scope, receive, send_safely)

@@ -247,6 +247,9 @@ async def _broken(_: Request, error: Exception) -> Response:
 # --------------------------------------------------------------------------------------------------
 # Listening and serving
 
+USUAL_PORTS: Final = range(8765, 8781)
+"""The ports to try first, so that a tunnel to one of them outlasts a restart."""
+
 READERS_MAX = 400
 """The most concurrent connections. An HTTP/2 proxy opens one for each file of the page."""
 
@@ -264,10 +267,10 @@ def serve(
     Args:
         paths: runs, single logs, archives, comparisons, or folders of them.
         host: address or name of this machine to listen on.
-        port: the port; 0 picks the first free one of `access.ports`, or else any.
+        port: the port; 0 picks the first free one of `USUAL_PORTS`, or else any.
         ready: a callback that gets the URL once it can be opened.
         url: the address at which a proxy shows the page, if there is one.
-        access: token, ports, host names and prefix; `None` creates a temporary token.
+        access: token, host names and prefix.
     Raises:
         ConfigError: if `url` or the prefix is invalid.
         RecordError: if there is no such run.
@@ -278,9 +281,8 @@ def serve(
     prefix = prefix_of(access.prefix or "/")
     runs = Catalog(paths)
     if not runs and not runs.comparisons:
-        access.warn("there is no run yet; the page will show runs as they start")
-    listening = listen(host, port) if port else _listen_again(host, access.ports)
-    access.keep(None if port else listening.getsockname()[1])
+        access.say("there is no run yet; the page will show runs as they start")
+    listening = listen(host, port) if port else _listen_as_usual(host)
     page = f"http://{_place(host, listening)}"
     if prefix:
         proxy = proxy or Proxy.from_url(page + prefix)
@@ -326,8 +328,8 @@ def _own_names(host: str) -> frozenset[str]:
     return frozenset(map(str.lower, (host, name, short, f"{short}.local", full)))
 
 
-def _listen_again(host: str, ports: Iterable[int]) -> socket.socket:
-    for port in ports:
+def _listen_as_usual(host: str) -> socket.socket:
+    for port in USUAL_PORTS:
         with suppress(TransportError):
             return listen(host, port)
     return listen(host, 0)

@@ -68,9 +68,13 @@ def named(log: Log) -> Log:
         return log
     if not (names := site_names(log)):
         return log
+    return retelling(log, partial(renamed, names=names), names)
 
+
+def retelling(log: Log, retell: Callable[[Record], Record], names: Names) -> Log:
+    """Returns a log whose records pass through `retell`, which calls the nodes by `names`."""
     retold = _RetoldRun(log.path) if isinstance(log, RunDirectory) else _RetoldFile(log)
-    retold.names, retold.retell = names, partial(renamed, names=names)
+    retold.names, retold.retell = names, retell
     return retold
 
 

@@ -60,11 +60,11 @@ def test_a_missing_package_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 def test_without_anything_it_shows_the_folder_of_runs(tmp_path, monkeypatch) -> None:
     served = []
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    monkeypatch.setattr("p2pgan.dashboard.server.serve", lambda *given: served.extend(given))
+    monkeypatch.setattr("p2pgan.dashboard.server.serve", lambda *given: served.append(given))
     dashboard()
-    assert served[0] == [Path("runs")]
-    assert served[-1].file == tmp_path / "p2pgan" / "dashboard.json"
+    dashboard()
+    assert served[0][0] == served[1][0] == [Path("runs")]
+    assert served[0][-1].token != served[1][-1].token, "the folder may hold other runs by now"
 
 
 def test_a_path_is_given_once() -> None:

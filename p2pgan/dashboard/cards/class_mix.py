@@ -1,5 +1,6 @@
 """The class mix card: each node's image counts by class, as far as its log has them."""
 
+from itertools import compress
 from typing import Any
 
 from starlette.requests import Request
@@ -19,12 +20,15 @@ def mix_of(timeline: Timeline) -> dict[str, Any]:
     Nodes with images of their own may have different classes, which are matched by name.
     """
     classes, held = timeline.history.shards()
+    counts = (one.classes for one in held.values() if one.classes)
+    is_held = [*map(any, zip(*counts, strict=True))]  # the card can be saved, so it names no others
+    classes = [*compress(classes, is_held)]
     shards = [
         {
             "id": node,
             "images": one.images,
             "is_private": bool(one.is_private),
-            "counts": one.classes,
+            "counts": one.classes and [*compress(one.classes, is_held)],
         }
         for node in timeline.nodes
         if (one := held.get(node)) is not None

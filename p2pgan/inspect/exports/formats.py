@@ -10,6 +10,7 @@ from p2pgan.files import made_whole
 from p2pgan.inspect.exports.tables import write_csv, write_parquet
 from p2pgan.inspect.exports.tensorboard import write_events
 from p2pgan.inspect.exports.trace import write_trace
+from p2pgan.inspect.sharing import Sharing
 from p2pgan.record.rundir import Log
 
 FORMATS: Final[Mapping[str, tuple[Callable[[Log, Path], int], str]]] = {
@@ -38,4 +39,4 @@ def export(log: Log, format: str, out: Path) -> tuple[int, str]:
         )
     write, noun = FORMATS[format]
     with made_whole(out, RecordError) as part:
-        return write(log, part), noun
+        return write(Sharing(log, is_named=format == "chrome-trace").log, part), noun

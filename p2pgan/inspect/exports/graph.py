@@ -9,9 +9,9 @@ import msgspec
 from p2pgan.config.scorers import LOSS, worded
 from p2pgan.inspect._diagnosis.evidence import Evidence, pair_of
 from p2pgan.inspect._diagnosis.timings import Timings
-from p2pgan.inspect._named import site_names
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.exports._measured import link_attributes, machine_attributes
+from p2pgan.inspect.sharing import Sharing
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
 from p2pgan.overlay._properties import IDEAL_LINK
 from p2pgan.overlay.files import from_node_link, read, to_node_link
@@ -37,6 +37,9 @@ Pair = tuple[str, str]
 
 Spell = tuple[float, float]
 """Start and end in seconds of the run."""
+
+DESCRIPTION = "as measured by p2pgan logs graph"
+"""What every exported graph says of itself."""
 
 TICK_S = 1e-6
 """Gap between consecutive values, since Gephi's intervals are closed."""
@@ -67,7 +70,8 @@ def graph_of(log: Log, format: str) -> Overlay:
     machines, links = machine_attributes(evidence), link_attributes(evidence)
     nodes = {node: totals | machines.get(node, {}) for node, totals in nodes.items()}
     plan = _plan(log, story.run, nodes, edges)
-    labels = {node: {"label": name} for node, name in site_names(log).items()}
+    sharing = Sharing(log, is_named=False)
+    labels = {node: {"label": name} for node, name in sharing.names.items()}
     rows = [
         {"source": one, "target": other}
         | edges.get(pair_of(one, other), _edge_totals([]))
@@ -88,7 +92,7 @@ def graph_of(log: Log, format: str) -> Overlay:
     tables = {
         "graph": {
             "name": story.run or plan.name,
-            "description": plan.description,
+            "description": DESCRIPTION,
             "family": plan.family,
         },
         "nodes": [

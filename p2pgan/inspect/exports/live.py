@@ -4,7 +4,6 @@ import hashlib
 import heapq
 import json
 import queue
-import re
 import signal
 import sys
 import threading
@@ -20,6 +19,7 @@ from p2pgan.config.toml import flat
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.exports.series import MetricPoint, Series
 from p2pgan.inspect.exports.trackers import End, Target, Tracked, Tracker
+from p2pgan.inspect.sharing import shared_settings
 from p2pgan.record.order import in_time
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import Log, RunDirectory, event_files
@@ -37,8 +37,6 @@ PATIENCE_S: Final = 60.0
 
 POINTS_AT_ONCE: Final = 1000
 
-UNSENT: Final = frozenset({"data", "keys", "classes", "daemon.http", "daemon.readers"})
-"""Settings that are never sent: they reveal a site's images, secrets or access."""
 
 Say = Callable[[str], None]
 
@@ -145,8 +143,7 @@ class Feed:
         assert self._first is not None
         name = "-".join(filter(None, [self._first.run, self._source.node]))
         digest = hashlib.sha256(f"{name} {self._first.wall}".encode()).hexdigest()
-        settings = flat(self._history.settings).items()
-        config = {key: _without_folders(value) for key, value in settings if key not in UNSENT}
+        config = flat(shared_settings(self._history.settings))
         return Tracked(digest[:16], name, config, self._source.folder)
 
     @contextmanager
@@ -157,13 +154,6 @@ class Feed:
             got = printable(" ".join(f"{type(error).__name__}: {error}".split())[:500])
             message = f"cannot send the run to the experiment tracker: {got}"
             raise P2PGanError(message=message, at=self._target.name) from error
-
-
-def _without_folders(value: object) -> object:
-    """Strips folders from a path: `sites:/srv/data/scans` gives `sites:scans`."""
-    if not isinstance(value, str):
-        return value
-    return re.sub(r"(?s)^([a-z-]+:)?.*/", r"\1", value.rstrip("/"))
 
 
 def send(source: Source, targets: Sequence[Target], say: Say, *, follow: bool) -> None:

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pgan.config.scorers import LOSS, titles_of, worded
-from p2pgan.inspect._named import named
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.terminal.sentences import weight_of, words
 from p2pgan.inspect.terminal.tail import fields_of
@@ -74,7 +73,7 @@ def write_trace(log: Log, path: Path) -> int:
     written = 0
     with path.open("wb") as file:
         file.write(b'{"displayTimeUnit": "ms", "traceEvents": [')
-        for event in timeline.events(skimmed(named(log))):
+        for event in timeline.events(skimmed(log)):
             file.write((b",\n" if written else b"\n") + encode(event))
             written += 1
         file.write(b"\n]}\n")

@@ -22,7 +22,7 @@ from p2pgan.config.run import RunConfig, partition_of
 from p2pgan.config.scorers import Metric, networks_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect._named import ids_in, named, site_names
+from p2pgan.inspect._named import ids_in, site_names
 from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
 from p2pgan.inspect.report.figures import (
     charts,
@@ -33,10 +33,12 @@ from p2pgan.inspect.report.figures import (
 )
 from p2pgan.inspect.report.mixed import mixed
 from p2pgan.inspect.report.verdict import diverged_of, state_of, verdict
+from p2pgan.inspect.sharing import Sharing, shared_settings
 from p2pgan.inspect.summary import RunSummary, result_of, summarise
 from p2pgan.inspect.vectors.exchanges import VectorTally
 from p2pgan.record._closing import outcome_lines
 from p2pgan.record._comparable import plus_minus
+from p2pgan.record._problems import warnings_of
 from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
 from p2pgan.record.recognition import FORGOTTEN
@@ -66,8 +68,8 @@ def settings(tables: Mapping[str, Any]) -> list[Setting]:
 
     `tables` is the run's configuration as nested dictionaries. Missing keys show their defaults.
     """
-    defaults = flat(msgspec.to_builtins(RunConfig()))
-    given = flat({key: value for key, value in tables.items() if key != RUN_TABLE})
+    defaults = flat(shared_settings(msgspec.to_builtins(RunConfig())))
+    given = flat(shared_settings({key: one for key, one in tables.items() if key != RUN_TABLE}))
     rows = []
     for key in [*defaults, *sorted(given.keys() - defaults.keys())]:
         default = _text(defaults[key]) if key in defaults else None
@@ -166,6 +168,9 @@ def _diverged_note(summary: RunSummary) -> str:
     return f"{'all' if diverged == scored else f'{diverged:,} of'} {scored:,} nodes have diverged"
 
 
+SIGNATURE: Final = '<meta name="generator" content="p2pgan">'
+"""What tells a report from any other page."""
+
 SHEETS: Final = ("static/theme.css", "static/drawing.css", "report/templates/report.css")
 """The page's style sheets, within `p2pgan/inspect`."""
 
@@ -182,9 +187,10 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         RecordError: if the log cannot be read.
         ConfigError: if neither the log nor `run.toml` holds the configuration.
     """
-    log = named(log)
+    sharing = Sharing(log, is_named=True)
+    log = sharing.log
     collected, vectors = ReportData(), VectorTally(ids=ids_in(log))
-    summary = summarise(log, collected, vectors=vectors)
+    summary = _shared(summarise(log, collected, vectors=vectors), sharing)
     result, tables = result_of(log), _tables(log) or collected.traffic.config
     stands = verdict(summary, collected.last, now, is_over=bool(result))
     has_log = vectors.writers
@@ -230,6 +236,17 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     )
 
 
+def _shared(summary: RunSummary, sharing: Sharing) -> RunSummary:
+    """Applies the rules of sharing to what a summary has from other files than the log."""
+    outcome = summary.outcome and sharing.fields(summary.outcome)
+    before, after = (warnings_of(one.problems if one else ()) for one in (summary.outcome, outcome))
+    reworded = dict(zip(map(printable, before), after, strict=False))
+    warnings = dict.fromkeys(sharing.text(reworded.get(line, line)) for line in summary.warnings)
+    return msgspec.structs.replace(
+        summary, outcome=outcome, warnings=[*warnings], settings=shared_settings(summary.settings)
+    )
+
+
 def _facts(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the main settings for the page's header, with sites by their names."""
     facts = dict(settings)
@@ -241,13 +258,18 @@ def _facts(settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _again(log: Log, tables: Mapping[str, Any]) -> str | None:
-    """Returns the command that repeats the run, or `None` for a single log."""
+    """Returns the command that repeats the run, or `None` for a single log.
+
+    It names no folder above the run but the usual one.
+    """
     if not isinstance(log, RunDirectory):
         return None
+    place = log.path.resolve()
+    path = f"runs/{place.name}" if place.parent.name == "runs" else place.name
     if tables.get(RUN_TABLE, {}).get("clock") == "virtual":
-        return f"p2pgan simulate --replay {shell_word(log.path.name)}"
+        return f"p2pgan simulate --replay {shell_word(path)}"
     command = "simulate" if is_there(log.events) else "up"
-    return f"p2pgan {command} --config {shell_word(log.path.name)}/run.toml"
+    return f"p2pgan {command} --config {shell_word(f'{path}/run.toml')}"
 
 
 def _tables(log: Log) -> dict[str, Any]:
