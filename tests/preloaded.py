@@ -9,7 +9,8 @@ from tests.sites import digits
 MODULES = (
     *optional.MODULES.values(),
     "p2pgan.cli.app",
-    "p2pgan.cli.show",
+    "p2pgan.inspect.terminal.result",
+    "p2pgan.run.results.saved",
     "p2pgan.library.node_plan",
     "p2pgan.node.tape",
     "scipy.sparse.csgraph",

@@ -1,19 +1,21 @@
-"""Ends a training command: handles a second Ctrl-C, prints how to resume, and sets the status."""
+"""Ends a training command: handles a second Ctrl-C, prints the result, and sets the status."""
 
 import os
 import signal
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import typer
 
 from p2pgan._temporary import exit_at_once
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
-from p2pgan.cli.terminal import say
+from p2pgan.cli.terminal import print_json
 from p2pgan.text.escaping import printable, shell_word
+
+if TYPE_CHECKING:
+    from p2pgan.record.rundir import RunDirectory
 
 
 @contextmanager
@@ -41,41 +43,43 @@ def second_interrupt_exits(command: str) -> Iterator[None]:
 
 
 def print_ending(
-    summary: Mapping[str, Any], run: Path, *, as_json: bool, more: Sequence[str] = ()
+    directory: "RunDirectory",
+    summary: Mapping[str, Any],
+    command: str,
+    *,
+    as_json: bool,
+    with_pictures: bool = False,
 ) -> None:
-    """Prints the outcome and the next command, or else the lines `more`. JSON has it already."""
+    """Prints the result of a run, which `command` has trained, in a few lines or as JSON."""
+    from p2pgan.inspect.terminal.result import ending_lines
+    from p2pgan.run.results.saved import Run
+    from p2pgan.text._advice import reworded
+
+    if with_pictures:
+        Run.open(directory.path).draw_pictures()
     if as_json:
-        return
+        print_json(summary)
+    else:
+        for line in ending_lines(directory, summary, _following(directory, summary, command)):
+            typer.echo(printable(reworded(line)))
+
+
+def _following(directory: "RunDirectory", summary: Mapping[str, Any], command: str) -> str:
     from p2pgan.config.scorers import OF_SINGLE
-    from p2pgan.inspect._named import site_names
-    from p2pgan.record._closing import next_command, outcome_lines, with_names
-    from p2pgan.record.rundir import RunDirectory
+    from p2pgan.record._closing import next_command
     from p2pgan.stored.summaries import outcome_in
 
     outcome = outcome_in(summary)
-    lines = ["", *outcome_lines(with_names(outcome, site_names(RunDirectory(run))))]
-    if more:
-        lines += ["next:", *more]
-    elif outcome.state != "interrupted":  # `exit_unless_well` then says how to continue
-        has_images = summary.get("real", {}).get("samples")
-        model = summary["model"] if has_images and summary.get("scorer") not in OF_SINGLE else ""
-        lines.append(f"next: {next_command(outcome, run, model)}")
-    typer.echo("\n".join(map(printable, lines)))
+    is_saved = command != "simulate" or "virtual" in summary or directory.state.is_file()
+    if outcome.state == "interrupted" and is_saved:
+        return f"p2pgan {command} --resume {shell_word(directory.path)}"
+    has_images = summary["real"]["samples"] and summary["scorer"] not in OF_SINGLE
+    return next_command(outcome, directory.path, summary["model"] if has_images else "")
 
 
-def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_told: bool) -> None:
-    """Exits with the status of the run's outcome, unless that is 0.
-
-    Args:
-        summary: the content of the run's `summary.json`.
-        command: the subcommand that can resume the run, such as `simulate`.
-        run: the run directory.
-        is_told: whether to print how to resume an interrupted run.
-    """
+def exit_unless_well(summary: Mapping[str, Any]) -> None:
+    """Exits with the status of the outcome in a run's `summary.json`, unless that is 0."""
     from p2pgan.stored.summaries import outcome_in
 
-    outcome = outcome_in(summary)
-    if outcome.state == "interrupted" and is_told:
-        say(f"continue with: p2pgan {command} --resume {shell_word(run)}")
-    if outcome.status:
-        raise typer.Exit(outcome.status)
+    if status := outcome_in(summary).status:
+        raise typer.Exit(status)

@@ -64,17 +64,19 @@ def summary(
     Example: p2pgan logs summary runs/demo
     """
     from p2pgan import optional
-    from p2pgan.inspect.summary import summarise
+    from p2pgan.inspect.summary import result_of, summarise
     from p2pgan.inspect.terminal.overview import summary_text
     from p2pgan.protocol.vectors.gate import MEANINGS
     from p2pgan.record._earlier import earlier_runs
+    from p2pgan.record._recency import is_summed_up
     from p2pgan.record.rundir import RunDirectory
 
-    result = summarise(_opened(run, is_raw=as_json))
+    summed = summarise(log := _opened(run, is_raw=as_json))
     if as_json:
-        print_json(result.to_dict())
+        print_json(summed.to_dict())
     else:
-        print_text(summary_text(result, every_node=every_node, reasons=MEANINGS))
+        result = result_of(log) if is_summed_up(log) else None
+        print_text(summary_text(summed, every_node=every_node, reasons=MEANINGS, result=result))
         if earlier_runs(RunDirectory(run)):
             optional.last_result.to_sample(run, "last", say)
 
@@ -323,12 +325,12 @@ def graph(
 
     Example: p2pgan logs graph runs/demo --out demo.gexf
     """
-    from p2pgan.inspect.exports.graph import DESCRIPTION, graph_of
+    from p2pgan.inspect.exports.graph import SIGNATURE, graph_of
     from p2pgan.overlay.files import format_of, write
     from p2pgan.record.rundir import open_log
     from p2pgan.text.wording import count_text
 
-    _check_replaceable(out, "graph", DESCRIPTION, force=force)
+    _check_replaceable(out, "graph", SIGNATURE, force=force)
     chosen = format or format_of(out)
     overlay = graph_of(open_log(run), chosen)
     write(overlay, out, chosen)

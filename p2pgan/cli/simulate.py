@@ -139,7 +139,6 @@ def simulate(
 def _resume(
     run: "Resumed", place: "Place | None", tracking: "Tracking", *, json: bool, pictures: bool
 ) -> None:
-    from p2pgan.cli.show import print_results
 
     _check_one_clock(run.minutes, place)
     if run.clock == "virtual":
@@ -162,9 +161,8 @@ def _resume(
         return
     summary = run.directory.read_summary()
     if is_first:
-        print_results(run.directory, summary, as_json=json, with_pictures=False)
-        print_ending(summary, run.directory.path, as_json=json)
-    exit_unless_well(summary, "simulate", run.directory.path, is_told=False)
+        print_ending(run.directory, summary, "simulate", as_json=json)
+    exit_unless_well(summary)
 
 
 def _play(
@@ -183,7 +181,6 @@ def _play(
 
         run_virtual(config, out, as_json=json, with_pictures=pictures, tracking=tracking)
         return
-    from p2pgan.cli.show import print_results
     from p2pgan.library._timed_lockstep import keeping_time
     from p2pgan.library.starting import run_lockstep
     from p2pgan.sim.parallel.ranks import joined
@@ -200,12 +197,10 @@ def _play(
             raise typer.Exit(1) from None  # the first process reports the shared error
         directory, summary = finished.directory, finished.summary
         if ranks.is_first:
-            print_results(directory, summary, as_json=json, with_pictures=pictures)
-            print_ending(summary, directory.path, as_json=json)
+            print_ending(directory, summary, "simulate", as_json=json, with_pictures=pictures)
         # If a process exited early, `torchrun` would kill the one that is still drawing.
         ranks.agree(False)
-    is_told = ranks.is_first and directory.state.is_file()
-    exit_unless_well(summary, "simulate", directory.path, is_told=is_told)
+    exit_unless_well(summary)
 
 
 def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:

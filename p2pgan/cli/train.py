@@ -1,9 +1,8 @@
 """`p2pgan train`: trains one generator on the images of one or more sites."""
 
-from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -18,7 +17,6 @@ from p2pgan.cli.options import (
     with_sources,
 )
 from p2pgan.cli.runs import run_option
-from p2pgan.text.escaping import printable, shell_word
 
 _OFFERED = {"algorithm", "seed", "device", "start_from", "model", "labels", "masks"}
 """The shared options that `train` offers. `--set` reaches all other settings."""
@@ -61,38 +59,13 @@ def train(
 
     Example: p2pgan train ./north ./south ./east --minutes 20
     """
-    from p2pgan.cli.show import print_results
     from p2pgan.library.tracking import Tracking
     from p2pgan.library.training import train_sites
-    from p2pgan.run.results.sheets import COMPARISON
-    from p2pgan.run.resume import stored_config
-    from p2pgan.user_code import is_own
 
     options = {**sources.options, "size": size, "iterations": iterations}
     sources = replace(sources, options=options).with_sites(paths or ())
     with Tracking(track, "--track", resume) as tracking, second_interrupt_exits("train"):
         directory = train_sites(sources, minutes, out, resume, tracking)
-    summary, run = directory.read_summary(), shell_word(directory.path)
-    print_results(directory, summary, as_json=json, with_pictures=False)
-    if is_own(summary["model"]):
-        run += f" --model {shell_word(sources.options.get('model') or 'FILE.py:NAME')}"
-    commands = [
-        f"  p2pgan sample {run} --count 1000 --out samples",
-        f"  p2pgan audit {run}",
-        f"  p2pgan export {run} --out generator.pt2",
-    ]
-    if summary["interrupted"]:
-        commands.append(f"  p2pgan train --resume {run}")
-    elif _may_go_on(summary, is_private=stored_config(directory).privacy.is_on):
-        commands.append(f"  p2pgan train --resume {run} --minutes 20")
-    if not json:
-        typer.echo(printable(f"{directory.path / COMPARISON}  (shows real images)"))
-    print_ending(summary, directory.path, as_json=json, more=commands)
-    exit_unless_well(summary, "train", directory.path, is_told=False)
-
-
-def _may_go_on(summary: Mapping[str, Any], *, is_private: bool) -> bool:
-    """Returns whether nothing speaks against more training. A private run has spent its budget."""
-    problems = {problem["code"] for problem in summary.get("outcome", {}).get("problems", ())}
-    has_declined = summary.get("verdict", {}).get("trend") in ("worse", "diverged")
-    return not (is_private or has_declined or "nears_images" in problems)
+    summary = directory.read_summary()
+    print_ending(directory, summary, "train", as_json=json)
+    exit_unless_well(summary)

@@ -73,7 +73,6 @@ def up(
     tracking = Tracking(track, "--track")
     config, directory = _config_and_directory(sources.with_data(data or ()), out, resume)
     warm_up()  # lets the children's slow imports overlap with this process's
-    from p2pgan.cli.show import print_results
     from p2pgan.daemon.up import supervisor
     from p2pgan.daemon.up.processes import RestartPolicy
     from p2pgan.data.images.fitting import reading_progress
@@ -89,12 +88,8 @@ def up(
             config, data_dir(), out, on_progress=on_progress, say=say, options=options
         )
     with_pictures = pictures and not ended.aborted
-    print_results(ended.directory, ended.summary, as_json=json, with_pictures=with_pictures)
-    if ended.failed and not ended.interrupted:
-        names, count = ", ".join(f"`{node}`" for node in ended.failed), ended.summary["nodes"]
-        typer.echo(f"p2pgan: {len(ended.failed)} of {count} nodes failed: {names}", err=True)
-    print_ending(ended.summary, ended.directory.path, as_json=json)
-    exit_unless_well(ended.summary, "up", ended.directory.path, is_told=True)
+    print_ending(ended.directory, ended.summary, "up", as_json=json, with_pictures=with_pictures)
+    exit_unless_well(ended.summary)
 
 
 def _config_and_directory(

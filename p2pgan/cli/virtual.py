@@ -7,19 +7,14 @@ import typer
 from rich.console import Console
 
 from p2pgan.cli.ending import exit_unless_well, print_ending
-from p2pgan.cli.show import print_results
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.library import starting
-from p2pgan.library.progress import STOPPING_ALL
-from p2pgan.library.progress import virtual_progress as progress  # noqa: F401 - a released name
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.sim.virtual import replay
 from p2pgan.text.wording import count_text
-
-STOPPING = STOPPING_ALL
 
 
 def run_virtual(
@@ -42,9 +37,9 @@ def run_virtual(
     pictures = with_pictures and (
         isinstance(config, Experiment) or config.virtual.train == "networks"
     )
-    print_results(finished.directory, finished.summary, as_json=as_json, with_pictures=pictures)
-    print_ending(finished.summary, finished.directory.path, as_json=as_json)
-    exit_unless_well(finished.summary, "simulate", finished.directory.path, is_told=True)
+    directory, summary = finished.directory, finished.summary
+    print_ending(directory, summary, "simulate", as_json=as_json, with_pictures=pictures)
+    exit_unless_well(summary)
     return finished.directory
 
 

@@ -27,11 +27,13 @@ from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import WatchedRun, is_live
 from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.inspect._diagnosis.findings import nodes_text
 from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.record._recency import is_summed_up
 from p2pgan.record.rundir import Log, RunDirectory, event_files
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import RunVerdict
+from p2pgan.text.wording import count_text
 
 T = TypeVar("T")
 
@@ -173,11 +175,16 @@ class _Entry:
         row.state, row.iterations, row.fid = seen.standing, seen.iterations, seen.fid
         if seen.trend == "diverged" and seen.standing != "running":
             row.state = "diverged"
-        self._take_outcome(seen.outcome)
-        notes = [f"{len(nodes)} {trouble}" for trouble, nodes in seen.troubles.items()]
+        notes = [
+            f"{count_text(len(nodes), 'node')} {trouble}"
+            for trouble, nodes in seen.troubles.items()
+        ]
         row.note = " · ".join([seen.time, *notes] if seen.left_s else notes)
+        self._take_outcome(seen.outcome)
 
     def _take_outcome(self, outcome: RunOutcome | None) -> None:
+        if outcome and outcome.missing and not self.row.note:
+            self.row.note = f"without {nodes_text(outcome.missing).replace('`', '')}"
         if outcome and outcome.state in ("failed", "incomplete") and self.row.state != "diverged":
             self.row.state = outcome.state
 

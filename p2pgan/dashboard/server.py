@@ -25,10 +25,9 @@ from p2pgan.config.toml import flat
 from p2pgan.dashboard.access import Access
 from p2pgan.dashboard.answers import Json, number
 from p2pgan.dashboard.cards import saving
-from p2pgan.dashboard.cards._diagnosis import get_diagnosis
 from p2pgan.dashboard.cards.class_mix import get_mix
-from p2pgan.dashboard.cards.glance import get_glance
-from p2pgan.dashboard.cards.nodes import matrix_of, node_of
+from p2pgan.dashboard.cards.glance import get_diagnosis, get_glance
+from p2pgan.dashboard.cards.nodes import link_of, matrix_of, node_of
 from p2pgan.dashboard.cards.samples import get_film, get_real, get_sheet, thumbnail_of
 from p2pgan.dashboard.catalog import Catalog, edition_of
 from p2pgan.dashboard.middleware import OPEN, Guard, Proxy, prefix_of
@@ -86,6 +85,7 @@ class Dashboard:
             Route(f"{run}/state", self._state),
             Route(f"{run}/events", self._events),
             Route(f"{run}/matrix", self._matrix),
+            Route(f"{run}/link", self._link),
             Route(f"{run}/glance", partial(self._card, get_glance)),
             Route(f"{run}/diagnosis", partial(self._card, get_diagnosis)),
             Route(f"{run}/mix", partial(self._card, get_mix)),
@@ -136,7 +136,7 @@ class Dashboard:
             return await run_in_threadpool(then)
 
     async def _settings(self, request: Request) -> Response:
-        return Json(flat((await self._run(request)).timeline.settings))
+        return Json(flat((await self._run(request)).settings()))
 
     async def _card(self, answer: CardRoute, request: Request) -> Response:
         return await answer(await self._run(request), request)
@@ -152,6 +152,13 @@ class Dashboard:
             if what == asked:
                 return Json(matrix_of(run.timeline, what))
         raise HTTPException(400, f"expected one of {', '.join(get_args(What))} as `what`")
+
+    async def _link(self, request: Request) -> Response:
+        run, ends = await self._run(request), request.query_params
+        lines = link_of(run, ends.get("one", ""), ends.get("other", ""), number(request, "at_s"))
+        if lines is None:
+            raise HTTPException(404, "expected two nodes of the run as `one` and `other`")
+        return Json(lines)
 
     async def _node(self, request: Request) -> Response:
         run = await self._run(request)

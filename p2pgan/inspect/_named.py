@@ -48,7 +48,7 @@ class _Stored(Struct):
 
 
 class _Retold:
-    """A log whose records are passed through `retell` as they are read (`record/_retelling.py`)."""
+    """A log whose records are passed through `retell` as they are read (`rundir.retold`)."""
 
     names: Names
     retell: Callable[[Record], Record]

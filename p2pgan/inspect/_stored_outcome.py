@@ -15,7 +15,7 @@ from p2pgan.record._outcome import Facts, assess
 from p2pgan.record._recency import is_summed_up
 from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.history import RunHistory
-from p2pgan.record.rundir import Log, RunDirectory, skimmed
+from p2pgan.record.rundir import Log, RunDirectory, event_files, skimmed
 from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.stored.summaries import add_summary, outcome_in, tells_outcome
 from p2pgan.types import COORDINATOR
@@ -44,6 +44,8 @@ def _outcome_of(log: Log, history: RunHistory | None) -> RunOutcome | None:
     if summary and tells_outcome(summary):
         with suppress(msgspec.ValidationError):
             return outcome_in(summary)
+    if not event_files(log):
+        return None
     history = history or RunHistory.of(log)
     if not summary and history.standing(is_live=True) not in ("finished", "stopped"):
         return None

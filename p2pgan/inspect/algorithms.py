@@ -1,10 +1,16 @@
 """Describes each algorithm for readers of a log, without loading PyTorch."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple
+
+from msgspec import Struct
+from msgspec.json import decode
 
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import star_around
+from p2pgan.record.history import RunHistory
+from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.types import NETS, Net
 
 APART: Final[Sequence[tuple[Net, ...]]] = [("G",), ("D",)]
@@ -57,3 +63,26 @@ def as_used(overlay: Overlay, algorithm: object) -> Overlay:
     This is `overlay`, unless the algorithm has a coordinator: then it is a star around that.
     """
     return star_around(overlay.nodes) if traits_of(algorithm).has_coordinator else overlay
+
+
+def setup_of(log: Log, history: RunHistory) -> dict[str, str]:
+    """Returns the run's `overlay` and `clock` by name, as far as they are known."""
+    setup = {}
+    if traits_of(history.settings.get("algorithm")).has_coordinator:
+        setup["overlay"] = "star"
+    elif isinstance(log, RunDirectory):
+        with suppress(OSError, ValueError):
+            setup["overlay"] = decode(log.overlay_json.read_bytes(), type=_Overlay).graph.name
+    if history.starts:
+        is_simulated = "" in history.seen  # only a simulator logs for the run as a whole
+        kind = "lockstep" if is_simulated else "daemons"
+        setup["clock"] = "virtual" if history.is_virtual else kind
+    return setup
+
+
+class _Graph(Struct):
+    name: str
+
+
+class _Overlay(Struct):
+    graph: _Graph

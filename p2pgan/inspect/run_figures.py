@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from functools import partial
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -16,8 +15,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.picture import overlay_figure
 from p2pgan.paper import publish
 from p2pgan.record.recognition import Recognitions
-from p2pgan.record.rundir import RunDirectory, skimmed
-from p2pgan.record.schema import RunStarted
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR
 
@@ -43,9 +41,9 @@ def draw_run(
             names.get(node, f"node {node}"): images[node] for node in sorted(images, key=natural)
         }
         figures["samples"] = samples_figure(rows, "Generated images at the end")
-    starts = (record.body for record in islice(skimmed(directory), 1))
-    real_fid = next((body.real_fid for body in starts if isinstance(body, RunStarted)), None)
-    curves = partial(scores_figure, summary.curves, has_ms=summary.has_ms, real_fid=real_fid)
+    curves = partial(
+        scores_figure, summary.curves, has_ms=summary.has_ms, real_fid=summary.verdict.real_fid
+    )
     figures["scores"] = curves()
     if any(point.time_s is not None for point in summary.curves.scores):
         figures["scores-time"] = curves(by_time=True)

@@ -58,7 +58,7 @@ def _shared_value(value: Any, prefix: str) -> Any:
 
 
 def _shortened(names: list[str]) -> list[str]:
-    """Cuts the names of sites, which are whole paths if they end alike, to what tells them apart."""
+    """Cuts the names of sites, which may be whole paths, to the part that tells them apart."""
     paths = [PureWindowsPath(name).parts for name in names]  # it knows both separators
     for depth in range(1, 1 + max(map(len, paths), default=0)):
         short = [parts[-depth] if depth <= len(parts) else "" for parts in paths]

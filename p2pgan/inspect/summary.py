@@ -1,11 +1,10 @@
-"""The summary of a run, from its log alone."""
+"""The one reading of a log that all views share, and the summary that it gives."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from itertools import islice
-from typing import Any, Protocol
+from typing import Any, Protocol, Self
 
 import msgspec
 
@@ -40,7 +39,6 @@ from p2pgan.record.schema import (
     Record,
     RoundFinished,
     RunOutcome,
-    RunStarted,
     Scores,
     Tally,
 )
@@ -60,7 +58,6 @@ from p2pgan.types import COORDINATOR
 SILENT_AFTER_S = 120.0
 """An unfinished run counts as running while its last record is younger than this."""
 
-_BATCH = 500
 
 SETTINGS = ("algorithm", "dataset", "partition", "seed", "minutes")
 """Keys of the configuration that a summary repeats."""
@@ -141,6 +138,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The coordinator's iterations if it has a log, else the maximum over nodes."""
     wall_s: float
     """Seconds from the first record to the last."""
+    spent_s: float = 0.0
+    """The same without pauses, which is how long the run has taken."""
     virtual_s: float | None = None
     """Virtual seconds until the last node stopped, in virtual time."""
     records: int
@@ -157,6 +156,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     copies: int
     """Duplicates refused."""
     bytes_sent: int
+    payload_bytes: int = 0
+    """The run's traffic: `bytes_sent`, and the images and feedback in `unrecorded`."""
     unrecorded: dict[str, Tally]
     """Counts by kind of the messages without individual records, such as MD-GAN's batches."""
     on_way: list[OpenVector]
@@ -206,6 +207,11 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
         return "ms" in metrics_of(self.scorer)
 
     @property
+    def workers(self) -> list[NodeSummary]:
+        """The nodes without any coordinator."""
+        return [node for node in self.nodes if node.node != COORDINATOR]
+
+    @property
     def counted(self) -> list[NodeSummary]:
         """The nodes that count toward the mean scores: all that were scored, except attackers."""
         return [node for node in self.nodes if node.is_scored and node.node not in self.hostile]
@@ -223,57 +229,15 @@ class Reader(Protocol):
         """Consumes the next record."""
 
 
-def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> RunSummary:
-    """Summarizes a run directory or a single log file.
-
-    Args:
-        others: further consumers, whose `add` is called with every record.
-        vectors: a counter of weight transfers to fill, if the caller needs it afterward.
-
-    Raises:
-        RecordError: if the log cannot be read.
-        ConfigError: if the log does not hold the configuration, and `run.toml` cannot be read.
-    """
-    summary, history = read_summary(log, *others, vectors=vectors)
-    outcome = outcome_of(log, history)
-    if outcome is None:
-        return summary
-    # The outcome has judged what single nodes have warned of, and words it for all of them.
-    told = {printable(line) for lines in history.warnings.values() for line in lines}
-    told |= {printable(problem.text) for problem in outcome.problems}
-    further = [line for line in summary.warnings if line not in told]
-    warnings = dict.fromkeys([*further, *map(printable, warnings_of(outcome.problems))])
-    return msgspec.structs.replace(summary, outcome=outcome, warnings=[*warnings])
+def summarise(log: Log, *others: Reader) -> RunSummary:
+    """Summarizes a run directory or a single log file. The arguments are `RunState.read`'s."""
+    return RunState.read(log, *others).judged()
 
 
-def read_summary(
-    log: Log, *others: Reader, vectors: VectorTally | None = None
-) -> tuple[RunSummary, RunHistory]:
-    """Like `summarise`, but returns the log's `RunHistory` in place of assessing its outcome."""
-    vectors = vectors or VectorTally(ids=ids_in(log))
-    collected, timings = _Collected(vectors), Timings()
-    for records in _batches(log):
-        collected.add(records)
-        timings.add_all(records)
-        for reader in others:
-            for record in records:
-                reader.add(record)
-    if not collected.config and isinstance(log, RunDirectory):
-        collected.config = log.read_run_toml()
-    result = result_of(log)
-    summary = collected.summary(result)
-    diagnosis = diagnose(Evidence(log, timings, collected.history, vectors))
-    summary = msgspec.structs.replace(summary, diagnosis=diagnosis)
-    lines = map(printable, unlogged_warnings(result, summary.iterations))
-    summary.warnings.extend(line for line in lines if line not in summary.warnings)
-    return summary, collected.history
-
-
-def _batches(log: Log) -> Iterator[list[Record]]:
-    """Yields the records in batches that stay in the processor's cache for all passes over them."""
-    for gulp in map(iter, skimmed_gulps(log)):
-        while batch := list(islice(gulp, _BATCH)):
-            yield batch
+def read_summary(log: Log) -> tuple[RunSummary, RunHistory]:
+    """Returns the summary of a run whose outcome is still to be found, and its history."""
+    state = RunState.read(log)
+    return state.summary(), state.history
 
 
 def result_of(log: Log) -> dict[str, Any]:
@@ -306,13 +270,16 @@ def gate_warnings(refused: int) -> list[str]:
     return [f"{count} refused as too large (`gate.norm`); {TOO_LARGE_REMEDY}"]
 
 
-class _Collected:
-    """Accumulates log records, from which it builds a `RunSummary`."""
+class RunState:
+    """What a run's log has told so far. Every view takes its figures from here.
 
-    def __init__(self, vectors: VectorTally) -> None:
-        self.config: dict[str, Any] = {}
-        self._run = ""
-        self._tally = vectors
+    It is given the records in batches, and may be asked between any two of them.
+    """
+
+    def __init__(self, log: Log) -> None:
+        self.log, self._run = log, ""
+        self.tally, self._timings = VectorTally(ids=ids_in(log)), Timings()
+        self._diagnosis: Diagnosis | None = None
         self._kinds: dict[str, Tally] = {}
         self._rounds: dict[str, RoundFinished] = {}
         self._busy_s: defaultdict[str, float] = defaultdict(float)
@@ -331,14 +298,61 @@ class _Collected:
         self._first: datetime | None = None
         self._last: datetime | None = None
 
+    @classmethod
+    def read(cls, log: Log, *others: Reader) -> Self:
+        """Reads a whole log, and passes each record to the `others` too.
+
+        Raises:
+            RecordError: if the log cannot be read.
+            ConfigError: if it does not hold the configuration, and `run.toml` cannot be read.
+        """
+        state = cls(log)
+        for records in map(list, skimmed_gulps(log)):  # a batch stays in the processor's cache
+            state.add(records)
+            for reader in others:
+                for record in records:
+                    reader.add(record)
+        if not state.history.settings and isinstance(log, RunDirectory):
+            state.history.settings = log.read_run_toml()
+        return state
+
+    @property
+    def payload_bytes(self) -> int:
+        """The run's traffic: all networks, images and feedback that were sent."""
+        unrecorded = (self._kinds[kind] for kind in UNRECORDED if kind in self._kinds)
+        vectors = sum(row.bytes_sent for row in self.tally.node_traffic())
+        return vectors + sum(tally.payload_bytes for tally in unrecorded)
+
+    def evidence(self) -> Evidence:
+        """Returns the measured times of the nodes and links."""
+        return Evidence(self.log, self._timings, self.history, self.tally)
+
+    def diagnosis(self) -> Diagnosis:
+        """Returns what holds the run back."""
+        self._diagnosis = self._diagnosis or diagnose(self.evidence())
+        return self._diagnosis
+
+    def judged(self) -> RunSummary:
+        """Returns the summary with the run's outcome, if it has one."""
+        summary = self.summary()
+        if (outcome := outcome_of(self.log, self.history)) is None:
+            return summary
+        # The outcome has judged what single nodes have warned of, and words it for all of them.
+        told = {printable(line) for lines in self.history.warnings.values() for line in lines}
+        told |= {printable(problem.text) for problem in outcome.problems}
+        further = [line for line in summary.warnings if line not in told]
+        warnings = dict.fromkeys([*further, *map(printable, warnings_of(outcome.problems))])
+        return msgspec.structs.replace(summary, outcome=outcome, warnings=[*warnings])
+
     def add(self, records: Sequence[Record]) -> None:
         """Consumes the next batch of records, in log order."""
-        self._records += len(records)
+        self._records, self._diagnosis = self._records + len(records), None
+        self._timings.add_all(records)
         walls = [record.wall for record in records]
         if self._first is None or self._last is None:
             self._run, self._first, self._last = records[0].run, walls[0], walls[0]
         self._first, self._last = min(self._first, *walls), max(self._last, *walls)
-        self._tally.add_all(records)
+        self.tally.add_all(records)
         for record in [record for record in records if record.kind not in VECTORS]:
             self._troubles.add(record)
             body: Any = record.body
@@ -362,8 +376,6 @@ class _Collected:
         match body:
             case Scores() if body.after is not None:
                 self._scores_after[node] = body  # not part of the training curve
-            case RunStarted():
-                self.config = self.config or body.config
             case NodeStarted():
                 self._stopped.pop(node, None)
             case NodeStopped():
@@ -390,41 +402,44 @@ class _Collected:
             case FaultInjected() if not (body.detail or "").startswith("ends"):
                 self._faults += 1
 
-    def summary(self, result: Mapping[str, Any]) -> RunSummary:
-        """Builds the summary. `result` is the content of `summary.json`, or empty."""
-        history, gone = self.history, self.history.gone
-        history.settings = self.config
+    def summary(self) -> RunSummary:
+        """Returns the summary without an outcome."""
+        history, gone, result = self.history, self.history.gone, result_of(self.log)
+        config = history.settings
         silent_s = (datetime.now(UTC) - self._last).total_seconds() if self._last else 0
         is_live = not result and silent_s < SILENT_AFTER_S
         every = {node: Score.of(one) for node, one in history.latest.without(gone).items()}
         last_scores = {node: every[node] for node in history.counted()}
-        rows = self._tally.node_traffic()
+        rows = self.tally.node_traffic()
         nodes = [self._node(row, every) for row in rows]
         for node in nodes:
             if node.node in gone:
                 node.stopped = "crash"
-        edges = self._tally.edges()
-        loose = self._tally.loose()
+        edges = self.tally.edges()
+        loose = self.tally.loose()
         # An FL-GAN worker also counts the rounds that it missed.
         hub = [n for n in nodes if n.node == COORDINATOR and (n.rounds or n.stopped is not None)]
+        iterations = max((node.iterations for node in hub or nodes), default=0)
+        stored = map(printable, unlogged_warnings(result, iterations))
         return RunSummary(
             run=self._run,
-            settings={key: self.config[key] for key in SETTINGS if key in self.config},
+            settings={key: config[key] for key in SETTINGS if key in config},
             nodes=nodes,
             rounds=max((node.rounds for node in hub or nodes), default=0),
-            iterations=max((node.iterations for node in hub or nodes), default=0),
+            iterations=iterations,
             wall_s=(self._last - self._first).total_seconds() if self._first and self._last else 0,
-            virtual_s=self.history.stopped_s if self.history.is_virtual else None,
+            spent_s=history.spent_s,
+            virtual_s=history.virtual_s,
             records=self._records,
             sent=sum(row.sent for row in rows),
             received=sum(row.received for row in rows),
             mixed=sum(edge.mixed for edge in edges),
             judged=sum(edge.judged for edge in edges),
             discarded=sum(edge.discarded for edge in edges),
-            discarded_reasons=dict(self._tally.discarded.most_common()),
+            discarded_reasons=dict(self.tally.discarded.most_common()),
             dropped=sum(edge.dropped for edge in edges),
-            dropped_reasons=dict((+self._tally.reasons).most_common()),
-            copies=self._tally.copies,
+            dropped_reasons=dict((+self.tally.reasons).most_common()),
+            copies=self.tally.copies,
             bytes_sent=sum(row.bytes_sent for row in rows),
             unrecorded={kind: self._kinds[kind] for kind in UNRECORDED if kind in self._kinds},
             on_way=loose.on_way,
@@ -435,7 +450,7 @@ class _Collected:
             peers_refused=self._refused,
             troubled=self._troubles.nodes(),
             faults=self._faults,
-            scorer=scorer_of(self.config),
+            scorer=scorer_of(config),
             scores=score_statistics(
                 [(scores.fid, scores.ms) for scores in last_scores.values()],
                 min((scores.samples for scores in last_scores.values()), default=0),
@@ -446,21 +461,23 @@ class _Collected:
             curves=Curves(
                 scores=history.points(),
                 consensus=self._consensus_curve(),
-                scorer=scorer_of(self.config),
-                metric=own_title(scorer_of(self.config), history._task_metrics()),
+                scorer=scorer_of(config),
+                metric=own_title(scorer_of(config), history.task_metrics()),
             ),
-            warnings=list(self._warnings(nodes, last_scores, loose)),
-            metrics=history._task_metrics(),
+            warnings=[*dict.fromkeys([*self._warnings(nodes, last_scores, loose), *stored])],
+            metrics=history.task_metrics(),
             ranks_by_all=not history.comparability.obstacle(history.counted(), of_all=True),
             too_large=self._too_large,
+            diagnosis=self.diagnosis(),
+            payload_bytes=self.payload_bytes,
             hostile=sorted(history.hostile, key=natural),
             verdict=history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid")),
         )
 
     @property
     def _too_large(self) -> int:
-        unrecorded = [times for (_, why), times in self._tally.refused.items() if why == "norm"]
-        return self._tally.reasons["norm"] + sum(unrecorded)
+        unrecorded = [times for (_, why), times in self.tally.refused.items() if why == "norm"]
+        return self.tally.reasons["norm"] + sum(unrecorded)
 
     def _node(self, row: NodeTraffic, last_scores: Mapping[str, Score]) -> NodeSummary:
         summary = NodeSummary(node=row.node, traffic=row, busy_s=self._busy_s[row.node])
@@ -501,7 +518,7 @@ class _Collected:
         yield from gate_warnings(self._too_large)
         if any(node.traffic.sent for node in nodes):
             # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
-            writers = self._tally.writers - {COORDINATOR}
+            writers = self.tally.writers - {COORDINATOR}
             listening = [
                 node.traffic for node in nodes if node.node in writers and node.stopped != "crash"
             ]
@@ -533,14 +550,14 @@ class _Collected:
                     f"{what}: {count_text(len(vectors), 'vector')}, the first `{one.exchange}` "
                     f"from `{one.sender}` to `{one.receiver}` in round {one.round}"
                 )
-        if not loose.unsent and (wrong := self._tally.unbalanced()):
+        if not loose.unsent and (wrong := self.tally.unbalanced()):
             names = names_text({f"{edge.sender}→{edge.receiver}" for edge in wrong})
             yield f"the counts of sent, received and dropped vectors do not add up: {names}"
-        if loose.elsewhere and len(self._tally.writers) > 1:  # a site has only its own log
+        if loose.elsewhere and len(self.tally.writers) > 1:  # a site has only its own log
             receivers = {one.receiver for one in loose.elsewhere}
             count = count_text(len(loose.elsewhere), "vector")
             yield f"sent to nodes whose logs are missing: {count} to {names_text(receivers)}"
-        for (kind, reason), times in self._tally.refused.items():
+        for (kind, reason), times in self.tally.refused.items():
             yield f"{kind} refused {count_text(times, 'time')}: {printable(reason)}"
 
     def _warnings_of_the_last_step(self, nodes: list[NodeSummary]) -> Iterable[str]:

@@ -4,7 +4,7 @@ import html
 import importlib
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import asdict
@@ -21,6 +21,7 @@ from p2pgan.data.images.fitting import reading_progress
 from p2pgan.files import waiting_for_room
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.progress import left_text, time_left_s
+from p2pgan.inspect.terminal.result import COSTS, costs_text
 from p2pgan.library.tracking import Tracking
 from p2pgan.record import schema
 from p2pgan.record.scores import mean_fid
@@ -35,13 +36,6 @@ if TYPE_CHECKING:
 NOTEBOOK_EVERY_S = 0.2
 """Seconds between two updates of a notebook, whose server drops output that comes too fast."""
 
-_PARTS = {
-    "train_s": "training",
-    "exchange_s": "exchanges",
-    "score_s": "scores",
-    "log_s": "log and checkpoints",
-}
-"""The names of those `Costs` that add up to a simulation's time."""
 
 on_first_interrupt: ContextVar[Callable[[], None]] = ContextVar("interrupt", default=lambda: None)
 """Lets the command line decide what a second Ctrl-C does."""
@@ -132,11 +126,11 @@ class RoundBar(Bar):
         done, experiment = simulation.round, simulation.experiment
         speed = simulation.iterations * experiment.round_nodes / max(simulation.busy_s, 1e-9)
         costs = asdict(simulation.costs)
-        spent_s = sum(costs[part] for part in _PARTS)
+        spent_s = sum(costs[part] for part in COSTS)
         left = _left(time_left_s(done, experiment.rounds, spent_s))
         scores, has_ms = simulation.scores, experiment.scorer_name not in WITHOUT_CLASSES
         is_single = experiment.scorer_name in OF_SINGLE
-        self._costs = split_line(costs)
+        self._costs = costs_text(costs)
         figures = _joined(
             scores_text(scores, is_single=is_single, has_ms=has_ms),
             f"{speed:,.{0 if speed >= 10 else 2}f} node-iterations/s",
@@ -291,8 +285,3 @@ def print_line(console: Console, line: str) -> None:
     """Prints without markup or wrapping."""
     line = printable(reworded(line))
     console.print(line, soft_wrap=True, highlight=False, markup=False, emoji=False)
-
-
-def split_line(costs: Mapping[str, float]) -> str:
-    """Formats the seconds spent on training, exchanges, scores and logging as one line."""
-    return ", ".join(f"{name} {costs[key]:.1f} s" for key, name in _PARTS.items())

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.text.escaping import shell_word
-from p2pgan.text.wording import count_text, duration_text, names_text, printable
+from p2pgan.text.wording import bytes_text, count_text, duration_text, names_text, printable
 from p2pgan.user_code import is_own
 
 
@@ -48,6 +48,19 @@ def outcome_lines(outcome: RunOutcome) -> list[str]:
         holders = f", held by {names_text(outcome.confirmed)}" if outcome.confirmed else ""
         lines.append(f"fingerprint: {printable(outcome.fingerprint)}{holders}")
     return lines
+
+
+def time_text(spent_s: float, virtual_s: float | None) -> str:
+    """Returns how long a run has taken, as all commands and views tell it."""
+    virtual = f" ({duration_text(virtual_s)} of virtual time)" if virtual_s else ""
+    return duration_text(spent_s) + virtual
+
+
+def traffic_text(sent_bytes: float, nodes: int) -> str:
+    """Returns the payload that all of a run's `nodes` and any coordinator have sent."""
+    if not sent_bytes:
+        return "nothing sent"
+    return f"{bytes_text(sent_bytes)} sent, {bytes_text(sent_bytes / max(nodes, 1))} per node"
 
 
 def _iterations_text(count: int) -> str:

@@ -42,6 +42,7 @@ _EXPLAINED_BY: Final = {
     "apart": ("alone", "diverged"),
     "died": ("absent",),
     "left_out": ("diverged",),
+    "ruined": ("diverged", "collapsed"),
     "small_share": (
         "absent",
         "alone",
@@ -375,7 +376,11 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
         yield from [Problem(code="absent", nodes=[node])] * facts.is_alone
     else:
         yield from _problems_with_neighbors(node, facts, run)
-    if (vote := facts.confirmed) and not is_majority(vote.holders, vote.members):
+    if (vote := facts.confirmed) and vote.is_unasked:
+        text = f"`{node}` holds the result of all nodes, but was stopped before they confirmed it"
+        remedy = "compare its fingerprint with that of another node"
+        yield Problem(code="unconfirmed", nodes=[node], text=text, remedy=remedy)
+    elif vote and not is_majority(vote.holders, vote.members):
         yield Problem(code="apart", nodes=[node])
 
 

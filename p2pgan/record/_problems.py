@@ -39,7 +39,10 @@ KINDS: Final = {
     "out_of_line": Kind(1, 1,
         "the updates of {} were far larger than the others', and may have spoiled the generator",
         "check the settings, the images and the machine there, and train again"),
-    "collapsed": Kind(0, 1, "collapsed, making nearly one image only: {}"),
+    "collapsed": Kind(1, 1, "collapsed, making nearly one image only: {}"),
+    "ruined": Kind(1, 1, "the generator of {} has lost most of what it had learned",
+        "look for a broken node with `p2pgan logs summary`, or lower `train.learning_rate`; "
+        "`p2pgan sample --checkpoint best` uses this run's best networks"),
     "alone": Kind(3, 3, "no neighbor ever connected to {}, so the generator there has learned "
         "only its own node's images", _LINKS),
     "absent": Kind(0, 3, "{} never took part, and the generator lacks those images", _TOGETHER,
@@ -54,6 +57,8 @@ KINDS: Final = {
         "start all nodes anew"),
     "left_out": Kind(0, 0, "the networks of {} were out of line, and were left out",
         "check the settings, the images and the machine there", True),
+    "nears_images": Kind(0, 0, "the samples of {} have begun to near the training images",
+        "train for less long or on more images, and run `p2pgan audit` before a release"),
     "disagrees": Kind(0, 0, "the images of {} contradict those of the other sites"),
     "unlike_masks": Kind(0, 0, "the masks that are generated for {} are unlike the real ones"),
     "died": Kind(0, 0, "{} did not finish the run, so the result may lack some of their data",
@@ -74,8 +79,6 @@ KINDS: Final = {
     "young": Kind(0, 0, "the training was too short", "train for longer"),
     "lagging": Kind(0, 0, "the images of a site have had too few iterations"),
     "unknown_classes": Kind(0, 0, "the generator has not learned some classes"),
-    "nears_images": Kind(0, 0, "the samples of {} have begun to near the training images",
-        "train for less long or on more images, and run `p2pgan audit` before a release"),
     "note": Kind(0, 0, ""),
 }
 """All kinds by their code. The first kind that a run has, and whose status is not 0, gives its exit
@@ -113,13 +116,19 @@ def worded(problems: Iterable[Problem]) -> list[Problem]:
         problem = Problem(
             code=code,
             nodes=sorted(named, key=natural),
-            text=text or kind.text.format(names_text(named)),
+            text=text or kind.text.format(_subject(named, kind)),
             remedy=remedy or kind.remedy,
         )
         # Each neighbor of a node reports it in its own figures.
         once.setdefault((code, frozenset(named) or text), problem)
     order = {code: place for place, code in enumerate(KINDS)}
     return sorted(once.values(), key=lambda one: order.get(one.code, len(order)))
+
+
+def _subject(nodes: set[str], kind: Kind) -> str:
+    """Names nodes. A number at the start of a sentence would read as a count."""
+    is_count = kind.text.startswith("{}") and any(node.isdecimal() for node in nodes)
+    return f"node{'s' * (len(nodes) > 1)} " * is_count + names_text(nodes)
 
 
 def warnings_of(problems: Iterable[Problem]) -> list[str]:

@@ -17,7 +17,8 @@ def is_summed_up(log: Log) -> bool:
 
 
 def last_written_s(log: Log) -> float:
-    return max(map(_written_s, event_files(log)), default=0.0)
+    """Returns when a run last wrote to its log or, while it has none, to its folder."""
+    return max(map(_written_s, event_files(log) or [Path(str(log))]))
 
 
 def _written_s(log: Path) -> float:

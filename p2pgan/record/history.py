@@ -40,6 +40,11 @@ from p2pgan.types import COORDINATOR
 _SERIES_MAX: Final = 100
 """The most scores kept per node for the trend. Above it, every second score is dropped."""
 
+PAUSE_S: Final = 60.0
+"""If all logs are silent for longer than this before a start, the run was paused."""
+
+_BEFORE_START: Final = frozenset({"run_started", "checkpoint_restored", "node_started"})
+
 _FEW_TESTS: Final = "Too few test images to say"
 
 
@@ -66,6 +71,9 @@ class RunHistory:
         """When each node wrote its last record."""
         self.stopped_s = 0.0
         """The time of the last stop, on the run's clock."""
+        self.spent_s = 0.0
+        """Real seconds from the first record to the last work, without pauses before resumes."""
+        self._worked: datetime | None = None
         self.latest, self.curve = LatestScores(), ScoreCurve()
         self.comparability = Comparability()
         self._lost: dict[str, datetime] = {}
@@ -94,6 +102,7 @@ class RunHistory:
             self.seen[node] = record.wall
         if kind in VECTORS or kind == "traffic":
             return
+        self._spend(record)
         self.latest.add(record)
         match body := record.body:
             case schema.RoundFinished():
@@ -128,6 +137,14 @@ class RunHistory:
             case schema.PeerLost() if body.reason not in ("left", "detached"):
                 self._lost[body.peer] = record.wall
 
+    def _spend(self, record: Record) -> None:
+        if record.kind == "run_outcome":  # a simulation logs it after it has judged the result
+            return
+        passed_s = (record.wall - (self._worked or record.wall)).total_seconds()
+        if passed_s >= 0:  # else a clock is behind
+            is_pause = record.kind in _BEFORE_START and passed_s > PAUSE_S and bool(self.ends)
+            self.spent_s, self._worked = self.spent_s + passed_s * (not is_pause), record.wall
+
     def _add_scores(self, node: str, body: Scores, time_s: float) -> None:
         if body.fid is not None and math.isfinite(body.fid):
             self.diverged.discard(node)
@@ -153,6 +170,11 @@ class RunHistory:
         return moment_of(body.round, share, None, self._times) / self._times
 
     @property
+    def virtual_s(self) -> float | None:
+        """Virtual seconds until the last node stopped, if the run is in virtual time."""
+        return self.stopped_s if self.is_virtual else None
+
+    @property
     def gone(self) -> set[str]:
         """The ids of the nodes that died without logging a stop.
 
@@ -170,7 +192,7 @@ class RunHistory:
         last = self.latest.without(self.gone)
         return {node: last[node] for node in sorted(last.keys() - self.hostile, key=natural)}
 
-    def _task_metrics(self) -> dict[str, dict[str, float]]:
+    def task_metrics(self) -> dict[str, dict[str, float]]:
         """Returns the mean, deviation and range over the nodes of each metric of a user's task."""
         values: defaultdict[str, list[float | None]] = defaultdict(list)
         for scores in self.counted().values():
@@ -178,17 +200,18 @@ class RunHistory:
                 values[name].append(value)
         return {name: asdict(spread(each)) for name, each in values.items()}
 
+    _task_metrics = task_metrics
+
     def points(self) -> list[ScorePoint]:
         """Returns the scores over the course of training, aggregated over the nodes.
 
-        It leaves out simulated attackers, and scores taken after the optional phase that follows
-        training and gives all nodes the same networks (the `final` setting).
+        It leaves out simulated attackers. Its last point is the run's score, which is taken after
+        any last step (`final`).
         """
-        if not self.is_virtual:
-            return list(self.curve.points().values())
-        is_of_all = self.curve.last().keys() == {COORDINATOR}
-        looks = set(self.curve.points()) if is_of_all else self._looks
-        return self.curve.points_at(looks, [*map(Score.of, self.counted().values())])
+        is_of_all = not self.is_virtual or self.curve.last().keys() == {COORDINATOR}
+        last = [*map(Score.of, self.counted().values())]
+        points = self.curve.points_at(None if is_of_all else self._looks, last)
+        return points if self.is_virtual else [replace(one, time_s=None) for one in points]
 
     def standing(self, *, is_live: bool) -> RunStatus:
         """Returns the run's status, such as `running`, `finished` or `stopped`.
@@ -259,7 +282,7 @@ class RunHistory:
         if is_noise and trend == "worse":
             trend, tone, title = "unknown", "", verdict.VERDICTS["unknown"][0]
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))
-        main = shown_metrics(scorer_of(self.settings), self._task_metrics())["fid"]
+        main = shown_metrics(scorer_of(self.settings), self.task_metrics())["fid"]
         detail = f"{main.title} {way}" + (f" ± {figure_text(margin)}" if margin else "")
         has_floor = real_fid is not None and math.isfinite(real_fid)
         detail += f"; real images score {figure_text(real_fid)}" if has_floor else ""

@@ -20,7 +20,8 @@ RUN/.lock, RUN/nodes/<id>/.lock         locked while a simulation or a daemon ru
 RUN/pictures/                           samples and curves
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from itertools import chain
 from pathlib import Path
 from typing import Any, Self
 
@@ -33,8 +34,7 @@ from p2pgan.config.toml import RUN_TABLE, read_tables
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from p2pgan.record import reader
-from p2pgan.record._retelling import retold
-from p2pgan.record.order import Gulps
+from p2pgan.record.order import Gulps, LogMerger
 from p2pgan.record.parts import is_there
 from p2pgan.record.schema import Record, encode
 from p2pgan.text.decoding import decode
@@ -116,11 +116,6 @@ class RunDirectory:
     def events(self) -> Path:
         """The path of the log that a simulation writes for all of its nodes."""
         return self.path / "events.jsonl"
-
-    @property
-    def study_status(self) -> Path:
-        """The path of the last known status of the study, if the run spans institutions."""
-        return self.path / "study" / "status.json"
 
     @property
     def summary(self) -> Path:
@@ -245,6 +240,38 @@ def skimmed(log: Log) -> Iterator[Record]:
 def skimmed_gulps(log: Log) -> Gulps:
     """Yields all records of a run directory or log file in batches, decoded the fast way."""
     return (retold(log, iter(gulp)) for gulp in reader.skimmed_gulps(_present(log)))
+
+
+class GrowingLog:
+    """Follows all logs of a run, also those of nodes that start later.
+
+    Args:
+        node: the one daemon whose log is read; empty to read all logs.
+    """
+
+    def __init__(self, log: Log, node: str = "") -> None:
+        self._log, self._node = log, node
+        self._followers: dict[Path, reader.Follower] = {}
+        self._order = LogMerger(is_growing=True)
+
+    def news(self) -> Iterator[Record]:
+        """Returns the records that were written since the last call, in order.
+
+        Raises:
+            RecordError: while iterating, if a line is not a record.
+        """
+        for path in event_files(self._log):
+            if self._node in ("", path.parent.name):
+                self._followers.setdefault(path, reader.Follower(path))
+        news = {path: follower.gulps() for path, follower in self._followers.items()}
+        batches = self._order.merge(news) if len(news) > 1 else chain(*news.values())
+        return retold(self._log, chain.from_iterable(batches))
+
+
+def retold(log: Log, records: Iterator[Record]) -> Iterator[Record]:
+    """Passes the `records` of `log` through its function `retell`, if it has one."""
+    retell: Callable[[Record], Record] | None = getattr(log, "retell", None)
+    return records if retell is None else map(retell, records)
 
 
 def _present(log: Log) -> list[Path]:

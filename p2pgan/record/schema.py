@@ -326,12 +326,6 @@ class VectorMixed(VectorBody, frozen=True, kw_only=True):
     vectors, times `weight`, was added. Left out if the vector was averaged in."""
     weights: dict[str, float] | None = None
     """Weight of each network, if they differ. `weight` is then the smaller one."""
-    parts: dict[str, int] | None = None
-    """For a `parts-` model, which averages nothing: the parts that were newer than the node's and
-    replaced them, with the iterations that each had trained. A part is named after the node that
-    began it."""
-    groups: list[str] | None = None
-    """For a `parts-` model, the nodes whose newer description of their images was taken."""
     excess: float | None = None
     """If the guard has clipped the vector, or dropped it with a `weight` of 0: its distance from
     the node's networks, as a multiple of the usual one."""
@@ -406,9 +400,6 @@ class RoundFinished(Body, frozen=True, kw_only=True):
     """Seconds of exchanging and mixing in the round, where it is known."""
     metrics: dict[str, float | None] | None = None
     """The round's mean of each value that a task's `step` returned, under its own name."""
-    parts: dict[str, int] | None = None
-    """For a `parts-` model, the part that the node has trained in this round, and its iterations
-    since it was begun. Another node's part has come with a swap."""
     used_s: float | None = None
     """How many seconds of the run's `minutes` have passed, if it has that limit."""
 
@@ -477,6 +468,9 @@ class Confirmed(Body, frozen=True, kw_only=True):
     """Number of nodes in the run."""
     nodes: list[str]
     """The first hundred of the holders."""
+    is_unasked: bool | None = None
+    """Whether the node has resumed with a last step that all members took, and has found no
+    neighbor left to ask."""
     is_fetched: bool | None = None
     """Whether the node had missed the last step, and has fetched the result from a neighbor."""
     missing: dict[str, MissingReason] | None = None
@@ -684,6 +678,8 @@ class FaultInjected(Body, frozen=True, kw_only=True):
     """Type of fault: `crash`, `delay`, `partition`, …"""
     peer: str | None = None
     """The other end, where the fault is on an edge."""
+    nodes: list[str] | None = None
+    """The nodes on one side of a partition."""
     detail: str | None = None
     """Description of the fault."""
 

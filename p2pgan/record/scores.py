@@ -1,7 +1,7 @@
 """Aggregates scores over nodes: their curve, in bounded memory, and the latest valid ones."""
 
 import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, Self
 
@@ -198,11 +198,13 @@ class ScoreCurve:
         held = {when: _point(together.values()) for when, together in self._held.items()}
         return dict(sorted((self._points | held).items()))
 
-    def points_at(self, looks: Collection[float], last: Collection[Score]) -> list[ScorePoint]:
-        """Returns the score curve of a simulation with a virtual clock, as points in time order.
+    def points_at(
+        self, looks: Container[float] | None, last: Collection[Score]
+    ) -> list[ScorePoint]:
+        """Returns the score curve as points in order, each with its moment as `time_s`.
 
         Args:
-            looks: the simulated times, in seconds, whose points are included.
+            looks: the moments whose points are included; `None` for all.
             last: each node's final score. Nodes finish at different times, so these scores are
                 combined into one final point.
         """
@@ -215,7 +217,7 @@ class ScoreCurve:
         return [
             msgspec.structs.replace(point, time_s=when)
             for when, point in points.items()
-            if when in looks or when == end
+            if looks is None or when in looks or when == end
         ]
 
 

@@ -63,7 +63,7 @@ READERS = {
     "inspect/_diagnosis/": "node start",  # its remedies are for the next start of the nodes
     "inspect/": "logs",
     "record/verdict": "simulate",
-    "cli/show": "simulate",
+    "inspect/terminal/result": "simulate",
     **{f"cli/{name.split()[0]}.py": name.split()[0] for name in COMMANDS},
 }
 """The command, or group of commands, that shows the messages of each part of the package."""

@@ -10,12 +10,10 @@ import pytest
 from PIL import Image
 
 from p2pgan.cli.app import main
-from p2pgan.cli.show import _apart_lines
-from p2pgan.config.toml import to_tables, to_toml
+from p2pgan.config.toml import to_tables
 from p2pgan.gan.models import BUILT_IN
 from p2pgan.library.sources import Sources
 from p2pgan.record import verdict
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import with_model
@@ -204,16 +202,13 @@ def test_the_advice_is_accepted(situation, run, request):
 @pytest.mark.sampled
 @pytest.mark.parametrize("privacy", [{}, {"epsilon": 8}])
 @pytest.mark.parametrize("model", [*BUILT_IN, "mixture-8-x3"])
-def test_an_algorithm_that_a_result_advises_takes_the_model(model, privacy, tmp_path, monkeypatch):
+def test_an_algorithm_that_a_result_advises_takes_the_model(model, privacy, monkeypatch):
     config = with_model(Sources({"model": model, "privacy": privacy}).config())
     if compatibility.conflicts(config, None, compatibility.algorithm("gossip")):
         return
     monkeypatch.setattr(verdict, "are_uneven", lambda shards: True)
-    (directory := RunDirectory(tmp_path)).run_toml.write_text(to_toml(config))
-    apart = {"together": {"fid": 1}, "scores": {"fid": {"mean": 9}}, "traffic": {"messages": 1}}
-    lines = _apart_lines(apart | {"algorithm": "gossip"}, directory)
-    lines.append(verdict.remedy([9, 9, 9], to_tables(config), [], has_attackers=False))
-    advised = re.findall("--set algorithm=([a-z-]+)", " ".join(lines))
+    remedy = verdict.remedy([9, 9, 9], to_tables(config), [], has_attackers=False)
+    advised = re.findall("--set algorithm=([a-z-]+)", remedy)
     assert advised or config.model != "mlp-digits"
     for name in advised:
         compatibility.check(with_settings(config, {"algorithm": name}), "lockstep")

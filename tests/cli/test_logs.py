@@ -455,7 +455,7 @@ def test_a_difference_keeps_the_order_of_its_runs(run, mixed, capsys):
 def test_the_summary_lists_every_node_only_on_request(run, monkeypatch, capsys):
     monkeypatch.setattr(
         "p2pgan.inspect.terminal.overview.summary_text",
-        lambda _, every_node, reasons: f"{every_node}",
+        lambda _, every_node, **more: f"{every_node}",
     )
     logs.summary(run.path)
     logs.summary(run.path, every_node=True)

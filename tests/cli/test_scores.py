@@ -35,10 +35,10 @@ def test_one_generator_gets_one_score_with_its_interval(tmp_path, shell, algorit
     summary, last = RunDirectory(out).read_summary(), RunHistory.of(RunDirectory(out)).counted()
     (fid,) = {one.fid for one in last.values()}
     assert {one.uncertainty.draws for one in last.values()} == {3}
-    assert f"FID {fid:.2f} ± {summary['uncertainty']['margin']:.2f}" in text
-    assert "best networks" not in text
     interval = f"FID {figure_text(fid)} ± {figure_text(summary['uncertainty']['margin'])}"
-    assert interval in said("logs", "summary", out)
+    assert interval in text
+    assert interval in (told := said("logs", "summary", out))
+    assert "best.safetensors" not in told
     assert summary["verdict"]["trend"] not in ("flat", "unknown")
     if algorithm == "gossip":
         assert summary["together"]["fid"] == pytest.approx(fid, rel=1e-5)
@@ -60,7 +60,7 @@ def test_too_few_test_images_give_a_sentence_instead_of_a_table(tmp_path):
     data = ["--data", sites / "a", "--data", sites / "b"]
     text = said("simulate", *data, *SHORT, "--out", out)
     assert "too few test images" in text
-    assert not any(word in text for word in ("real data", "covered", "best networks", "verdict"))
+    assert "FID" not in text
     assert not re.search(r"FID +\d", said("logs", "summary", out))
     for more in ([], ["--quality", "--samples", 50]):
         assert said("score", out, *more).count("no scores: too few test images") == 1

@@ -58,22 +58,16 @@ def test_it_prints_scores_costs_and_places(app: typer.Typer, tmp_path: Path) -> 
     result = run(app, "--out", "here", "--no-pictures")
     assert result.exit_code == 0
     lines = result.stdout.splitlines()
-    assert lines[0] == "gossip on digits (iid), 2 nodes, overlay complete-2, seed 0"
-    assert lines[1] == "20 iterations in 1 round"
-    assert lines[3].split() == ["mean", "std", "min", "max", "real", "data"]
-    assert lines[4].startswith("FID (lower is better)")
-    assert lines[-5:-3] == ["here/summary.json", ""]
-    assert [line.partition(":")[0] for line in lines[-3:]] == ["outcome", "fingerprint", "next"]
+    assert [line.partition(":")[0] for line in lines] == [
+        "score",
+        "cost",
+        "outcome",
+        "folder",
+        "next",
+    ]
+    assert lines[3].startswith("folder: here ")
     assert "\x1b" not in result.output
     assert not (tmp_path / "here/pictures").exists()
-
-
-@pytest.mark.slow
-def test_pictures_are_drawn_and_named(app: typer.Typer, tmp_path: Path) -> None:
-    lines = run(app, "--out", "here").stdout.partition("\n\noutcome: ")[0].splitlines()
-    for line in lines[-4:]:
-        assert (tmp_path / line).is_file()
-    assert lines[-4] == "here/pictures/samples.png"
 
 
 @pytest.mark.slow
@@ -127,7 +121,7 @@ def test_an_interrupted_run_is_shown_and_is_status_130(
     monkeypatch.setattr(Lockstep, "_play_round", interrupted)
     result = run(app, "--out", "here", "--no-pictures")
     assert result.exit_code == 130
-    assert "0 iterations in 0 rounds of 20, interrupted" in result.stdout
+    assert "outcome: interrupted, after 0 of 20 iterations" in result.stdout
 
 
 @pytest.mark.slow

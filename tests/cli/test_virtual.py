@@ -42,16 +42,12 @@ def run(app: typer.Typer, *arguments: str) -> Result:
 
 
 @pytest.mark.slow
-def test_it_prints_scores_faults_and_places(app: typer.Typer, tmp_path: Path) -> None:
+def test_it_prints_its_virtual_time_and_draws_pictures(app: typer.Typer, tmp_path: Path) -> None:
     result = run(app, *NETWORKS, "--out", "here")
     assert result.exit_code == 0
-    lines = result.stdout.partition("\n\noutcome: finished")[0].splitlines()
-    assert lines[0] == "gossip on digits (iid), 3 nodes, overlay complete-3, seed 0"
-    assert any(line.startswith("virtual time 0.4 s, ") for line in lines)
-    assert "outages: none; 0 messages lost; 3 nodes ended normally" in lines
-    assert lines[-1] == "here/summary.json"
-    for line in lines[-4:]:
-        assert (tmp_path / line).is_file()
+    assert "(0.4 s of virtual time)" in result.stdout
+    assert "outcome: finished" in result.stdout
+    assert (tmp_path / "here/pictures/samples.png").is_file()
 
 
 @pytest.mark.slow

@@ -75,7 +75,7 @@ def test_a_planted_cause_is_named_first(seed: int, cause: str, tmp_path: Path) -
 def test_all_views_open_with_the_same_diagnosis(troubled: RunDirectory) -> None:
     summary, watched = summarise(troubled), WatchedRun("run", troubled)
     list(watched.look())
-    assert watched.diagnosed.current() == summary.diagnosis
+    assert watched.whole.diagnosis() == summary.diagnosis
     assert summary_text(summary).split("\n\n")[1].startswith("held back node `a` is 5.0 times")
     page = report(troubled, START, {})
     assert page.index("<code>a</code> is 5.0 times") < page.index("Main figures")

@@ -68,7 +68,7 @@ def test_each_problem_is_told_once_with_its_nodes_and_remedy_and_the_worst_first
         *(Problem(code="failed", nodes=[node]) for node in ("10", "9", "10")),
     ]
     assert worded(reports)[0].nodes == ["9", "10"]
-    failed = f"`9` and `10` stopped with an error; {KINDS['failed'].remedy}"
+    failed = f"nodes `9` and `10` stopped with an error; {KINDS['failed'].remedy}"
     assert warnings_of(reports) == [
         failed,
         f"a half; {KINDS['counts_little'].remedy}",

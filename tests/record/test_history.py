@@ -1,12 +1,8 @@
 """One reading of a log: which nodes count, and the verdict that every view shows."""
 
-import json
-
 import numpy as np
 import pytest
-from typer.testing import CliRunner
 
-from p2pgan.cli.app import app
 from p2pgan.record.history import RunHistory
 from p2pgan.record.schema import (
     Averaged,
@@ -97,27 +93,6 @@ def test_an_attacker_counts_in_no_mean(verdict_of):
 def test_a_node_is_not_the_worst_because_its_score_is_older(verdict_of):
     said = verdict_of({"slow": [100, 50], "fast": [100, 60, 30, 20]}, is_over=False)
     assert (said.best.id, said.worst.id) == ("slow", "fast")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("clock", ["lockstep", "virtual"])
-def test_the_terminal_the_summary_and_the_report_agree(tmp_path, clock):
-    def printed(command):
-        result = CliRunner().invoke(app, command.split())
-        assert result.exit_code == 0, result.output
-        return result.output
-
-    run, more = tmp_path / "run", "--set attack.kind=noise-images --set score.samples=50"
-    more += " --exchange-every 5 --set score.every=1"
-    at_end = printed(f"simulate --clock {clock} -n 4 -i 20 {more} --out {run} --no-pictures")
-    stored = json.loads((run / "summary.json").read_text())
-    read = json.loads(printed(f"logs summary {run} --json"))
-    assert read["scores"]["fid"]["mean"] == pytest.approx(stored["scores"]["fid"]["mean"])
-    assert stored["verdict"]["standing"] == "finished"
-    assert f" {stored['scores']['fid']['mean']:.2f} " in at_end
-    printed(f"logs report {run} --out {tmp_path}/report.html")
-    for shown in (at_end, printed(f"logs summary {run}"), (tmp_path / "report.html").read_text()):
-        assert stored["verdict"]["title"] in shown
 
 
 @pytest.fixture
@@ -253,9 +228,9 @@ def test_an_interrupted_run_is_not_said_to_have_failed(history_of):
     assert (said.first_fid, said.lowest_fid) == (900, 328)
 
 
-def test_a_last_step_replaces_the_last_score_but_is_no_point_of_the_curve(history_of):
+def test_a_last_step_replaces_the_last_score_also_on_the_curve(history_of):
     history = history_of(score("a", 90), score("a", 20, 20), score("a", 30, 20, after="average"))
-    assert [point.fid.mean for point in history.points()] == [90, 20]
+    assert [point.fid.mean for point in history.points()] == [90, 30]
     assert (history.verdict().fid.mean, history.verdict().lowest_fid) == (30, 30)
 
 

@@ -20,7 +20,7 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.cli import logs
-from p2pgan.cli.show import print_results
+from p2pgan.cli.ending import print_ending
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import worded
 from p2pgan.config.toml import config_from
@@ -400,7 +400,7 @@ def test_results_and_logs_call_the_metrics_of_a_task_by_their_names(capsys):
     )
     texts = [capsys.readouterr().err]
     written = worded(json.loads(run._saved.directory.summary.read_text()), back=True)
-    print_results(run._saved.directory, written, as_json=False, with_pictures=False)
+    print_ending(run._saved.directory, written, "simulate", as_json=False)
     texts.append(capsys.readouterr().out)
     for command in (["summary"], ["tail", "--last", "99"]):
         texts.append(CliRunner().invoke(logs.app, [*command, str(run.path)]).output)

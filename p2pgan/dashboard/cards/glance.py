@@ -1,4 +1,4 @@
-"""The status strip: whether a run learns, which nodes are in trouble, and the time left."""
+"""The status strip and the diagnosis: whether a run learns, and what is in its way."""
 
 import math
 import time
@@ -14,12 +14,14 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from p2pgan.dashboard.answers import Json, number
+from p2pgan.dashboard.state.timeline import SENT
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.liveness import STATUSES, Status
 from p2pgan.inspect.progress import left_text, time_left_s
 from p2pgan.inspect.report.verdict import TITLES
 from p2pgan.inspect.summary import result_of
+from p2pgan.record._closing import traffic_text
 from p2pgan.record._problems import warnings_of
 from p2pgan.record.history import figure_in
 from p2pgan.record.rundir import RunDirectory
@@ -29,6 +31,8 @@ from p2pgan.text.wording import duration_text
 from p2pgan.types import COORDINATOR
 
 Mask = npt.NDArray[np.bool_]
+
+_SITES_MAX: Final = 200
 
 STUCK_ROUNDS: Final = 10
 """A node is stuck after this many of its round times without finishing a round."""
@@ -54,6 +58,7 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     time: str
     """Time spent or left, in words."""
     time_note: str
+    traffic: str
     trend: Trend
     verdict: str
     tone: str = ""
@@ -74,7 +79,7 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     nodes: int
     """The node count without the coordinator."""
     troubles: dict[str, list[str]]
-    """Nodes that are `dead`, `diverged`, `stuck` or `suspect`."""
+    """Nodes that are `dead`, `stopped` early, `diverged`, `stuck` or `suspect`."""
     finished: list[str] = []
     """Nodes that completed their training."""
     warnings: list[str]
@@ -88,18 +93,18 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
     With `at_s=None` it returns the current status; `clock` gives the current Unix time.
     """
     look = _Look(run, at_s, clock())
-    verdict, is_over = look.verdict, look.standing != "running"
-    outcome = run.outcome if is_over and not run.is_live else None
+    verdict = look.verdict
+    outcome = look.outcome
     stored = look.summary.get("warnings") if look.standing != "running" else None
     warnings = [str(line) for line in stored] if isinstance(stored, list) else []
     warnings = [*dict.fromkeys([*warnings_of(outcome.problems if outcome else ()), *warnings])]
     remedy = verdict.remedy
     if remedy and look.standing != "running":  # a live run would be diagnosed for every frame
-        remedy = run.diagnosed.current().advice(remedy)
+        remedy = run.whole.diagnosis().advice(remedy)
     time_text, time_note = look.times()
     return Glance(
         standing=look.standing,
-        title=outcome.state.capitalize() if outcome else TITLES[look.standing],
+        title=look.title,
         outcome=outcome,
         iterations=look.iterations,
         total=look.total,
@@ -108,6 +113,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         left_s=look.left_s,
         time=time_text,
         time_note=time_note,
+        traffic=traffic_text(look.payload_bytes, int((look.ids != COORDINATOR).sum())),
         trend=verdict.trend,
         verdict="No networks trained" if run.timeline.is_stand_in else verdict.title,
         tone=verdict.tone,
@@ -155,6 +161,21 @@ class _Look:
         real_fid = figure_in(self.summary, "real", "fid")
         self.verdict = timeline.verdict(end, is_live=run.is_live, real_fid=real_fid)
         self.standing = self.verdict.standing if end or not timeline.count else "running"
+        self.outcome = run.outcome if self._is_last else None
+        self.title = self.outcome.state.capitalize() if self.outcome else TITLES[self.standing]
+        if self.standing == "stopped" and self.outcome and self.outcome.state == "finished":
+            self.standing = "finished"  # without the nodes that were stopped
+        if not timeline.count and run.is_live:
+            self.standing, self.title = "running", "Starting"
+
+    @property
+    def payload_bytes(self) -> float:
+        if self._is_last:
+            return self._run.whole.payload_bytes
+        vectors = self._timeline.vectors.between(0, self._end)
+        others = self._timeline.messages.between(0, self._end)
+        sizes = vectors["bytes"][vectors["step"] == SENT], others["bytes"][others["is_sent"]]
+        return float(sum(one.sum() for one in sizes))
 
     def _are(self, *statuses: Status) -> Mask:
         return np.isin(self._statuses["status"], [STATUSES.index(one) for one in statuses])
@@ -180,6 +201,14 @@ class _Look:
         return self._are("dead") | (self._at_work & (self.standing in ("finished", "stopped")))
 
     @cached_property
+    def _left(self) -> Mask:
+        """A boolean mask of the nodes that were stopped, while others went on or finished."""
+        stopped = self._are("stopped") & ~self._stops["is_finished"]
+        has_others = self._at_work.any() or self._stops["is_finished"].any()
+        left: Mask = stopped & (has_others and not self._duration_s)
+        return left
+
+    @cached_property
     def _stuck(self) -> Mask:
         if self.standing != "running":
             return self._at_work & (self.standing == "silent")
@@ -202,6 +231,7 @@ class _Look:
     def troubles(self) -> dict[str, list[str]]:
         masks = {
             "dead": self._dead,
+            "stopped": self._left,
             "diverged": self._diverged & self._honest,
             "stuck": self._stuck,
             "suspect": self._are("suspect") & ~self._stuck & ~self._dead,
@@ -210,17 +240,21 @@ class _Look:
 
     def finished(self) -> list[str]:
         is_whole = self._stops["is_finished"] | (self.standing == "finished")
-        return list(self.ids[self._are("stopped") & is_whole])
+        return list(self.ids[self._are("stopped") & is_whole & ~self._left])
 
     # -- progress ----------------------------------------------------------------------------------
 
     @cached_property
     def _pacers(self) -> Mask:
-        return self._timeline.pacers(self._rounds["iterations"], self._dead)
+        return self._timeline.pacers(self._rounds["iterations"], self._dead | self._left)
 
     @cached_property
     def iterations(self) -> int:
-        return round(self._rounds["iterations"][self._pacers].mean()) if self._pacers.any() else 0
+        """The mean of the nodes that set the pace, and in the end what the summary says."""
+        if not self._pacers.any():
+            return 0
+        made = self._rounds["iterations"][self._pacers]
+        return int(made.max()) if self._is_last else round(made.mean())
 
     @cached_property
     def total(self) -> int:
@@ -265,6 +299,8 @@ class _Look:
 
     @cached_property
     def spent_s(self) -> float:
+        if self._is_last:
+            return self._timeline.history.spent_s
         if not self._timeline.is_virtual:
             paused_s = float(self._timeline.restarts.between(0, self._end)["paused_s"].sum())
             return self._at_s - paused_s + (self._silent_s if self.standing == "running" else 0)
@@ -312,3 +348,17 @@ async def get_glance(run: WatchedRun, request: Request) -> Response:
     at_s = number(request, "at_s")
     is_now = "live" in request.query_params and at_s == run.timeline.end_s
     return Json(glance(run, None if is_now else at_s))
+
+
+async def get_diagnosis(run: WatchedRun, request: Request) -> Response:
+    """Serves the diagnosis of the whole log so far, and the node ids of the links to mark."""
+    del request
+    diagnosis, ids = run.whole.diagnosis(), {name: node for node, name in run.sites.items()}
+    links = [
+        [ids.get(one, one), ids.get(other, other), look]
+        for (one, other), look in diagnosis.troubled_links().items()
+    ]
+    table = diagnosis.table(_SITES_MAX)
+    return Json(
+        {"findings": diagnosis.findings, "note": diagnosis.note, "table": table, "links": links}
+    )

@@ -1,14 +1,30 @@
-"""The node panel and the exchange matrix."""
+"""The node panel, the details of a link, and the exchange matrix."""
 
 from typing import Any, Final
 
 import numpy as np
 
-from p2pgan.dashboard.state.frames import TOTALS, counted, messages_by_pair, messages_by_peer
+from p2pgan.dashboard.state.frames import (
+    TOTALS,
+    counted,
+    messages_by_pair,
+    messages_by_peer,
+    spokes,
+)
 from p2pgan.dashboard.state.rows import thinned
-from p2pgan.dashboard.state.timeline import DROPPED, MIXED, RECEIVED, SENT, UNKNOWN, Timeline
+from p2pgan.dashboard.state.timeline import (
+    DROPPED,
+    FOUND,
+    MIXED,
+    RECEIVED,
+    SENT,
+    STEPS,
+    UNKNOWN,
+    Timeline,
+)
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX, What
+from p2pgan.text.wording import bytes_text, count_text, duration_text
 
 STORY_MAX: Final = 500
 """The most lines in a node's history. The latest ones are kept."""
@@ -87,6 +103,34 @@ def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
         }
         for peer in met.tolist()
     ]
+
+
+def link_of(run: WatchedRun, one: str, other: str, at_s: float | None) -> list[str] | None:
+    """Says for each way of a link what has crossed it by `at_s`, and when; `None` without it."""
+    timeline, lines = run.timeline, []
+    if timeline.index(one) is None or timeline.index(other) is None:
+        return None
+    end = timeline.count if at_s is None else timeline.number_at(at_s)
+    vectors = timeline.vectors.between(0, end)
+    others, senders, receivers = spokes(timeline, 0, end)
+    for way in ((one, other), (other, one)):
+        sender, receiver = map(timeline.index, way)
+        rows = vectors[(vectors["sender"] == sender) & (vectors["receiver"] == receiver)]
+        steps = np.bincount(rows["step"], minlength=len(STEPS))
+        parts = []
+        if len(rows):
+            sent_bytes = rows["bytes"][rows["step"] == (SENT if steps[SENT] else RECEIVED)].sum()
+            first, last = (duration_text(timeline.at_s(int(n))) for n in rows["record"][[0, -1]])
+            count = count_text(int(max(steps[SENT], steps[RECEIVED])), "vector")
+            parts = [f"{count} ({bytes_text(sent_bytes)}) from {first} to {last}"]
+            parts += [f"{lost:,} lost"] if (lost := steps[DROPPED] - steps[FOUND]) else []
+        if len(batches := others[(senders == sender) & (receivers == receiver)]):
+            count = count_text(int(batches["count"].sum()), "message")
+            size = bytes_text(batches["bytes"].sum())
+            parts.append(f"{count} of images, feedback or keys ({size})")
+        names = " → ".join(run.sites.get(node, node) for node in way)
+        lines.append(f"{names}: {', '.join(parts) or 'nothing'}")
+    return lines
 
 
 def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:

@@ -109,6 +109,10 @@ class Frame:
             self.totals[name] += int(counts.sum())
             if name in self.figures:
                 self.figures[name] += counts
+        others = run.messages.between(first, end)
+        others = others[~others["is_sent"]]  # images and feedback, as the table of peers has them
+        received_N = np.bincount(others["node"], others["count"], minlength=count)
+        self.figures["received"] += received_N.astype(np.int64)
         self.totals["bytes"] += int(vectors["bytes"][vectors["step"] == SENT].sum())
         self.record = end
 
@@ -274,7 +278,7 @@ def message_flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]
     The log has only totals of these, so one `[sender, receiver, kind, "sent"]` entry stands for all
     messages of that kind between the two nodes.
     """
-    rows, senders, receivers = _spokes(timeline, first, end)
+    rows, senders, receivers = spokes(timeline, first, end)
     ways = np.unique(np.column_stack([senders, receivers, rows["kind"]]), axis=0)
     shown = ways[thinned(len(ways), FLIGHTS_MAX)].tolist()
     return [[sender, receiver, COUNTED[kind], "sent"] for sender, receiver, kind in shown]
@@ -285,7 +289,7 @@ def messages_by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
 
     It holds their bytes if `what` is `bytes`, their number for `count` or `sent`, and else zeros.
     """
-    rows, senders, receivers = _spokes(timeline, 0, timeline.count)
+    rows, senders, receivers = spokes(timeline, 0, timeline.count)
     count = len(timeline.nodes)
     if what not in ("count", "sent", "bytes"):
         return np.zeros(count * count)
@@ -298,7 +302,7 @@ def messages_by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.
 
     It covers only the kinds that are logged as totals, within the first `end` log records.
     """
-    rows, senders, receivers = _spokes(timeline, 0, end)
+    rows, senders, receivers = spokes(timeline, 0, end)
     count = len(timeline.nodes)
     return {
         name: np.bincount(peers, rows["count"] * (own == index), minlength=count).astype(np.int64)
@@ -306,7 +310,7 @@ def messages_by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.
     }
 
 
-def _spokes(timeline: Timeline, first: int, end: int) -> tuple[npt.NDArray[Any], ...]:
+def spokes(timeline: Timeline, first: int, end: int) -> tuple[npt.NDArray[Any], ...]:
     """Returns the coordinator-worker message totals in the log records `[first, end)`.
 
     The result is (rows of totals, sender index of each row, receiver index of each row). All three

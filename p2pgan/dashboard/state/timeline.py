@@ -24,7 +24,7 @@ from p2pgan.inspect.liveness import STATUSES, Liveness, Status
 from p2pgan.inspect.vectors.accounts import Accounts, Drop
 from p2pgan.inspect.vectors.exchanges import AnyVector
 from p2pgan.overlay.graph import Overlay
-from p2pgan.record.history import RunHistory, figure_in
+from p2pgan.record.history import PAUSE_S, RunHistory, figure_in
 from p2pgan.record.schema import (
     UNRECORDED,
     CheckpointSaved,
@@ -70,8 +70,6 @@ WHOLE_MAX: Final = 2**31 - 1
 SETTLED_EVERY: Final = 8192
 """Records after which new rows are packed into their tables."""
 
-PAUSE_S: Final = 60.0
-"""If all logs are silent for longer than this before a restart, the run counts as paused."""
 
 _BEFORE_START: Final = frozenset({"run_started", "checkpoint_restored", "fault_injected"})
 """Kinds of records that a daemon may write before it is up."""

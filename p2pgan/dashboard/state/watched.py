@@ -4,7 +4,7 @@ import time
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from itertools import chain
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -15,7 +15,6 @@ import numpy.typing as npt
 from p2pgan.config._metrics import shown_metrics
 from p2pgan.config._sites import dataset_text
 from p2pgan.config.run import partition_of
-from p2pgan.dashboard.state._diagnosed import Diagnosed
 from p2pgan.dashboard.state.frames import (
     FIGURES,
     Frame,
@@ -30,18 +29,19 @@ from p2pgan.dashboard.state.news import NewsLine
 from p2pgan.dashboard.state.rows import BEFORE, thinned
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
-from p2pgan.inspect._named import site_names
+from p2pgan.inspect._named import named, site_names
 from p2pgan.inspect._stored_outcome import outcome_of
-from p2pgan.inspect.algorithms import as_used
+from p2pgan.inspect.algorithms import as_used, setup_of
 from p2pgan.inspect.pictures import file_inside
+from p2pgan.inspect.sharing import shared_settings
+from p2pgan.inspect.summary import RunState
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
 from p2pgan.record._recency import is_summed_up, last_written_s
-from p2pgan.record.order import LogMerger
-from p2pgan.record.reader import Follower
-from p2pgan.record.rundir import Log, RunDirectory, event_files
+from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, retold
 from p2pgan.record.schema import Record, RunOutcome
+from p2pgan.stored.settings import current
 from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
@@ -131,6 +131,8 @@ SETTINGS: Final = (
     "partition",
     "model",
     "nodes",
+    "overlay",
+    "clock",
     "iterations",
     "minutes",
     "seed",
@@ -158,13 +160,13 @@ class WatchedRun:
         overlay = _overlay_of(log)
         self.timeline, self.places = Timeline(overlay), Places(overlay)
         self.sites = self.timeline.chronicle.names = site_names(log)
-        self.diagnosed = Diagnosed(log)
-        self._followers: dict[Path, Follower] = {}
+        self.whole = RunState(named(log))
+        """The figures of the whole log so far, as every other view has them."""
+        self._growing = GrowingLog(log)
         self._reading: Iterator[Record] | None = None
         self._failure: RecordError | None = None
         self._made = 0, curves(self.timeline, 0)
         """The number of records that the cached curves cover, and those curves."""
-        self._order = LogMerger(is_growing=True)
         self._outcome: tuple[int, RunOutcome | None] = -1, None
         """The number of records at the latest assessment, and its result."""
 
@@ -191,25 +193,18 @@ class WatchedRun:
         if self._failure is not None:
             raise self._failure.with_traceback(None)  # or the traceback would grow each time
         # A request may be cancelled midway; the next one continues the iterator.
-        self._reading = self._reading or self._news()
+        self._reading = self._reading or self._growing.news()
         try:
-            for number, record in enumerate(self._reading, 1):
-                self.timeline.add(record)
-                self.diagnosed.add(record)
-                if number % AT_ONCE == 0:
+            while records := [*islice(self._reading, AT_ONCE)]:
+                for record in records:
+                    self.timeline.add(record)
+                self.whole.add([*retold(self.whole.log, iter(records))])
+                if len(records) == AT_ONCE:
                     yield
         except RecordError as error:
             self._failure = error
             raise
         self._reading = None
-
-    def _news(self) -> Iterator[Record]:
-        """Returns the records written since the last poll, in order."""
-        for path in event_files(self.log):
-            self._followers.setdefault(path, Follower(path))
-        news = {path: follower.gulps() for path, follower in self._followers.items()}
-        batches = self._order.merge(news) if len(news) > 1 else chain(*news.values())
-        return chain.from_iterable(batches)
 
     def state(self, at_s: float | None) -> dict[str, Any]:
         """Returns all data that the dashboard shows for the moment `at_s` seconds into the run.
@@ -245,15 +240,23 @@ class WatchedRun:
             "news": self.news(0, record),
         }
 
+    def settings(self) -> dict[str, Any]:
+        """Returns all settings with the overlay and the clock, also before anything is logged."""
+        settings = self.timeline.settings
+        if not settings and isinstance(self.log, RunDirectory):
+            with suppress(P2PGanError):
+                settings = current(self.log.read_run_toml())
+        return settings | setup_of(self.log, self.timeline.history)
+
     def _shown_settings(self) -> dict[str, Any]:
         """Returns the settings for the page, with the names of sites and of a task's metric."""
-        run = self.timeline
-        shown: dict[str, Any] = {key: run.settings[key] for key in SETTINGS if key in run.settings}
+        run, settings = self.timeline, self.settings()
+        shown = shared_settings({key: settings[key] for key in SETTINGS if key in settings})
         if run.scorer:
             shown["scorer"] = run.scorer
         if len(run.started) == 1 and not (run.is_virtual or run.is_lockstep or self.is_live):
             (shown["site"],) = run.started
-        if metrics := run.history._task_metrics():
+        if metrics := run.history.task_metrics():
             shown["metric"] = shown_metrics(run.scorer, metrics)["fid"].title
         if "dataset" in shown:
             if self.sites:
@@ -306,13 +309,18 @@ class WatchedRun:
         return {"edges": edges, "drawing": self.places.drawing(moment.known, edges) | left_out}
 
     def news(self, first: int, end: int) -> list[NewsLine]:
-        """Returns the last `NEWS_MAX` feed events from the log records `[first,
-        end)`."""
+        """Returns about the last `NEWS_MAX` feed events from the log records `[first, end)`.
+
+        Equal news of several nodes make one line that counts them, so they are kept together.
+        """
         lines = self.timeline.chronicle.run
         low, high = (
             bisect_left(lines, number, key=lambda news: news.id) for number in (first, end)
         )
-        return lines[max(low, high - NEWS_MAX) : high]
+        begin = max(low, high - NEWS_MAX)
+        while begin > low and lines[begin - 1].predicate == lines[begin].predicate != "":
+            begin -= 1
+        return lines[begin:high]
 
     def frame(self, before: Frame, after: Frame) -> dict[str, Any]:
         """Returns the update that takes the browser from the snapshot `before` to the one `after`.
@@ -329,6 +337,8 @@ class WatchedRun:
             frame["joined"] = {"ids": run.nodes[known:count], "x": x_N.tolist(), "y": y_N.tolist()}
         if count > known or any(len(rows.between(first, end)) for rows in (run.links, run.unlinks)):
             frame |= self._network(after)
+        if any(first <= record < end for record, _ in run.starts[:1]):
+            frame["settings"] = self._shown_settings()
         if len(run.messages.between(first, end)):
             frame["messages"] = message_totals(run, end)
             shown += message_flights(run, first, end)

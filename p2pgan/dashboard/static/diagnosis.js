@@ -1,7 +1,7 @@
 /** What holds the run back, which opens the page, and the table of each site's time. */
 
 import { asking, renew } from "./asking.js";
-import { byId, calm, element, td, th } from "./dom.js";
+import { byId, calm, coded, element, td, th } from "./dom.js";
 
 const ASK_MS = 2000;
 
@@ -17,6 +17,8 @@ export class Diagnosis {
   show(run) {
     const isOther = run.run !== this.run?.run;
     this.run = run;
+    const isPast = run.at_s < run.end_s;
+    this.host.querySelector("h2").textContent = `What holds the run back${isPast ? ", in the whole run" : ""}`;
     if (!isOther) return this.askCalmly();
     this._draw(null);
     this.ask();
@@ -45,8 +47,4 @@ const row = ([site, ...cells]) => element("tr", {}, th(site), ...cells.map((cell
 const item = ({ what, cost, remedy }) =>
   element("li", {}, element("b", {}, ...sentence(what)), ...sentence(` Cost: ${cost}`), ...sentence(` Remedy: ${remedy}`));
 
-/** The parts of a sentence, with its backtick spans as code. */
-function sentence(text) {
-  const parts = `${text.charAt(0).toUpperCase()}${text.slice(1)}.`.split("`");
-  return parts.map((part, i) => (i % 2 ? element("code", {}, part) : part));
-}
+const sentence = (text) => coded(`${text.charAt(0).toUpperCase()}${text.slice(1)}.`);

@@ -68,3 +68,6 @@ export function fill(body, rows) {
 export const td = (...children) => element("td", {}, ...children);
 export const th = (...children) => element("th", { scope: "row" }, ...children);
 export const small = (text) => element("small", {}, text);
+
+/** The parts of a text, with its backtick spans as code. */
+export const coded = (text) => text.split("`").map((part, i) => (i % 2 ? element("code", {}, part) : part));

@@ -21,8 +21,8 @@ export class Legend {
 
   /** Show the settings of a newly opened run. */
   open({ settings: { sites, ...settings } }) {
-    const { algorithm, dataset, overlay } = settings;
-    byId("facts").textContent = [algorithm, dataset, overlay].filter(Boolean).join(" · ");
+    const { algorithm, dataset, overlay, clock } = settings;
+    byId("facts").textContent = [algorithm, dataset, overlay, clock].filter(Boolean).join(" · ");
     const pairs = Object.entries(settings).map(([name, value]) => {
       const text = typeof value === "string" ? value : JSON.stringify(value);
       return element("div", {}, element("dt", {}, name), element("dd", {}, text));
@@ -32,6 +32,8 @@ export class Legend {
 
   show(run) {
     this.run = run;
+    if (this.settings !== run.settings) this.open(run); // a run that starts logs them later
+    this.settings = run.settings;
     this._showTotals();
     const [states, span] = [run.states(), this.map.span()];
     const kinds = [...Object.keys(run.messages ?? {}), ...(CARRIED[run.settings.algorithm] ?? ["G", "D", "GD"]), "lost"];
@@ -72,7 +74,10 @@ export class Legend {
     const others = Object.entries(messages ?? {}).map(([kind, [sent, size]]) =>
       element("span", {}, `${NETS[kind].name}: `, element("b", {}, bytes(size)), ` in\u00a0${count(sent)}\u00a0messages`),
     );
-    if (others.length) told.unshift(...others, element("span", {}, "networks:"));
+    if (others.length) {
+      const sum = Object.values(messages).reduce((all, [, size]) => all + size, totals.bytes);
+      told.unshift(element("span", {}, "in all: ", element("b", {}, bytes(sum))), ...others, element("span", {}, "networks:"));
+    }
     const all = edges.length + (drawing?.left_out ?? 0);
     if (all > edges.length) told.push(element("span", {}, `${count(edges.length)} of ${many(all, "edge")} drawn`));
     byId("totals").replaceChildren(...told);

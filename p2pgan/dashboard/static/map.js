@@ -7,6 +7,7 @@ import { Flights } from "./flights.js";
 import { LABEL_PX, placeLabels, shortened } from "./labels.js";
 import { CORNERS, color, fit, ink, onTheme, tone, trace, traceCurve } from "./paint.js";
 import { Scene } from "./scene.js";
+import { distanceTo, linkTeller } from "./link.js";
 import { Viewport } from "./viewport.js";
 import { number, stateOf, titled } from "./words.js";
 
@@ -19,6 +20,7 @@ const LABELS_MAX = 60; // with more nodes in view, only notable ones get labels
 const SYMBOL_RADIUS = 13; // the largest
 const RIM_RADIUS = 4; // smaller nodes have no rim, which costs more than they do
 const FOUR_RADIUS = 21; // smaller nodes show one sample, not four
+const POINTED_MAX = 2000; // more edges lie too close to point at one
 const SCORES = { fid: "FID", ms: "MS", distance: "distance" };
 const UNTROUBLED = ["up", "stopped", "waiting"];
 
@@ -35,16 +37,24 @@ export class OverlayMap {
     this.view = new Viewport(host, {
       move: () => this.paint({ edges: true }),
       tap: (point) => choose(this.nearest(point)),
-      hover: (point) => this.hover(this.nearest(point)),
+      hover: (point) => {
+        this.hover(this.nearest(point));
+        this._pointAtLink(this.hovered < 0 ? point : null);
+      },
     });
     const [edges, flights, nodes] = [0, 1, 2].map(() => element("canvas", { class: "above" }));
     this.tip = element("div", { class: "tip", hidden: true });
-    host.append(edges, flights, nodes, this.tip);
+    this.linkTip = element("output", { class: "link", hidden: true });
+    this.tellLink = linkTeller(this.linkTip);
+    host.append(edges, flights, nodes, this.tip, this.linkTip);
     host.saved = () => this.saved();
     this.faces = new Faces(() => this.paint());
     this.canvases = { edges, nodes };
     this.flights = new Flights(flights, this);
-    host.addEventListener("pointerleave", () => this.hover(-1));
+    host.addEventListener("pointerleave", () => {
+      this.hover(-1);
+      this._pointAtLink(null);
+    });
     new ResizeObserver(() => this.resize()).observe(host);
     const [often, seldom] = [1, 5].map((times) => calm(() => this.paint(), times * NODES_MS));
     this.refresh = () => (this.run.count > CROWD ? seldom() : often());
@@ -185,13 +195,14 @@ export class OverlayMap {
     const span = this.span();
     const marks = run.nodes.ids.map((id, index) => {
       const status = run.nodes.status[index];
-      const [state, { shape, color: own }] = [run.stateName(index), stateOf(status)];
+      const [state, { shape, color: usual }] = [run.stateName(index), stateOf(status)];
+      const own = run.left?.has(id) ? "--warn" : usual;
       const [[x, y], room] = [this.at(index), this.radiusOf(index)];
       const image = this.hasFaces ? this.faces.of(run, index, room < FOUR_RADIUS ? 1 : 2) : null;
       const value = span ? run.nodes[this.by][index] : null;
       const isDiverged = run.nodes.diverged?.[index];
       const share = isDiverged ? 1 : shareOf(value, span);
-      const isTroubled = !UNTROUBLED.includes(status);
+      const isTroubled = !UNTROUBLED.includes(status) || Boolean(run.left?.has(id));
       const scored = share === null ? color("--line") : tone(share);
       return {
         id, index, x, y, state, shape, image, value, share, isTroubled, label: null,
@@ -239,6 +250,17 @@ export class OverlayMap {
     const looks = new Map((this.troubled ?? []).map(([one, other, look]) => [edgeOf(one, other), LINKS[look]]));
     looks.delete(undefined);
     return looks;
+  }
+
+  /** Tell what has crossed the link at a point of the map, if there is one. */
+  _pointAtLink(point) {
+    let [found, least] = [null, REACH];
+    const edges = point && this.scene?.edges.length <= POINTED_MAX ? this.scene.edges : [];
+    edges.forEach((curves, edge) => {
+      const distance = Math.min(...curves.map((curve) => distanceTo(this.zoomed(curve), point)));
+      if (distance < least) [found, least] = [this.run.edges[edge], distance];
+    });
+    this.tellLink(this.run, found?.map((index) => this.run.nodes.ids[index]));
   }
 
   _drawEdges() {

@@ -2,6 +2,7 @@
 
 import { get } from "./api.js";
 import { byId, element, whenSeen } from "./dom.js";
+import { linkTeller } from "./link.js";
 import { color, ink, onTheme, ramp } from "./paint.js";
 import { bytes, number } from "./words.js";
 
@@ -16,6 +17,10 @@ export class Matrix {
       const { ids = [], values = [] } = this.told ?? {};
       return { kind: "matrix", what: this.what.selectedOptions[0].text, ids, values };
     };
+    const link = element("output", { class: "link", hidden: true });
+    this.host.after(link);
+    const tell = linkTeller(link);
+    this.tell = (...ends) => tell(this.run, ends.map((index) => this.ids[index]), this.run.end_s);
     onTheme(() => this.show());
     this.refresh = whenSeen(this.host.parentElement, () => this.read()); // it may be large
   }
@@ -32,6 +37,7 @@ export class Matrix {
     const told = await get([name, "matrix"], { what: this.what.value }).catch(() => null);
     if (!told || name !== this.name || told.what !== this.what.value) return;
     const before = JSON.stringify(this.told);
+    this.ids = told.ids;
     this.told = { ...told, ids: told.ids.map((id) => this.run.nameOf(id)) };
     // Drawing the same values again would take the keyboard focus and the chosen cell.
     if (!this.host.hasChildNodes() || JSON.stringify(this.told) !== before) this.show();
@@ -62,8 +68,9 @@ export class Matrix {
     const corner = element("td", { class: "quiet" }, "from ↓ to →");
     const heads = ids.map((id) => element("th", { scope: "col" }, id));
     const rows = values.map((row, from) => {
-      const cells = row.map((value) => {
+      const cells = row.map((value, to) => {
         const cell = element("td", {}, value ? this.text(value) : "");
+        cell.addEventListener("pointerenter", () => this.tell(from, to));
         if (value) {
           const ground = ramp(this.share(value));
           Object.assign(cell.style, { background: ground, color: ink(ground) });
@@ -98,6 +105,7 @@ export class Matrix {
       this.cell = [from, to].map((i) => Math.min(size - 1, Math.max(0, i)));
       const value = this.text(values[this.cell[0]][this.cell[1]] ?? 0);
       said.textContent = `Node ${ids[this.cell[0]]} to node ${ids[this.cell[1]]}: ${value}`;
+      this.tell(...this.cell);
     };
     canvas.addEventListener("pointermove", ({ offsetX, offsetY }) => {
       const cell = (at, room) => Math.floor((at * size) / room);

@@ -54,6 +54,7 @@ export class Run extends EventTarget {
         if (this.nodes[column] && index < this.count) this.nodes[column][index] = value;
       }
     }
+    this.settings = frame.settings ?? this.settings;
     this.edges = frame.edges ?? this.edges;
     this.drawing = frame.drawing ?? this.drawing;
     this.messages = frame.messages ?? this.messages;
@@ -61,14 +62,14 @@ export class Run extends EventTarget {
     for (const [name, points] of Object.entries(frame.points ?? {})) {
       (this.curves[name] ??= []).push(...points);
     }
-    if (frame.news) this.news = [...this.news, ...frame.news].slice(-NEWS_MAX);
+    if (frame.news?.length) this.news = [...this.news, ...frame.news].slice(-NEWS_MAX - 2 * this.count);
   }
 
   /** Store the facts that only the status strip fetches, and fire `noted` if they changed. */
-  note({ troubles: { stuck = [], dead = [] }, finished = [], real_fid, unranked }) {
-    const key = JSON.stringify([stuck, dead, finished, real_fid, unranked]);
+  note({ troubles: { stuck = [], dead = [], stopped = [] }, finished = [], real_fid, unranked }) {
+    const key = JSON.stringify([stuck, dead, stopped, finished, real_fid, unranked]);
     if (key === this.noted) return;
-    Object.assign(this, { noted: key, stuck: new Set(stuck), dead: new Set(dead), finished: new Set(finished), real_fid, unranked });
+    Object.assign(this, { noted: key, stuck: new Set(stuck), dead: new Set(dead), left: new Set(stopped), finished: new Set(finished), real_fid, unranked });
     this.dispatchEvent(new Event("noted"));
   }
 

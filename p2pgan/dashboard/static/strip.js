@@ -1,10 +1,10 @@
 /** The status strip: trend, progress, time left, and nodes in trouble. */
 
 import { asking, nodeButton, renew } from "./asking.js";
-import { element } from "./dom.js";
+import { coded, element } from "./dom.js";
 import { count, many, number, titled } from "./words.js";
 
-const NOISE = 1.3; // in runs without margins, equal generators differ by up to this factor on 500 samples
+const NOISE = 1.3; // where scores have no margins, equal generators differ by up to this factor on 500 samples
 const NAMED = 3; // the most nodes to name for one kind of problem
 const SILENCE_MS = 5000; // a run that hangs sends no frames
 
@@ -36,7 +36,7 @@ export class Strip {
   _draw() {
     const { glance } = this;
     if (!glance || !this.page.run) return; // an answer may arrive while another run is opened
-    const time = { name: "Time", big: [glance.time], note: [glance.time_note] };
+    const time = { name: "Time and traffic", big: [glance.time], note: [[glance.time_note, glance.traffic].filter(Boolean).join(" · ")] };
     [learning(glance), progress(glance), time, this._ranks(), this._troubles()].forEach((told, i) => {
       const [name, big, note] = this.cells[i].children;
       this.cells[i].dataset.tone = told.tone ?? "";
@@ -44,7 +44,7 @@ export class Strip {
       renew(big, ...told.big);
       renew(note, ...told.note);
     });
-    this.warnings.textContent = capital(glance.warnings.join("; ").replaceAll("`", ""));
+    renew(this.warnings, ...coded(capital(glance.warnings.join("; "))));
   }
 
   _ranks() {
@@ -91,12 +91,12 @@ export class Strip {
   }
 }
 
-function learning({ verdict, trend, tone, fid, first_fid, lowest_fid, real_fid }) {
+function learning({ verdict, trend, tone, fid, margin, first_fid, lowest_fid, real_fid }) {
   const turn = trend === "worse" && lowest_fid < first_fid ? lowest_fid : null;
   const way = [first_fid, turn, fid].filter((value) => value !== null).map(number).join(" → ");
   const none = trend === "diverged" ? "FID is not finite" : "no score";
   const real = real_fid === null ? "" : ` · real images score ${number(real_fid)}`;
-  const note = [element("b", {}, titled(way ? `FID ${way}` : none)), real];
+  const note = [element("b", {}, titled(way ? `FID ${way}${margin && fid !== null ? ` ± ${number(margin)}` : ""}` : none)), real];
   return { name: titled("Learning (lower FID is better)"), big: [verdict], note, tone };
 }
 

@@ -1,7 +1,7 @@
 /** The playback bar at the bottom of the page: the moment shown, and the speed. */
 
 import { byId, element } from "./dom.js";
-import { time } from "./words.js";
+import { count, time } from "./words.js";
 
 const SPEEDS = [0.25, 1, 4, 16, 64, 256];
 const PLAY_S = 45; // about the duration of a playback at the default speed
@@ -81,7 +81,9 @@ export class Timeline {
       this.at.value = at_s;
     }
     const isNow = run.is_live && at_s >= end_s;
-    this.clock.textContent = isNow ? `${time(at_s)} so far` : `${time(at_s)} of ${time(end_s)}`;
+    const round = run.nodes.round.reduce((most, one) => Math.max(most, one), 0);
+    const moment = isNow ? `${time(at_s)} so far` : `${time(at_s)} of ${time(end_s)}`;
+    this.clock.textContent = round ? `${moment} · round ${count(round)}` : moment;
     this.at.setAttribute("aria-valuetext", this.clock.textContent);
     this.mark(run.news, end_s);
   }

@@ -181,7 +181,10 @@ class Evidence:
     @cached_property
     def away(self) -> dict[str, list[Span]]:
         """When each node was missing from the training of the others."""
-        away = {name: self._not_running(name) + self.stalls[name] for name in self.nodes}
+        away = {
+            name: self._not_running(name) + self.stalls[name] + node.offline
+            for name, node in self.nodes.items()
+        }
         for name in self.unlogged:
             witnesses = [one for one in self.neighbors[name] if one in self.nodes]
             watched, seen = [], []

@@ -18,7 +18,6 @@ from p2pgan.inspect._diagnosis.findings import (
     listed,
     nodes_text,
     percent_text,
-    quoted,
 )
 from p2pgan.inspect._diagnosis.links import LOST, UNTRIED
 from p2pgan.inspect._diagnosis.nodes import absent_s
@@ -140,8 +139,11 @@ def split_findings(run: Evidence, causes: Sequence[Finding]) -> Iterator[Finding
     gone = [name for name in absent if run.share_of(absent_s(run, name)) > _MIXED_MIN]
     parts = _parts(run, cut, gone)
     if len(parts) > 1:
-        lacking = [*([links_text(sorted(cut))] if cut else []), *map(quoted, gone)]
-        why = f"without {listed(lacking)}, " if lacking else ""
+        lacking = [
+            *([links_text(sorted(cut))] if cut else []),
+            *([nodes_text(gone)] if gone else []),
+        ]
+        why = f"without {' and without '.join(lacking)}, " if lacking else ""
         groups = listed([f"({names_text(part, NAMED_MAX + 1)})" for part in parts])
         yield Finding(
             kind="split",

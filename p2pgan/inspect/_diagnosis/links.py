@@ -135,15 +135,17 @@ def _measured(
     least_s = max(_LOST_SHARE * run.duration_s, _LOST_MIN * run.round_s, 2 * run.noise_s)
     is_whole = down_s >= together_s > run.duration_s / 2
     # What is sent to an absent node is lost on any link.
-    is_excused = any(absent_s(run, end) for end in pair) and (
-        all(arrived) or together_s < run.duration_s / 2
+    is_offline = any(run.nodes[end].offline for end in pair if end in run.nodes)
+    is_excused = is_offline or (
+        any(absent_s(run, end) for end in pair)
+        and (all(arrived) or together_s < run.duration_s / 2)
     )
     return Link(
         ends=pair,
         arrived=arrived,
         lost=(0, 0) if is_excused else (lost[pair], lost[back]),
         together_s=together_s,
-        down_s=down_s if down_s > least_s or is_whole else 0.0,
+        down_s=down_s if (down_s > least_s or is_whole) and not is_offline else 0.0,
         transfer_s=transfer_s,
         size_bytes=size_bytes,
         latency_s=min(_latency_s(run, pair), 0.99 * transfer_s),

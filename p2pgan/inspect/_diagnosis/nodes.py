@@ -187,6 +187,8 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
     """Returns how a node was absent, and the remedy."""
     spans = run.away[name]
     is_late, is_gone = spans[0][0] <= run.training[0][0], spans[-1][1] >= run.training[-1][1]
+    if name in run.nodes and length_s(run.nodes[name].offline) > length_s(spans) / 2:
+        return "went offline", "simulate less churn to see what it costs"
     if any(run.contact(peer, name).is_refused for peer in run.neighbors[name]):
         return "was refused", MEND_REFUSAL
     # An absence that began before the resume has another cause.

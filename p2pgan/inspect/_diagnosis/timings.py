@@ -1,7 +1,7 @@
 """Measures the time of each node and link in one pass over a log.
 
-Times are on the clock of the node that wrote the record, and clocks need not agree. The faults that
-a simulator has injected are not read, so a simulated run is judged as a real one would be.
+Times are on the clock of the node that wrote the record, and clocks need not agree. Of the faults
+that a simulator has injected, only absences are read, which it has planned and nobody need find.
 """
 
 import math
@@ -108,6 +108,7 @@ class NodeTimes:
     """The sums over its usual rounds, which leave out the warm-up of a process and stalls."""
     stalls: list[Span] = field(default_factory=list)
     long_waits: list[Span] = field(default_factory=list)
+    offline: list[Span] = field(default_factory=list)
     partner: Contact | None = None
     merges: list[schema.VectorMixed] = field(default_factory=list)
     """The latest receiver and the merges of the current round."""
@@ -165,6 +166,8 @@ class Timings:
             if (handle := handlers.get(kind)) is not None:
                 node = nodes.get(record.node) or self._started(record)
                 handle(record.node, node, record.body, node.zero_s + record.time_s)
+            elif kind == "fault_injected":
+                self._fault(record)
             elif kind == "node_started":
                 self._started(record)
             elif kind == "run_started" and isinstance(body := record.body, schema.RunStarted):
@@ -191,6 +194,14 @@ class Timings:
             node.iterations, node.restored = node.restored, 0
         node.merges.clear()
         return node
+
+    def _fault(self, record: Record) -> None:
+        body, node = record.body, self.nodes.get(record.node)
+        if node and isinstance(body, schema.FaultInjected) and body.fault == "absence":
+            if (body.detail or "").startswith("ends"):
+                _close(node.offline, record.time_s)
+            elif not _is_open(node.offline):
+                node.offline.append((record.time_s, math.inf))
 
     def _stopped(self, name: str, node: NodeTimes, body: schema.NodeStopped, now_s: float) -> None:
         if body.reason == "finished":

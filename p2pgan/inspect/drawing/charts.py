@@ -146,7 +146,7 @@ WRITTEN_MAX: Final = 12
 """The most nodes for which cells show their numbers."""
 
 NAMED: Final = 20
-"""The most labeled rows. With more nodes, only every fifth, tenth and so on is labeled."""
+"""The most labeled rows. With more nodes, at most ten are, which fit on a phone."""
 
 SMALL_MAX: Final = 6
 """The most nodes for which the small layout is used."""
@@ -200,7 +200,11 @@ def heat_map(
 def _names(names: Sequence[str]) -> list[Element]:
     """Returns the row and column labels. Long column labels are rotated."""
     count = len(names)
-    step = next(s for s in (1, 5, 10, 20, 50, *range(100, count + 101, 100)) if count <= s * NAMED)
+    step = next(
+        s
+        for s in (1, 5, 10, 20, 50, *range(100, count + 101, 100))
+        if count <= (s * NAMED if s == 1 else 10 * s)
+    )
     parts = []
     for place in range(0, count, step):
         name, middle = shortened(names[place], _NAME_LENGTH_MAX), (place + 0.5) / count

@@ -2,6 +2,7 @@
 
 import itertools
 import math
+import random
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, Literal
@@ -32,7 +33,9 @@ NAMED_MAX: Final = 60
 """With more nodes, only notable ones are labelled."""
 
 CROWD: Final = 600
-"""With more edges, unused ones are omitted and the others are translucent."""
+"""With more edges, only `CROWD_SHOWN` of the busiest are drawn, and translucent."""
+
+CROWD_SHOWN: Final = 150
 
 SIDE: Final = 440
 """The map's width in SVG units. The map scales as a whole, so nothing overlaps on a phone."""
@@ -155,10 +158,14 @@ def _edge_looks(
     is_crowd, is_star = len(carried) > CROWD, form_of(overlay) == "star"
     levels = Levels.of(count for count in carried.values() if count)
     crowd = " crowded" if is_crowd else " fine" if len(names) > NAMED_MAX / 2 else ""
+    if is_crowd:  # all of them would cover the map; equally busy ones are drawn by lot
+        used = [ends for ends, count in carried.items() if count]
+        random.Random(0).shuffle(used)
+        used.sort(key=lambda ends: -carried[ends])
+        carried = {ends: carried[ends] for ends in used[: max(CROWD_SHOWN, len(names))]}
     return {
         ends: "edge aside" if is_star and ends[0] else f"edge busy-{count and levels(count)}{crowd}"
         for ends, count in carried.items()
-        if count or not is_crowd
     }
 
 
@@ -183,8 +190,8 @@ def _names(
     for index, (node, mark) in sorted(
         enumerate(marks.items()), key=lambda n: not n[1][1].is_notable
     ):
-        if not mark.is_notable and len(marks) > NAMED_MAX:
-            return
+        if not mark.is_notable and len(marks) > NAMED_MAX and index % math.ceil(len(marks) / 20):
+            continue
         if mark.state != "gone" and max(_width(node) / 2, _HALF_LINE) <= 0.85 * radii_N[index]:
             yield node, element("text", node, dy="0.35em", class_=f"middle on-{mark.level or 0}")
             continue

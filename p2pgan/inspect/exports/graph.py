@@ -7,18 +7,17 @@ from typing import Any
 import msgspec
 
 from p2pgan.config.scorers import LOSS, worded
-from p2pgan.inspect._diagnosis.evidence import Evidence, pair_of
-from p2pgan.inspect._diagnosis.timings import Timings
+from p2pgan.inspect._diagnosis.evidence import pair_of
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.exports._measured import link_attributes, machine_attributes
 from p2pgan.inspect.sharing import Sharing
-from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
+from p2pgan.inspect.summary import RunState
+from p2pgan.inspect.vectors.exchanges import Edge
 from p2pgan.overlay._properties import IDEAL_LINK
 from p2pgan.overlay.files import from_node_link, read, to_node_link
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import positions
-from p2pgan.record.history import RunHistory
-from p2pgan.record.rundir import Log, RunDirectory, skimmed
+from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.record.schema import (
     Evaluated,
     FaultInjected,
@@ -38,8 +37,8 @@ Pair = tuple[str, str]
 Spell = tuple[float, float]
 """Start and end in seconds of the run."""
 
-DESCRIPTION = "as measured by p2pgan logs graph"
-"""What every exported graph says of itself."""
+SIGNATURE = "p2pgan logs graph"
+"""What every exported node gives as its `measured_by`. Not all formats describe a whole graph."""
 
 TICK_S = 1e-6
 """Gap between consecutive values, since Gephi's intervals are closed."""
@@ -62,11 +61,8 @@ def graph_of(log: Log, format: str) -> Overlay:
         RecordError: if the log cannot be read.
         OverlayError: if the run's `overlay.json` cannot be read.
     """
-    story = _Story()
-    for record in skimmed(log):
-        story.add(record)
-    nodes, edges = story.node_totals(), story.edge_totals()
-    evidence = Evidence(log, story.timings, story.history, story.tally)
+    state = RunState.read(log, story := _Story())
+    nodes, edges, evidence = story.node_totals(state), _totals_by_edge(state), state.evidence()
     machines, links = machine_attributes(evidence), link_attributes(evidence)
     nodes = {node: totals | machines.get(node, {}) for node, totals in nodes.items()}
     plan = _plan(log, story.run, nodes, edges)
@@ -92,11 +88,13 @@ def graph_of(log: Log, format: str) -> Overlay:
     tables = {
         "graph": {
             "name": story.run or plan.name,
-            "description": DESCRIPTION,
             "family": plan.family,
         },
         "nodes": [
-            {"id": node} | labels.get(node, {}) | nodes.get(node, {}) | place
+            {"id": node, "measured_by": SIGNATURE}
+            | labels.get(node, {})
+            | nodes.get(node, {})
+            | place
             for node, place in zip(plan.nodes, _places(plan, format), strict=True)
             if node in nodes or format != "gexf"  # without times it would always exist
         ],
@@ -149,10 +147,10 @@ class _Story:
 
     def __init__(self) -> None:
         self.run = ""
-        self.tally = VectorTally()
         self._scorer = ""
         self._clock = RecordClock()
-        self.history, self.timings = RunHistory(), Timings()
+        self._own: dict[str, Scores] = {}
+        """Each node's latest scores before a last step, which makes all nodes alike."""
         self._there: dict[str, list[Spell]] = {}
         self._rounds: dict[str, dict[str, int]] = {}
         self._scores: defaultdict[str, list[tuple[float, dict[str, float | None]]]]
@@ -163,9 +161,6 @@ class _Story:
 
     def add(self, record: Record) -> None:
         self.run = self.run or record.run
-        self.tally.add(record)
-        self.history.add(record)
-        self.timings.add_all([record])
         self._clock.see(record)
         now_s = self._clock.since_s(record)
         node, body = record.node, record.body
@@ -179,6 +174,8 @@ class _Story:
             case RoundFinished():
                 self._rounds[node] = {"rounds": body.round, "iterations": body.iterations}
             case Scores():
+                if body.after is None:
+                    self._own[node] = body
                 self._scorer = LOSS if isinstance(body, Evaluated) else ""
                 self._scores[node].append((now_s, {"fid": body.fid, "ms": body.ms}))
 
@@ -195,24 +192,18 @@ class _Story:
         else:  # with clock skew, a vector can seem to arrive before it was sent
             self._ways[pair].append((min(half[1], now_s), max(half[1], now_s)))
 
-    def node_totals(self) -> dict[str, dict[str, Any]]:
+    def node_totals(self, state: RunState) -> dict[str, dict[str, Any]]:
         """Returns the final counts and scores of each node."""
         totals = {}
-        for row in self.tally.node_traffic():
+        for row in state.tally.node_traffic():
             fields: dict[str, Any] = msgspec.structs.asdict(row)
             del fields["node"]
             fields |= self._rounds.get(row.node, {})
-            if scores := self.history.latest.current.get(row.node):
+            if scores := state.history.latest.current.get(row.node):
+                scores = self._own.get(row.node, scores) if scores.after else scores
                 fields |= {"fid": scores.fid, "ms": scores.ms}
             totals[row.node] = _known(worded(fields, self._scorer))
         return totals
-
-    def edge_totals(self) -> dict[Pair, dict[str, Any]]:
-        """Returns the totals of each edge, summed over both directions."""
-        both: defaultdict[Pair, list[Edge]] = defaultdict(list)
-        for edge in self.tally.edges():
-            both[pair_of(edge.sender, edge.receiver)].append(edge)
-        return {pair: _edge_totals(edges) for pair, edges in both.items()}
 
     def node_times(self, node: str) -> dict[str, Any]:
         """Returns a node's time-dependent attributes for an animated GEXF graph.
@@ -242,6 +233,13 @@ class _Story:
         for pair, at_s in self._half_ways.values():
             whole.setdefault(pair, []).append((at_s, at_s))
         return {pair: _united(spells) for pair, spells in whole.items()}
+
+
+def _totals_by_edge(state: RunState) -> dict[Pair, dict[str, Any]]:
+    both: defaultdict[Pair, list[Edge]] = defaultdict(list)
+    for edge in state.tally.edges():
+        both[pair_of(edge.sender, edge.receiver)].append(edge)
+    return {pair: _edge_totals(edges) for pair, edges in both.items()}
 
 
 def _edge_totals(edges: list[Edge]) -> dict[str, Any]:

@@ -1,7 +1,6 @@
 """Streams a growing log to a tracker, in this process or a separate one (`serve`)."""
 
 import hashlib
-import heapq
 import json
 import queue
 import signal
@@ -10,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from itertools import chain, islice
+from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -20,9 +19,7 @@ from p2pgan.errors import P2PGanError
 from p2pgan.inspect.exports.series import MetricPoint, Series
 from p2pgan.inspect.exports.trackers import End, Target, Tracked, Tracker
 from p2pgan.inspect.sharing import shared_settings
-from p2pgan.record.order import in_time
-from p2pgan.record.reader import Follower
-from p2pgan.record.rundir import Log, RunDirectory, event_files
+from p2pgan.record.rundir import GrowingLog, Log, RunDirectory
 from p2pgan.record.schema import Record
 from p2pgan.text.escaping import printable
 
@@ -60,7 +57,7 @@ class Feed:
     def __init__(self, source: Source, target: Target, say: Say) -> None:
         self._source, self._target, self._say = source, target, say
         self._series = Series(source.log, has_samples=target.has_samples)
-        self._followers: dict[Path, Follower] = {}
+        self._growing = GrowingLog(source.log, source.node)
         self._tracker: Tracker | None = None
         self._first: Record | None = None
         self._history = self._series.history
@@ -73,7 +70,7 @@ class Feed:
         score nodes after they have stopped.
         """
         log = self._source.log
-        if isinstance(log, RunDirectory) and log.events in self._followers:
+        if isinstance(log, RunDirectory) and "" in self._history.seen:
             return log.summary.is_file()
         return bool(self._history.ends) and not self._series.living
 
@@ -122,11 +119,7 @@ class Feed:
                 tracker.close(end)
 
     def _records(self) -> Iterator[Record]:
-        for path in event_files(self._source.log):
-            if self._source.node in ("", path.parent.name):
-                self._followers.setdefault(path, Follower(path))
-        news = (chain.from_iterable(one.gulps()) for one in self._followers.values())
-        for record in heapq.merge(*news, key=in_time):
+        for record in self._growing.news():
             if self._first is None or record.wall < self._first.wall:
                 self._first = record
             yield record

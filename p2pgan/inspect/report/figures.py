@@ -405,7 +405,7 @@ def nodes_map(
         gap = overlay_gap(overlay)
         caption += f", spectral gap {'' if gap.is_exact else 'at most '}{number_text(gap.value)}"
     if edges > CROWD:
-        caption += "; unused edges are left out"
+        caption += "; only the busiest edges are drawn"
     seen = {mark.state for mark in marks.values()}
     shapes = [(swatch(shape(s, None, 7)), text) for s, text in STATES.items() if s in seen]
     if COORDINATOR in marks and edges >= len(marks):

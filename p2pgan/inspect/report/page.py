@@ -22,7 +22,8 @@ from p2pgan.config.run import RunConfig, partition_of
 from p2pgan.config.scorers import Metric, networks_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect._named import ids_in, site_names
+from p2pgan.inspect._named import site_names
+from p2pgan.inspect.algorithms import setup_of
 from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
 from p2pgan.inspect.report.figures import (
     charts,
@@ -34,8 +35,7 @@ from p2pgan.inspect.report.figures import (
 from p2pgan.inspect.report.mixed import mixed
 from p2pgan.inspect.report.verdict import diverged_of, state_of, verdict
 from p2pgan.inspect.sharing import Sharing, shared_settings
-from p2pgan.inspect.summary import RunSummary, result_of, summarise
-from p2pgan.inspect.vectors.exchanges import VectorTally
+from p2pgan.inspect.summary import RunState, RunSummary, result_of
 from p2pgan.record._closing import outcome_lines
 from p2pgan.record._comparable import plus_minus
 from p2pgan.record._problems import warnings_of
@@ -95,8 +95,6 @@ def _text(value: object) -> str:
 # --------------------------------------------------------------------------------------------------
 # The headline figures
 
-BETTER = {"fid": "lower is better", "ms": "higher is better", "fid_all": "lower is better"}
-
 
 class Tile(msgspec.Struct, frozen=True, kw_only=True):
     """A box at the top of the report that shows one key number, such as the mean FID."""
@@ -109,7 +107,7 @@ class Tile(msgspec.Struct, frozen=True, kw_only=True):
     """Lines of small print."""
 
 
-def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData) -> list[Tile]:
+def tiles(summary: RunSummary, result: Mapping[str, Any]) -> list[Tile]:
     """Returns the boxes with key numbers for the top of the report: scores, traffic and duration.
 
     `result` is the content of `summary.json`, or empty if the run has none.
@@ -142,22 +140,16 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
         notes = ["of generators, 0: all are equal", f"discriminators: {figure_text(d)}"]
         notes = notes if "d" in networks_of(summary.scorer) else ["0: all are equal"]
         headlines.append(Tile(name="Consensus distance", value=figure_text(g), notes=notes))
-    if summary.sent:
-        each = summary.bytes_sent / len(summary.nodes)
-        notes = [
-            f"{bytes_text(summary.bytes_sent)}, {bytes_text(each)} a node",
-            f"{summary.received:,} received, {summary.dropped:,} dropped",
-        ]
-        headlines.append(Tile(name="Vectors sent", value=f"{summary.sent:,}", notes=notes))
-    if asked := [summary.unrecorded[k] for k in ("batches", "feedback") if k in summary.unrecorded]:
-        size = bytes_text(sum(tally.payload_bytes for tally in asked))
-        notes = [count_text(sum(tally.messages for tally in asked), "message")]
-        headlines.append(Tile(name="Images and feedback", value=size, notes=notes))
+    if summary.payload_bytes:
+        notes = [f"{bytes_text(summary.payload_bytes / max(1, len(summary.workers)))} per node"]
+        notes.append(f"{summary.sent:,} vectors sent, {summary.dropped:,} dropped")
+        if others := summary.payload_bytes - summary.bytes_sent:
+            notes.append(f"images, feedback and keys: {bytes_text(others)}")
+        headlines.append(Tile(name="Traffic", value=bytes_text(summary.payload_bytes), notes=notes))
     if summary.records:
-        virtual_s = collected.lanes.end_s
-        notes = [f"virtual: {duration_text(virtual_s)}"] if collected.clock.is_virtual else []
+        notes = [f"virtual: {duration_text(summary.virtual_s)}"] if summary.virtual_s else []
         notes.append(f"{summary.records:,} records")
-        headlines.append(Tile(name="Time", value=duration_text(summary.wall_s), notes=notes))
+        headlines.append(Tile(name="Time", value=duration_text(summary.spent_s), notes=notes))
     return headlines
 
 
@@ -189,8 +181,8 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     """
     sharing = Sharing(log, is_named=True)
     log = sharing.log
-    collected, vectors = ReportData(), VectorTally(ids=ids_in(log))
-    summary = _shared(summarise(log, collected, vectors=vectors), sharing)
+    state = RunState.read(log, collected := ReportData())
+    summary, vectors = _shared(state.judged(), sharing), state.tally
     result, tables = result_of(log), _tables(log) or collected.traffic.config
     stands = verdict(summary, collected.last, now, is_over=bool(result))
     has_log = vectors.writers
@@ -207,13 +199,13 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
         summary=summary,
         titles=titles_of(summary.scorer) | {"fid": main.title},
-        facts=_facts(summary.settings),
+        facts=_facts(summary.settings) | setup_of(log, state.history),
         sites=site_names(log).values(),
         verdict=stands,
         outcome=outcome_lines(summary.outcome) if summary.outcome else [],
         states=states,
         now=now,
-        tiles=tiles(summary, result, collected),
+        tiles=tiles(summary, result),
         map=nodes_map(log, summary, states, vectors, spokes),
         has_axes=pace.is_known,
         charts=charts(summary.curves, collected.losses, len(summary.nodes), pace),

@@ -40,6 +40,8 @@ def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_ove
     standing = summary.verdict.standing
     if standing in ("running", "silent"):
         standing = "running" if not is_over and silent_s < SILENT_AFTER_S else "silent"
+    if standing == "stopped" and summary.outcome and summary.outcome.state == "finished":
+        standing = "finished"  # without the nodes that were stopped
     title = summary.outcome.state.capitalize() if summary.outcome else TITLES[standing]
     return Verdict(standing=standing, title=title, told=_told(standing, summary, last))
 
@@ -67,11 +69,13 @@ def state_of(node: NodeSummary, standing: RunStatus, *, has_log: bool) -> State:
 
 
 def _told(standing: RunStatus, summary: RunSummary, last: datetime | None) -> str:
-    nodes = _workers(summary)
+    nodes = summary.workers
     progress = count_text(summary.iterations, "iteration")
     if not summary.is_timed:
         progress += f" in {count_text(summary.rounds, 'round')}"
-    silent = [node for node in nodes if node.stopped in (None, "crash")]
+    is_cut = not any(node.stopped == "finished" for node in nodes)  # as at a virtual time limit
+    ends = ("finished", "stopped") if is_cut else ("finished",)
+    silent = [node for node in nodes if node.stopped not in ends]
     when = f"{last:%Y-%m-%d %H:%M:%S} UTC" if last else ""
     match standing:
         case "empty":
@@ -88,7 +92,3 @@ def _told(standing: RunStatus, summary: RunSummary, last: datetime | None) -> st
         case "stopped":
             reasons = sorted({node.stopped for node in nodes if node.stopped} - {"finished"})
             return f"After {progress}: {', '.join(reasons)}."
-
-
-def _workers(summary: RunSummary) -> list[NodeSummary]:
-    return [node for node in summary.nodes if node.node != COORDINATOR]

@@ -5,6 +5,7 @@ import statistics
 import textwrap
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -14,18 +15,17 @@ from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import OF_SINGLE, networks_of, titles_of
 from p2pgan.inspect._diagnosis.findings import Diagnosis
 from p2pgan.inspect.summary import NodeSummary, RunSummary
+from p2pgan.inspect.terminal.result import Result, coverage_text, details
 from p2pgan.inspect.terminal.tables import quality_lines, table
-from p2pgan.record._closing import outcome_lines
+from p2pgan.record._closing import outcome_lines, time_text, traffic_text
 from p2pgan.record._comparable import plus_minus
 from p2pgan.text.wording import (
     bytes_text,
     count_text,
-    duration_text,
     figure_text,
     names_text,
     printable,
 )
-from p2pgan.types import COORDINATOR
 
 NODES_MAX: Final = 20
 """With more nodes, only the extremes are shown by default."""
@@ -60,19 +60,30 @@ COLUMNS: Final = (
 
 
 def summary_text(
-    summary: RunSummary, *, every_node: bool = False, reasons: Mapping[str, str] | None = None
+    summary: RunSummary,
+    *,
+    every_node: bool = False,
+    reasons: Mapping[str, str] | None = None,
+    result: Result | None = None,
 ) -> str:
     """Formats a run's summary for the terminal.
 
     `every_node` lists all nodes even if there are many. `reasons` maps each logged reason for
-    dropping a weight transfer to its explanation.
+    dropping a weight transfer to its explanation. `result` adds what only `summary.json` has.
     """
+    further, coverage = [], ""
+    with suppress(LookupError, TypeError, ValueError, AttributeError):  # it may have been edited
+        if result:
+            further = [line for row in details(result) for line in _labeled(*map(printable, row))]
+            coverage = coverage_text(result)
     times = summary.diagnosis.table(None if every_node else NODES_MAX)
     parts = [
         "\n".join([*_head(summary), *(outcome_lines(summary.outcome) if summary.outcome else ())]),
         "\n".join(_diagnosis(summary.diagnosis)),
         "\n".join(f"{WARNING}{printable(warning)}" for warning in summary.warnings),
-        "\n".join((*_scores(summary), *_vectors(summary, reasons or {}), *_others(summary))),
+        "\n".join((*_scores(summary), *further)),
+        coverage,
+        "\n".join((*_traffic(summary), *_vectors(summary, reasons or {}), *_others(summary))),
         table(times[0], times[1:]) if times else "",
         _nodes(summary, every_node=every_node),
     ]
@@ -80,16 +91,14 @@ def summary_text(
 
 
 def _head(summary: RunSummary) -> Iterator[str]:
-    nodes = [node for node in summary.nodes if node.node != COORDINATOR]
+    nodes = summary.workers
     trained = sum(node.iterations > 0 for node in nodes)
     part = "" if trained in (0, len(nodes)) else f" ({trained} trained)"
     if unlogged := {node.node for node in nodes}.intersection(summary.diagnosis.unlogged):
         part = f" ({len(unlogged)} without a log)"
     part += " and a coordinator" if len(nodes) < len(summary.nodes) else ""
     run = f"run {summary.run}: " if summary.run else ""
-    took = duration_text(summary.wall_s)
-    if summary.virtual_s:
-        took = f"{duration_text(summary.virtual_s)} of virtual time"
+    took = time_text(summary.spent_s, summary.virtual_s)
     yield printable(f"{run}{_settings(summary.settings) or 'nothing on record'}")
     who = f"{count_text(len(nodes), 'node')}{part}"
     rounds = "up to " if summary.is_timed else f"{count_text(summary.rounds, 'round')}, "
@@ -161,6 +170,8 @@ def _scores(summary: RunSummary) -> Iterator[str]:
         if summary.scorer not in OF_SINGLE or name != main_metric(summary.metrics):
             mean, deviation = figure_text(row["mean"]), figure_text(row["std"])
             yield f"{printable(name):<9} {mean} ± {deviation} over nodes"
+    if (real := summary.verdict.real_fid) and samples and not summary.verdict.lacks_tests:
+        yield f"{'real data':<10}FID {figure_text(real)}, which a perfect generator would get"
     if (of_all := summary.scores.get("fid_all")) is not None:
         whose = f"{of_all['images']:,} test images of {of_all['nodes']} nodes"
         yield f"{'FID (all)':<10}{_spread(summary, 'fid_all')} (against {whose})"
@@ -217,6 +228,11 @@ def _ends(
     """Returns (value, node id) for the smallest and for the largest value in a table column."""
     known = [(value, node.node) for node in nodes if (value := column.of(node)) is not None]
     return min(known, key=itemgetter(0)), max(known, key=itemgetter(0))
+
+
+def _traffic(summary: RunSummary) -> Iterator[str]:
+    if summary.payload_bytes:
+        yield f"{'traffic':<10}{traffic_text(summary.payload_bytes, len(summary.workers))}"
 
 
 def _vectors(summary: RunSummary, reasons: Mapping[str, str]) -> Iterator[str]:

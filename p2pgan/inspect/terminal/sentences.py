@@ -349,6 +349,7 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             return "too few nodes have taken the last step to confirm a result"
         case "confirmed":
             how = "fetched the result; " if fields.get("is_fetched") else ""
+            how += "at least " if fields["holders"] < fields["members"] else ""
             return f"{how}{fields['holders']} of {fields['members']} nodes hold the same generator"
         case "run_outcome":
             return outcome_lines(convert(fields, RunOutcome))[0]

@@ -9,7 +9,7 @@ from p2pgan.config._metrics import main_metric
 from p2pgan.config.scorers import metrics_of
 from p2pgan.inspect._named import ids_in
 from p2pgan.inspect.clock import RecordClock
-from p2pgan.inspect.summary import NodeSummary, RunSummary, summarise
+from p2pgan.inspect.summary import NodeSummary, summarise
 from p2pgan.inspect.terminal.sentences import REFUSALS, Narrator, Weight, weight_of, words
 from p2pgan.inspect.terminal.tables import table
 from p2pgan.inspect.terminal.tail import check_nodes, fields_of
@@ -284,7 +284,7 @@ def story_of(log: Log, node: str) -> NodeStory:
         RecordError: if the log cannot be read, or has no record of the node.
     """
     teller = _Teller(node, VectorTally(ids=ids_in(log)))
-    summary: RunSummary = summarise(log, teller)
+    summary = summarise(log, teller)
     check_nodes([node], teller.writers, "ID")
     (own,) = (one for one in summary.nodes if one.node == node)
     return NodeStory(

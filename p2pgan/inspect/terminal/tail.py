@@ -4,18 +4,13 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import time
-from itertools import chain
-from pathlib import Path
 from typing import Any, Self
 
 import msgspec
 
 from p2pgan.errors import RecordError, unknown_name
 from p2pgan.inspect.clock import RecordClock
-from p2pgan.record._retelling import retold
-from p2pgan.record.order import LogMerger
-from p2pgan.record.reader import Follower
-from p2pgan.record.rundir import Log, event_files, records_of
+from p2pgan.record.rundir import GrowingLog, Log, records_of
 from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished
 from p2pgan.text.wording import bytes_text, natural, number_text, printable
 
@@ -204,16 +199,11 @@ def follow(
     Raises:
         RecordError: if a line is not a record.
     """
-    followers: dict[Path, Follower] = {}
-    order = LogMerger(is_growing=True)
-    sieve = Sieve(wanted)
+    growing, sieve = GrowingLog(log), Sieve(wanted)
     while True:
-        for path in event_files(log):
-            followers.setdefault(path, Follower(path))
-        news = order.merge({path: follower.gulps() for path, follower in followers.items()})
         matching: deque[Record] = deque(maxlen=last or None)
         count = 0
-        for count, record in enumerate(retold(log, chain.from_iterable(news)), 1):  # noqa: B007
+        for count, record in enumerate(growing.news(), 1):  # noqa: B007
             shown = retell(record)
             if sieve.passes(record) and shown:
                 matching.append(shown)

@@ -194,3 +194,29 @@ def test_a_silent_node_is_stuck_only_after_a_minute(daemons):
 
     assert troubles(None, 50) == troubles(6, 70) == {}
     assert troubles(None, 70) == {"stuck": ["a", "b"]}
+
+
+def test_a_run_that_has_logged_nothing_yet_is_starting(run):
+    run.directory.events.unlink()
+    run.directory.run_toml.write_text('algorithm = "gosgd"')
+    watched = WatchedRun("r", run.directory)
+    list(watched.look())
+    assert (glance(watched, None).title, watched.settings()["algorithm"]) == ("Starting", "gosgd")
+
+
+def test_a_node_that_was_stopped_is_named_and_does_not_hold_the_progress_back(run):
+    run.directory.events.unlink()
+    run.directory.run_toml.write_text("iterations = 90")
+    ends = {"a": ("finished", 90), "b": ("finished", 90), "c": ("terminated", 10)}
+    for node, (reason, made) in ends.items():
+        run.write(node, schema.RunStarted(config={"iterations": 90}, versions={}), 0)
+        run.write(node, schema.NodeStarted(), 0)
+        for peer in ends.keys() - {node}:
+            run.write(node, schema.PeerJoined(peer=peer), 0)
+        run.write(node, schema.RoundFinished(round=1, iterations=made), made)
+        run.write(node, schema.NodeStopped(reason=reason, iterations=made, rounds=1), made)
+    watched = WatchedRun("r", run.directory, clock=lambda: 1e12)
+    list(watched.look())
+    seen = glance(watched, None)
+    assert (seen.title, seen.iterations, seen.share) == ("Finished", 90, 1)
+    assert (seen.troubles, seen.finished) == ({"stopped": ["c"]}, ["a", "b"])

@@ -43,7 +43,7 @@ def test_the_state_has_what_the_log_says(run: Any) -> None:
     run.write("a", NodeStarted(), 1)
     run.write("c", PeerJoined(peer="a"), 2)
     state = watched(run).state(None)
-    assert state["settings"] == {"algorithm": "gossip"}
+    assert state["settings"] == {"algorithm": "gossip", "overlay": "two", "clock": "lockstep"}
     assert state["nodes"]["ids"] == ["a", "b", "c"]
     assert state["nodes"]["status"] == ["up", "waiting", "waiting"]
     assert state["edges"] == [[0, 1], [0, 2]]
@@ -321,4 +321,8 @@ def test_the_page_is_told_the_main_settings_and_no_others(run) -> None:
     run.directory.events.unlink()
     run.write("", RunStarted(config=shown | {"keys": "auto"}, versions={}), 0)
     list((found := WatchedRun("r", run.directory)).look())
-    assert found.state(None)["settings"] == shown | {"scorer": "digits"}
+    assert found.state(None)["settings"] == shown | {
+        "scorer": "digits",
+        "overlay": "two",
+        "clock": "lockstep",
+    }

@@ -82,7 +82,7 @@ def test_few_nodes_have_their_numbers_and_names() -> None:
     assert sorted(map(str, texts)) == ["0", "0", "1", "1", "2", "2", "41"]
 
 
-@pytest.mark.parametrize(("count", "names"), [(20, 20), (100, 20), (1000, 20)])
+@pytest.mark.parametrize(("count", "names"), [(20, 20), (100, 10), (1000, 10)])
 def test_many_nodes_have_names_here_and_there(count: int, names: int) -> None:
     assert count > WRITTEN_MAX
     assert len(list(_drawn(count, {(0, 1): 41}).iter("text"))) == 2 * names

@@ -17,15 +17,15 @@ from p2pgan.inspect.report.collected import (
     over_time,
     picture,
 )
-from p2pgan.inspect.summary import summarise
-from p2pgan.inspect.vectors.exchanges import VectorTally
+from p2pgan.inspect.summary import RunState, summarise
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, Consensus, RunStarted, SamplesSaved
 
 
 def test_it_reads_along_with_the_summary(run: RunDirectory) -> None:
-    collected, vectors = ReportData(), VectorTally()
-    summary = summarise(run, collected, vectors=vectors)
+    collected = ReportData()
+    state = RunState.read(run, collected)
+    summary, vectors = state.judged(), state.tally
     assert collected.versions == {"p2pgan": "0.1.0"}
     assert sum(edge.sent for edge in vectors.edges()) == summary.sent
     assert collected.staleness == {0: 1, 2: 1}

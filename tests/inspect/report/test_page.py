@@ -26,7 +26,6 @@ from p2pgan.record.schema import (
     RunStarted,
     SamplesSaved,
     Scores,
-    Tally,
     VectorDropped,
     VectorReceived,
     VectorSent,
@@ -180,7 +179,7 @@ def test_a_key_of_another_version_is_shown() -> None:
 def _tiles(run: RunDirectory, result: dict[str, Any]) -> dict[str, Tile]:
     collected = ReportData()
     summary = summarise(run, collected)
-    return {tile.name: tile for tile in tiles(summary, result, collected)}
+    return {tile.name: tile for tile in tiles(summary, result)}
 
 
 def test_each_figure_says_what_it_rests_on(run: RunDirectory) -> None:
@@ -188,7 +187,7 @@ def test_each_figure_says_what_it_rests_on(run: RunDirectory) -> None:
     assert (found["FID"].value, found["FID"].deviation) == ("–", "")  # one node has diverged
     assert "real images: 9.50" in found["MS"].notes
     assert found["Consensus distance"].value == "2.00"
-    assert found["Vectors sent"].value == "5"
+    assert found["Traffic"].value == "440 B"
 
 
 @pytest.mark.parametrize("result", [{}, {"real": 7, "consensus": [1]}, {"real": {"fid": "<b>"}}])
@@ -226,12 +225,7 @@ def test_it_says_whether_the_run_learned(
 
 
 def test_the_tiles_of_distance_and_traffic_keep_their_figures_apart(run: RunDirectory) -> None:
-    asked = {
-        "batches": Tally(messages=3, payload_bytes=500),
-        "feedback": Tally(messages=4, payload_bytes=200),
-    }
-    summary = replace(summarise(run), unrecorded=asked)
-    shown = {tile.name: (tile.value, tile.notes[-1]) for tile in tiles(summary, {}, ReportData())}
+    summary = replace(summarise(run), payload_bytes=1140)
+    shown = {tile.name: (tile.value, tile.notes[-1]) for tile in tiles(summary, {})}
     assert shown["Consensus distance"] == ("2.00", "discriminators: 4.00")
-    assert shown["Vectors sent"] == ("5", "3 received, 1 dropped")
-    assert shown["Images and feedback"] == ("700 B", "7 messages")
+    assert shown["Traffic"] == ("1.1 kB", "images, feedback and keys: 700 B")

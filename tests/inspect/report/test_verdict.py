@@ -44,7 +44,14 @@ def _end(node: str, reason: str = "finished") -> tuple[str, Body]:
             "2 nodes completed 20 iterations",
         ),
         ([*UP, *ROUND, _end("a")], 1, True, "finished", "1 of 2 nodes did not finish"),
-        ([*UP, *ROUND, _end("a"), _end("b", "interrupted")], 1, True, "stopped", "interrupted"),
+        ([*UP, *ROUND, _end("a"), _end("b", "interrupted")], 1, True, "finished", "1 of 2 nodes"),
+        (
+            [*UP, *ROUND, *(_end(one, "interrupted") for one in "ab")],
+            1,
+            False,
+            "stopped",
+            "interrupted",
+        ),
         (
             [*UP, *ROUND, ("b", FaultInjected(fault="crash")), _end("a")],
             1,

@@ -32,7 +32,7 @@ def lines_of(path: Path, **options: Any) -> list[str]:
 
 def test_the_summary_on_a_page(run: RunDirectory) -> None:
     """What it was, what to look into, what it came to, and a row for each node."""
-    head, warnings, facts, nodes = summary_text(
+    head, warnings, facts, traffic, nodes = summary_text(
         summarise(run), reasons={"too old": "it took too long"}
     ).split("\n\n")
     assert head.splitlines() == [
@@ -46,6 +46,9 @@ def test_the_summary_on_a_page(run: RunDirectory) -> None:
         "MS        2.00 of each node (higher is better, 50 samples)",
         "scorer    digits",
         "consensus distance of G 2.00, of D 4.00",
+    ]
+    assert traffic.splitlines() == [
+        "traffic   440 B sent, 147 B per node",
         "vectors   5 sent (440 B) = 3 received + 1 dropped + 1 in flight",
         "received  2 mixed, 1 discarded",
         "              1 too old: it took too long",
@@ -148,7 +151,7 @@ def test_virtual_time_is_told_in_its_own_seconds(tmp_path: Path, write: Any) -> 
     path.write_text(path.read_text().replace('"time_s":0.0', '"time_s":200.0'))
     assert (
         lines_of(path)[1]
-        == "1 node, 2 rounds, 4 iterations in 3 min 20 s of virtual time: finished"
+        == "1 node, 2 rounds, 4 iterations in 1.0 s (3 min 20 s of virtual time): finished"
     )
 
 

@@ -1,0 +1,66 @@
+"""All views of a run tell the same progress, score, traffic, time and outcome."""
+
+import html
+import os
+import random
+import re
+from datetime import UTC, datetime
+
+import pytest
+
+from p2pgan.dashboard.cards.glance import glance
+from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.inspect.report.page import report
+from p2pgan.inspect.summary import summarise
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.text.wording import bytes_text, duration_text, figure_text
+from tests.docs.terminal import p2pgan
+
+SEEDS = int(os.environ.get("P2PGAN_VIEW_SEEDS", "6"))
+
+FAULTS = {
+    "simulate": ["", "--set final=none"],
+    "simulate --clock virtual": [
+        "--set virtual.loss=0.2",
+        "--set virtual.crash=0.01",
+        "--set virtual.sessions=lognormal:0.2,0.5,0.1",
+    ],
+}
+
+
+def command_of(seed):
+    rng = random.Random(seed)
+    clock = [*FAULTS][seed % 2]
+    algorithm = rng.choice(["gossip", "gossip", "gosgd", "fl-gan", "md-gan"])
+    return (
+        f"{clock} --algorithm {algorithm} -n {rng.randint(2, 5)} -i 40 --exchange-every 5 "
+        f"--seed {seed} --no-pictures --set score.samples=32 --set score.times=3 "
+        f"--set engine.threads=1 {rng.choice(FAULTS[clock])}"
+    )
+
+
+def assert_views_agree(run, ending):
+    summary, watched = summarise(run), WatchedRun("run", run)
+    for _ in watched.look():
+        pass
+    seen, outcome = glance(watched, None), summary.outcome
+    page = html.unescape(re.sub(r"<[^>]*>", " ", report(run, datetime.now(UTC), {})))
+    texts = ending, p2pgan(f"logs summary {run}").stdout, " ".join(page.split())
+    assert (seen.outcome, seen.iterations) == (outcome, summary.iterations)
+    assert seen.spent_s == summary.spent_s
+    assert seen.traffic.startswith(bytes_text(summary.payload_bytes))
+    figures = [bytes_text(summary.payload_bytes), duration_text(summary.spent_s)]
+    figures.append(f"{outcome.state}, after {outcome.iterations:,} of")
+    if seen.fid is not None:
+        assert summary.curves.scores[-1].fid.mean == seen.fid == summary.scores["fid"]["mean"]
+        assert watched.state(None)["curves"]["fid"][-1][1] == pytest.approx(seen.fid)
+        figures.append(figure_text(seen.fid))
+    assert [(one, text[:9]) for one in figures for text in texts if one not in text] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_all_views_of_a_simulation_with_faults_agree(seed, tmp_path):
+    result = p2pgan(f"{command_of(seed)} --out {tmp_path / 'run'}")
+    assert 5 <= len(result.stdout.splitlines()) <= 8, result.output
+    assert_views_agree(RunDirectory(tmp_path / "run"), result.stdout)
