@@ -193,7 +193,7 @@ def _warn_of_shapes(before: dict[str, Any], now: dict[str, Any]) -> None:
     """Warns of new settings that only the sites can compare with their generator."""
     for key in sorted(SHAPING.keys() & now.keys() - before.keys()):
         say(
-            f"warning: a trained generator cannot change {SHAPING[key]}, so the sites refuse "
+            f"note: a trained generator cannot change {SHAPING[key]}, so the sites refuse "
             f"another `{key}` than theirs; in that case, take it out again with `--unset {key}`"
         )
     if "classes" in now and now["classes"] != before.get("classes"):

@@ -13,8 +13,8 @@ from p2pgan.config.toml import config_from, value_of
 from p2pgan.daemon._earlier import check_stopped, set_aside
 from p2pgan.daemon._local import local_of, node_settings
 from p2pgan.data.images.cache import remembered
-from p2pgan.errors import ConfigError, P2PGanError, RecordError
-from p2pgan.library._protection import check_still_private, has_account, setting_text, weakenings
+from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.library._protection import check_agreed, check_still_private, has_account
 from p2pgan.library.site_notes import Note
 from p2pgan.overlay._editions import changes, code_of, edition_text, history_of
 from p2pgan.overlay._group import is_group, listed_in
@@ -170,18 +170,7 @@ class EditionAtSite:
         if any(has_account(one.directory, self.node) for one in self.past):
             check_still_private(config)
         last = self.past[0]
-        found = {k: text for k, text in weakenings(last.config, config).items() if k not in excused}
-        if {"privacy.epsilon", "privacy.noise"} & {*excused} and not config.privacy.budget:
-            found.pop("privacy.budget", None)
-        if found:
-            agreed = " ".join(f"--set {shell_word(setting_text(config, key))}" for key in found)
-            raise ConfigError(
-                message=f"this site would be less protected than in edition {last.number}: "
-                + "; ".join(found.values()),
-                at=config.overlay,
-                hint=f"to agree, start again with `{agreed}`; otherwise set the earlier value "
-                "yourself, or ask the organizer for a next edition",
-            )
+        check_agreed(last.config, config, excused, f"in edition {last.number}")
 
     def check_account(self, *, has_found_one: bool) -> None:
         """Raises `RecordError` if a new run would spend a privacy budget for the second time."""

@@ -19,11 +19,10 @@ from p2pgan.config._told_form import told_form
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, tables_of
 from p2pgan.daemon import joining
-from p2pgan.daemon._listening import prepared_address
 from p2pgan.daemon._meeting import READING_PATIENCE, Attendance
 from p2pgan.daemon.network.keys import Keyring, is_local
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.startup import key_folder
+from p2pgan.daemon.startup import key_folder, prepared_address
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images._color import is_color_run
 from p2pgan.data.images._mask_agreement import shortened

@@ -1,7 +1,7 @@
 """Notices that a site's protection gets weaker, and carries its privacy account along."""
 
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -19,6 +19,7 @@ from p2pgan.overlay._group import value_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import _guarantee
 from p2pgan.run.experiment import Experiment
+from p2pgan.text.escaping import shell_word
 from p2pgan.user_code import is_own
 
 _IS_WEAKER: Final[dict[str, Callable[[Any, Any], bool]]] = {
@@ -70,7 +71,22 @@ def _shares_more(before: RunConfig, now: RunConfig) -> bool:
     return sends_discriminator(now) and not sends_discriminator(before)
 
 
-def setting_text(config: RunConfig, key: str) -> str:
+def check_agreed(before: RunConfig, now: RunConfig, excused: Collection[str], when: str) -> None:
+    """Raises `ConfigError` if a setting that is not `excused` protects a site less than before."""
+    found = {key: text for key, text in weakenings(before, now).items() if key not in excused}
+    if "privacy.epsilon" in excused and now.privacy.budget in (None, before.privacy.budget):
+        found.pop("privacy.budget", None)
+    if found:
+        agreed = " ".join(f"--set {shell_word(_setting_text(now, key))}" for key in found)
+        raise ConfigError(
+            message=f"this site would be less protected than {when}: {'; '.join(found.values())}",
+            at=now.overlay,
+            hint=f"to agree, start again with `{agreed}`; otherwise set the earlier value "
+            "yourself, or ask the organizer for a next edition",
+        )
+
+
+def _setting_text(config: RunConfig, key: str) -> str:
     """Returns a setting as `--set` takes it."""
     value = value_of(config, key)
     if key == "privacy.budget":

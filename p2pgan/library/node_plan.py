@@ -15,11 +15,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining
-from p2pgan.daemon._claim import claim
 from p2pgan.daemon._local import Local, local_of, unshared
 from p2pgan.daemon._meeting import Attendance
 from p2pgan.daemon._progress import plan_line
-from p2pgan.daemon.directory import find_run, join_directory, resumed_config
+from p2pgan.daemon.directory import claim, find_run, join_directory, resumed_config
 from p2pgan.daemon.http import HealthServer
 from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
 from p2pgan.daemon.network._identity import check_member
@@ -34,8 +33,8 @@ from p2pgan.gan.models import model, task_of
 from p2pgan.library._arrival import Arrival
 from p2pgan.library._edition_at_site import EditionAtSite
 from p2pgan.library._group import with_group
-from p2pgan.library._other_sites import check_classes, other_sites
-from p2pgan.library._protection import TUNED_PROTECTIONS, check_not_weaker
+from p2pgan.library._other_sites import Others, check_classes, other_sites
+from p2pgan.library._protection import TUNED_PROTECTIONS, check_agreed, check_not_weaker
 from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.library.briefing import Forecast
@@ -51,6 +50,7 @@ from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._known_failures import failure_warning
 from p2pgan.run._scoring_time import fewer_scorings
+from p2pgan.run._situation import has_own_images
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, held_images
@@ -84,7 +84,7 @@ def plan_node(
         _brief(experiment, plan.node, say, resumes=plan.resume)
         return plan, experiment
     with ExitStack() as meeting:
-        return _plan(with_group(sources, say, options.out), options, say, meeting)
+        return _ListedNode(with_group(sources, say, options.out), options, say).plan(meeting)
 
 
 def _brief(experiment: Experiment, node: str, say: Say, *, resumes: bool) -> None:
@@ -97,156 +97,206 @@ def _brief(experiment: Experiment, node: str, say: Say, *, resumes: bool) -> Non
             say(line)
 
 
-def _plan(
-    sources: Sources, options: NodeOptions, say: Say, meeting: ExitStack
-) -> tuple[NodePlan, Experiment]:
-    """Prepares a node that is listed in the overlay, as opposed to one that joins later.
+class _ListedNode:
+    """Prepares a node that the overlay lists, as opposed to one that joins later.
 
-    It answers the other nodes of a new run until `meeting` closes.
+    Each step refines `config`, from what the user has given to what the node runs with.
     """
-    config = options.local(sources.config())
-    options = options.named(config)
-    edition = EditionAtSite.of(config, composed(options.id or COORDINATOR), options.out)
-    there = _run_there(sources, options) if options.resume else None
-    if there is None and options.resume and directories.is_unstored(Path("runs"), options.out):
-        options = options._replace(resume=False)  # it was killed before it had stored its run
-    if edition is not None and (edition.replaces_run or edition.follows(there)):
-        options, there = options._replace(resume=False), None  # an edition is a run of its own
-    options = _in_group(config, options, say)
-    if edition is not None:
-        home = there or (RunDirectory(options.out) if options.out else None)
-        edition.check_folder(home, resumes=options.resume)
-    if there is not None:
-        options = options.resumed(there)
-        named = composed(options.id or COORDINATOR)
-        if "overlay" not in sources.given():  # another overlay may move the node
-            options = _with_known_addresses(options, there, named)
-        config = options.local(resumed_config(there, sources.given(), node=named))
-        config = _with_known_data(config, there, options.id)
-        options = options._replace(run=options.run or directories.name_of(there), out=there.path)
-    if not options.id and options.role is not Role.coordinator:  # before any image is read
-        if not is_family(config.overlay):  # the id may be missing because a group file is
-            files.read(file_of(config.overlay))
-        raise ConfigError(
-            message="the node's id is missing",
-            at="--id",
-            hint="say which node of the overlay this is with `--id`",
+
+    def __init__(self, sources: Sources, options: NodeOptions, say: Say) -> None:
+        self.sources, self.say = sources, say
+        self.config = options.local(sources.config())
+        self.options = options.named(self.config)
+        self.given = flat(sources.given())
+        self.chosen = flat(dataclasses.replace(sources, _group=None).given())
+        """The given settings that are the site's own, and not its group's."""
+        self.edition = EditionAtSite.of(self.config, self.name, options.out)
+        self.there = self._run_to_resume()
+        self.is_new = self.there is None and not is_stored(sources)
+        """Whether the run gets today's defaults."""
+
+    @property
+    def name(self) -> str:
+        return composed(self.options.id or COORDINATOR)
+
+    def plan(self, meeting: ExitStack) -> tuple[NodePlan, Experiment]:
+        """Returns the plan. The node answers the others of a new run until `meeting` closes."""
+        if self.there is not None:
+            self._take_stored(self.there)
+        _check_named(self.config, self.options)
+        plain, arrival = with_model(self.config), self._arrive()
+        others = meeting.enter_context(
+            other_sites(
+                self.config, self.given, self.options, arrival, self.say, is_new=self.is_new
+            )
         )
-    data = config.data
-    is_hub = COORDINATOR in (options.id, options.role)
-    plain = with_model(config)
-    given = flat(sources.given())
-    chosen = flat(dataclasses.replace(sources, _group=None).given())
-    is_new = there is None and not is_stored(sources)
-    if is_new:
-        config = with_settings(config, server_defaults(config, given))
-    if config.daemon.start_wait_s and not options.resume:
-        _check_before_waiting(config, options)
-    named = composed(options.id or COORDINATOR)
-    if there is not None:
-        arrival = Arrival.resumed(config, named, there, given)
-    elif options.resume:  # there is no such run, which `share_directory` reports
-        arrival = Arrival(node=named, waits=False)
-    else:
-        given |= (held := edition.held_settings(given) if edition else {})
-        config = _in_edition(with_settings(config, held), edition)
+        best = self._settle(arrival, others)
+        experiment, node = self._prepare(plain)
+        start_of(experiment)  # it raises if the networks do not fit
+        arrival.review(experiment, others.sites, self.say)
+        run = self.options.run or _usual_name(experiment, plain, best)
+        directory = RunDirectory(self.options.out or Path("runs") / run)
+        self._begin(experiment, node, arrival, others.waiting, (run, directory))
+        options = self.options
+        own = unshared(experiment.config, directory), options.address, options.advertised
+        plan = NodePlan(
+            config=experiment.config,
+            node=node,
+            run=run,
+            directory=directory.path,
+            data_dir=data_dir(),
+            overlay_file=directory.overlay_json,
+            address=options.address,
+            advertised=options.advertised,
+            is_insecure=options.insecure,
+            environment=dict(self.sources.environment),
+            resume=options.resume,
+            local=Local(*own, arrival.old_keys, arrival.start_choice),
+        )
+        return plan, experiment
+
+    def _run_to_resume(self) -> RunDirectory | None:
+        """Returns the run that `--resume` means, and drops that option if a new run must begin."""
+        options, edition = self.options, self.edition
+        there = _run_there(self.sources, options) if options.resume else None
+        if there is None and options.resume and directories.is_unstored(Path("runs"), options.out):
+            options = options._replace(resume=False)  # it was killed before it had stored its run
+        if edition is not None and (edition.replaces_run or edition.follows(there)):
+            options, there = options._replace(resume=False), None  # an edition is a run of its own
+        self.options = _in_group(self.config, options, self.say)
         if edition is not None:
-            edition.check_protection(config, {*chosen, *TUNED_PROTECTIONS})
-        arrival = Arrival.new(config, named, edition, say)
-    for line in arrival.key_lines(config, options.out):
-        say(line)
-    listed = listed_in(config.overlay)
-    receivers = {*listed.nodes} - {named} if listed else ()
-    tell_terms(config, named, receivers, say, resumes=options.resume)
-    others = other_sites(config, given, options, arrival, say, is_new=is_new)
-    sites, form, waiting = meeting.enter_context(others)
-    if arrival.start is not None:
-        config = with_settings(config, arrival.start.settings())
-    _warn_of_overrides(_changes_to(form, given), say)
-    config = with_settings(config, {key: form[key] for key in form if key not in given})
-    facts = {"sites": sites, "has_met": True, "given": form | given} if sites else {"given": given}
-    best = resolved(config, sources, "daemon", say, **facts).values if is_new else {}
-    config = with_settings(config, best)
-    if arrival.edition is not None:
-        arrival.edition.check_protection(config, chosen)
-    if sites:
-        check_classes(config, given)
-    else:
-        config = _with_agreed_classes(config, options, waiting)
-    if line := sources.unread(config, "daemons"):
-        say(line)
-    experiment = prepare(config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
-    roles.check_algorithm(experiment)
-    overlay = roles.whole_overlay(experiment)
-    if options.role is Role.coordinator and COORDINATOR not in experiment.system.hubs:
-        raise ConfigError(
-            expected="an algorithm with a coordinator, such as `fl-gan` or `md-gan`",
-            got=f"`{experiment.algorithm.name}`",
-            at="--algorithm, --role",
+            home = there or (RunDirectory(options.out) if options.out else None)
+            edition.check_folder(home, resumes=options.resume)
+        return there
+
+    def _take_stored(self, there: RunDirectory) -> None:
+        """Takes the settings, addresses and images of the run that is resumed."""
+        self.options = options = self.options.resumed(there)
+        if "overlay" not in self.given:  # another overlay may move the node
+            options = _with_known_addresses(options, there, self.name)
+        config = options.local(resumed_config(there, self.sources.given(), node=self.name))
+        if self.edition is not None:  # the group file's values override the stored ones
+            stored = resumed_config(there, {}, node=self.name)
+            check_agreed(stored, config, self.chosen, "so far")
+        self.config = _with_known_data(config, there, options.id)
+        self.options = options._replace(
+            run=options.run or directories.name_of(there), out=there.path
         )
-    if options.resume and options.id not in overlay.nodes:
-        _check_came_early(options)
-    node = _node_id(options.id, options.role, overlay.nodes)
-    _tell_left_out(experiment, node, say)
-    if is_new and experiment.shards and (line := failure_warning(experiment, plain, "daemons")):
-        say(line)
-    check_addresses(experiment, overlay, node, options.address)
-    if is_new:
-        experiment = _in_time(experiment, node, given)
-    name = options.run or _usual_name(experiment, plain, best)
-    path = options.out or Path("runs") / name
-    directory = RunDirectory(path)
 
-    def share() -> None:
-        arrival.make_room()
-        directories.share_directory(experiment, path, name, node, resume=options.resume)
-        arrival.move_in(directory)
-        if edition is not None and data is not None and config.privacy.is_on:
-            edition.note_account(directory)
+    def _arrive(self) -> Arrival:
+        """Does all that must precede the node's first message, and tells the terms."""
+        options, edition = self.options, self.edition
+        if self.is_new:
+            self.config = with_settings(self.config, server_defaults(self.config, self.given))
+        if self.config.daemon.start_wait_s and not options.resume:
+            _check_before_waiting(self.config, options)
+        if self.there is not None:
+            arrival = Arrival.resumed(self.config, self.name, self.there, self.given)
+        elif options.resume:  # there is no such run, which `share_directory` reports
+            arrival = Arrival(node=self.name, waits=False)
+        else:
+            if edition is not None:
+                self.given |= (held := edition.held_settings(self.given))
+                self.config = with_settings(self.config, held)
+                check_not_weaker(self.config, settings_in(edition.group, self.config.overlay))
+                edition.check_protection(self.config, {*self.chosen, *TUNED_PROTECTIONS})
+            code = edition.code if edition else ""
+            self.config = replace(self.config, edition=code, start_fingerprint="")
+            arrival = Arrival.new(self.config, self.name, edition, self.say)
+        for line in arrival.key_lines(self.config, options.out):
+            self.say(line)
+        listed = listed_in(self.config.overlay)
+        receivers = {*listed.nodes} - {self.name} if listed else ()
+        tell_terms(self.config, self.name, receivers, self.say, resumes=options.resume)
+        return arrival
 
-    start_of(experiment)  # it raises if the networks do not fit
-    arrival.review(experiment, sites, say)
-    # A node that is stopped while it waits changes nothing, so the group can still change.
-    has_result = arrival.replaces_run or arrival.extended is not None
-    is_deferred = waiting is not None and (has_result or not directory.run_toml.is_file())
-    if not is_deferred:
-        share()
-    _brief(experiment, node, say, resumes=options.resume)
-    if waiting is not None:
-        waiting.start_together(experiment.config.classes)
-        arrival.check_company(waiting.meeting)
-    if is_deferred:
-        share()
-    if data is not None:
-        _remember(directory.path, node, data, say)
-    plan = NodePlan(
-        config=experiment.config,
-        node=node,
-        run=name,
-        directory=directory.path,
-        data_dir=data_dir(),
-        overlay_file=directory.overlay_json,
-        address=options.address,
-        advertised=options.advertised,
-        is_insecure=options.insecure,
-        environment=dict(sources.environment),
-        resume=options.resume,
-        local=Local(
-            unshared(experiment.config, directory),
-            options.address,
-            options.advertised,
-            arrival.old_keys,
-            arrival.start_choice,
-        ),
-    )
-    return plan, experiment
+    def _settle(self, arrival: Arrival, others: Others) -> Collection[str]:
+        """Fills in what follows from the meeting, and returns the keys that got tuned defaults."""
+        config, given, (sites, form, waiting) = self.config, self.given, others
+        if arrival.start is not None:
+            config = with_settings(config, arrival.start.settings())
+        _warn_of_overrides(_changes_to(form, given), self.say)
+        config = with_settings(config, {key: form[key] for key in form if key not in given})
+        facts: dict[str, Any] = {"given": given}
+        if sites:
+            facts = {"sites": sites, "has_met": True, "given": form | given}
+        best = {}
+        if self.is_new:
+            best = resolved(config, self.sources, "daemon", self.say, **facts).values
+        config = with_settings(config, best)
+        if arrival.edition is not None:
+            arrival.edition.check_protection(config, self.chosen)
+        if sites:
+            check_classes(config, given)
+        self.config = config if sites else _with_agreed_classes(config, self.options, waiting)
+        return best
+
+    def _prepare(self, plain: RunConfig) -> tuple[Experiment, str]:
+        """Reads the images, and returns the run with this node's id in its overlay."""
+        options, say = self.options, self.say
+        if line := self.sources.unread(self.config, "daemons"):
+            say(line)
+        is_hub = COORDINATOR in (options.id, options.role)
+        experiment = prepare(self.config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
+        roles.check_algorithm(experiment)
+        overlay = roles.whole_overlay(experiment)
+        if options.role is Role.coordinator and COORDINATOR not in experiment.system.hubs:
+            raise ConfigError(
+                expected="an algorithm with a coordinator, such as `fl-gan` or `md-gan`",
+                got=f"`{experiment.algorithm.name}`",
+                at="--algorithm, --role",
+            )
+        if options.resume and options.id not in overlay.nodes:
+            _check_came_early(options)
+        node = _node_id(options.id, options.role, overlay.nodes)
+        _tell_left_out(experiment, node, say)
+        is_judged = self.is_new and experiment.shards
+        if is_judged and (line := failure_warning(experiment, plain, "daemons")):
+            say(line)
+        check_addresses(experiment, overlay, node, options.address)
+        return _in_time(experiment, node, self.given) if self.is_new else experiment, node
+
+    def _begin(
+        self,
+        experiment: Experiment,
+        node: str,
+        arrival: Arrival,
+        waiting: Attendance | None,
+        place: tuple[str, RunDirectory],
+    ) -> None:
+        """Waits until the other nodes are ready, and moves into the named run's directory."""
+        (run, directory), resumes = place, self.options.resume
+
+        def move_in() -> None:
+            arrival.make_room()
+            directories.share_directory(experiment, directory.path, run, node, resume=resumes)
+            arrival.move_in(directory)
+            if self.edition and self.config.privacy.is_on and has_own_images(self.config):
+                self.edition.note_account(directory)
+
+        # A node that is stopped while it waits changes nothing, so the group can still change.
+        has_result = arrival.replaces_run or arrival.extended is not None
+        is_deferred = waiting is not None and (has_result or not directory.run_toml.is_file())
+        if not is_deferred:
+            move_in()
+        _brief(experiment, node, self.say, resumes=resumes)
+        if waiting is not None:
+            waiting.start_together(experiment.config.classes)
+            arrival.check_company(waiting.meeting)
+        if is_deferred:
+            move_in()
+        if self.config.data is not None:
+            _remember(directory.path, node, self.config.data, self.say)
 
 
-def _in_edition(config: RunConfig, edition: EditionAtSite | None) -> RunConfig:
-    """Returns a new run's settings with the code of its edition, if they keep to that file."""
-    if edition is not None:
-        check_not_weaker(config, settings_in(edition.group, config.overlay))
-    return replace(config, edition=edition.code if edition else "", start_fingerprint="")
+def _check_named(config: RunConfig, options: NodeOptions) -> None:
+    """Raises `P2PGanError` if the node's id is unknown, before any image is read."""
+    if options.id or options.role is Role.coordinator:
+        return
+    if not is_family(config.overlay):  # the id may be missing because a group file is
+        files.read(file_of(config.overlay))
+    hint = "say which node of the overlay this is with `--id`"
+    raise ConfigError(message="the node's id is missing", at="--id", hint=hint)
 
 
 def _check_before_waiting(config: RunConfig, options: NodeOptions) -> None:

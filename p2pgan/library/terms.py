@@ -8,6 +8,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import RecordError
 from p2pgan.library.site_notes import Note
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.run._situation import has_own_images
 from p2pgan.run.images import Say
 from p2pgan.text.wording import names_text, printable
 from p2pgan.user_code import is_own
@@ -20,9 +21,9 @@ def tell_terms(
 
     A node that `resumes` keeps its terms, so it is told only if it never was.
     """
-    if config.data is None:
+    if not has_own_images(config):
         return
-    note = Note("terms", node, str(Path(config.data).expanduser().absolute()))
+    note = Note("terms", node, str(Path(config.data or config.dataset).expanduser().absolute()))
     lines, told = [*map(printable, terms(config, others))], note.read()
     if told == "\n".join(lines) or (told and resumes):
         return

@@ -5,11 +5,8 @@ from typing import Final
 import numpy as np
 
 from p2pgan.config._model_kind import model_kind
-from p2pgan.run._guarantee import ALWAYS_UNCOVERED, Guarantee, promised
+from p2pgan.run._guarantee import Guarantee, promised
 from p2pgan.run.experiment import Experiment
-
-NOT_COVERED: Final = ALWAYS_UNCOVERED
-"""What no guarantee covers. The record of a run lists these limits and its own."""
 
 _DELTA_MAX: Final = 1e-3
 """The largest δ that gets no warning."""

@@ -250,6 +250,15 @@ def test_no_edition_weakens_a_site_that_has_not_agreed(weak, strong):
     begun()
 
 
+def test_a_site_that_resumes_keeps_the_budget_that_it_has_chosen():
+    done(f"{FIRST} {DIGITS} -i 20 --set model=mlp-digits --set privacy.epsilon=3")
+    begun("privacy.epsilon=1")
+    with pytest.raises(P2PGanError, match=r"`privacy\.budget` is 3 instead of 1"):
+        begun(resume=True)
+    assert begun("privacy.epsilon=1", resume=True)[0].config.privacy.budget == 1
+    assert begun("privacy.budget=2", resume=True)[0].config.privacy.budget == 2
+
+
 def test_a_site_stops_if_the_generator_to_continue_is_not_found():
     done(f"{FIRST} {DIGITS}")
     done(NEXT)

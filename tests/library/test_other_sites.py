@@ -79,7 +79,7 @@ def test_small_classes_are_named_only_if_the_model_trains_on_them(tmp_path):
     with pytest.raises(ConfigError, match="lacks its classes `b`") as caught:
         check_classes(in_run(given, "xy"), given)
     assert "rare" not in str(caught.value)
-    assert {*introduced(given | {"model": "res-16-gray"})[1]} == {"b"}
+    assert {*introduced(given | {"model": "res-28-gray"})[1]} == {"b"}
     images, told, said = introduced(given | {"site.small_groups": "pool"})
     assert ({*told}, images.count) == ({"b", "rare"}, 45)
     assert "rounded number" in said
