@@ -116,5 +116,5 @@ def test_every_way_to_train_leaves_a_private_folder(tmp_path, command):
     words = [first, *sites, "-i", "2", "--out", "run", *QUICK.split()]
     with Forked("-m", "p2pgan", *words, cwd=tmp_path) as done:
         assert done.wait() == 0, done.output
-    assert [*tmp_path.glob("run/pictures/*")]
+    assert [*tmp_path.glob("run/**/*.png")]
     assert open_to_others(tmp_path / "run") == []
