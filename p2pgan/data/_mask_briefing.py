@@ -10,7 +10,7 @@ from p2pgan.config._mask_labels import ANY, INDEX_MAX, REST, VOID, Meaning, valu
 from p2pgan.data._mask_pictures import COLORS, own_colors
 from p2pgan.data._small_classes import at_site, labels_shown
 from p2pgan.data.images._mask_agreement import ABSENT, SOFT, names_of
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import RULES, ChoiceError, ask
 from p2pgan.data.own import OwnImages
 from p2pgan.text.wording import names_text
 
@@ -115,7 +115,10 @@ def _background_doubts(sites: Mapping[str, OwnImages], meaning: Meaning) -> list
             remedy += "present one with that setting"
         else:
             continue
-        return [f"warning: the background is in doubt{at_site(site)}, as {why}; {remedy}"]
+        doubt = f"the background is in doubt{at_site(site)}, as {why}"
+        if fills and not meaning.background:
+            ask(ChoiceError(message=doubt, at="mask_background", hint=remedy))
+        return [f"warning: {doubt}; {remedy}"]
     return []
 
 

@@ -21,6 +21,7 @@ from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.burned_in import without_text
 from p2pgan.data.images.cache import forget_withdrawn, note_source, shape_name
 from p2pgan.data.images.fitting import (
+    LOCALIZERS,
     FittedImages,
     fitted,
     fitted_arrays,
@@ -75,8 +76,8 @@ def read_fitted(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> F
     _check_damaged(path, tree, images, say)
     for kind, count in images.left_out.items():
         remedy = "`site.keep_blank=true`" if kind.startswith("blank") else "`site.axis=each`"
-        say(f"left out: {count:,} {kind}; {remedy} trains on them")
-    images = without_text(path, images, say, asks=wanted.stored is None, shows=wanted.shows_skipped)
+        say(f"left out: {count:,} {kind}" + f"; {remedy} trains on them" * (kind != LOCALIZERS))
+    images = without_text(path, images, say, shows=wanted.shows_skipped)
     if len(images.files) < IMAGES_MIN:
         raise too_few(path, len(images.files), tree)
     paths = ["/".join(file.stored) for file in images.files]

@@ -121,7 +121,7 @@ def _parted(
         raise too_few(path, len(found.files))
     names = wanted.classes or _sorted({file.label for file in found.files})
     places = {name: place for place, name in enumerate(names)}
-    groups = _patients.grouped(path, found, wanted.together, say, asks=wanted.stored is None)
+    groups = _patients.grouped(path, found, wanted.together, say)
     wanted = replace(wanted, together=groups.together)
     rules, name = RULES.get(), "held-out"
     if rules.least > 1:  # each limit spares other patients, and so has its own record

@@ -16,6 +16,7 @@ from p2pgan.config.toml import value_of
 from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
 from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, SITES
+from p2pgan.data.images._rules import changed_rules
 from p2pgan.data.images.cache import forget_deleted
 from p2pgan.data.split import Split
 from p2pgan.data.types import Say
@@ -143,14 +144,14 @@ def read_sites(
         path = Path(config.dataset.partition(":")[2]).expanduser()
         places = [place for _, place in reader.site_places(path)]
         read = partial(reader.read_sites, path, wanted, store=store, say=say)
-    with reading_rules(config):
+    least, pools = patient_limit(config), config.site._pools
+    with (
+        reading_rules(config),
+        changed_rules(least=least, keeps_small=pools, asks=wanted.stored is None),
+    ):
         if not places:
             return read(), config.site.plan
-        least, pools = patient_limit(config), config.site._pools
-        with (
-            optional.image_rules.changed_rules(least=least, keeps_small=pools),
-            optional.image_plan.planned(places, store, wanted.shape) as reading,
-        ):
+        with optional.image_plan.planned(places, store, wanted.shape) as reading:
             try:
                 sites = read()
             finally:

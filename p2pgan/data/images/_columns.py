@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._rules import RULES, ChoiceError, ask
 from p2pgan.data.images._words import is_id, side_of, words_of
 from p2pgan.data.images.tree import TESTS, TRAINING, plain
 from p2pgan.errors import DataError, unknown_name
@@ -177,12 +177,7 @@ def split_column(header: Header, columns: list[list[str]], at: str, notes: list[
             if len(words[n]) > 1 and words[n] <= SIDES.keys() and column_key(name) != taken
         ]
         if named and not places and rules.split == "auto":
-            name = header[named[0]]
-            hint = f"; `site.split={name}` trains on its most frequent value and tests on the rest"
-            notes.append(
-                f"warning: the column `{name}` is not used as a split, since it holds neither "
-                f"`train` nor `test`{hint if _training_code(columns[named[0]]) else ''}"
-            )
+            _doubt_split(header[named[0]], columns[named[0]], at, notes)
     if not places or rules.split == "none":
         return places[0] if places else None
     if len(places) > 1:
@@ -196,6 +191,21 @@ def split_column(header: Header, columns: list[list[str]], at: str, notes: list[
             hint="rename these values, or set `site.split=none` to choose test images by content",
         )
     return places[0]
+
+
+def _doubt_split(name: str, cells: Sequence[str], at: str, notes: list[str]) -> None:
+    """Asks about a column that is named as a split and has numbers, and reports any other."""
+    if code := _training_code(cells):
+        message = f"cannot tell which numbers of the column `{name}` mark test images"
+        hint = (
+            f"`site.split={name}` trains on `{code}` and tests on the rest, and `site.split=none` "
+            "ignores the column"
+        )
+        ask(ChoiceError(message=message, at=at, hint=hint))
+    notes.append(
+        f"warning: the column `{name}` is not used as a split, since it holds neither `train` nor "
+        "`test`"
+    )
 
 
 def by_values(

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from p2pgan.data.images import _columns
 from p2pgan.data.images._columns import LABEL, MISSING, PATIENT, SIDES, Header, column_key, number
 from p2pgan.data.images._layout import folder_classes
-from p2pgan.data.images._rules import RULES, ChoiceError, changed_rules, unless_unused
+from p2pgan.data.images._rules import RULES, ChoiceError, ask, changed_rules, unless_unused
 from p2pgan.data.images._tables import Inside, Table, TableReader, UnrelatedError
 from p2pgan.data.images._words import is_id, is_list_name, side_of, split_words
 from p2pgan.data.images.tree import ImageEntry, ImageTree, loose, plain, visible
@@ -245,9 +245,7 @@ def _applied(
             raise
         notes.append(f"warning: the table is ignored: {error}")
         return False
-    _check_split(
-        table, roles, [files[one] for one in entries if entries[one].is_test is False], notes
-    )
+    _check_split(table, roles, [files[one] for one in entries if entries[one].is_test is False])
     folders = {number(name): name for name in known.folders}
     is_outranked = table.is_found and known.source and not known.source.is_found
     for inside, entry in entries.items():
@@ -269,9 +267,7 @@ def _applied(
     return True
 
 
-def _check_split(
-    table: Table, roles: _Roles, training: Sequence[ImageEntry], notes: list[str]
-) -> None:
+def _check_split(table: Table, roles: _Roles, training: Sequence[ImageEntry]) -> None:
     """Objects if a table gives to `training` images that a folder or another table holds out."""
     tests = [file for file in training if file.is_test]
     if tests and roles.split is not None and RULES.get().split == "auto":
@@ -282,9 +278,7 @@ def _check_split(
             hint=f"`site.split={table.header[roles.split]}` follows the table, and `site.split` "
             "can also name the folder or the column that holds them out",
         )
-        if table.is_found:
-            raise error
-        notes.append(f"warning: {error}")
+        ask(error)
 
 
 def _split(table: Table, known: _Known, notes: list[str]) -> tuple[int | None, bool]:
@@ -296,14 +290,16 @@ def _split(table: Table, known: _Known, notes: list[str]) -> tuple[int | None, b
 
 
 def _partial_roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
-    """Takes only the split from a table of a few images, whose classes would cost the others."""
+    """Takes no classes from a table of a few images, since they would cost the others."""
     split, is_used = _split(table, known, notes)
-    if split is None and not (known.source or known.folders):
+    patients = (n for n, name in table.others.items() if PATIENT.fullmatch(column_key(name)))
+    patient = next(patients, None)
+    if split is None and patient is None and not (known.source or known.folders):
         notes.append(
             f"warning: {table.title} is not used, as it names only {len(table.named):,} of the "
             "images; `--labels FILE` uses it"
         )
-    return _Roles(None, None, split if is_used else None)
+    return _Roles(None, patient, split if is_used else None)
 
 
 def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
@@ -314,7 +310,7 @@ def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
         if not known.is_elsewhere(given := rules.patient_column, others):
             patient = _columns.named_column(others, PATIENT, given, "site.patient_column", table.at)
     except DataError as error:
-        raise _error_kind(split)(**error.fields) from None
+        raise _error_kind(split, has_patients=True)(**error.fields) from None
     others = {n: name for n, name in others.items() if n not in (patient, split)}
     roles = _Roles(None, patient, split if has_split else None)
     with unless_unused(notes):
@@ -418,7 +414,7 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     """Returns the images that a table lists, with its class, patient and split for each."""
     (label, patient, split, _), columns = roles, table.columns
     entries: _Entries = {}
-    strangers, conflict, refusal = [], None, _error_kind(split)
+    strangers, conflict, refusal = [], None, _error_kind(split, has_patients=patient is not None)
     notes += table.remarks
     for row, (line, files) in enumerate(zip(table.lines, table.images, strict=True)):
         cell = columns[table.place][row]
@@ -447,7 +443,9 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     if typos := sorted(
         one for one in kinds if (same := number(one.rstrip("."))) != one and same in kinds
     ):
-        notes.append(f"warning: the class `{typos[0]}` may be a misspelling of another class")
+        message = f"the class `{typos[0]}` is another spelling of `{number(typos[0].rstrip('.'))}`"
+        if RULES.get().needs_labels:
+            ask(ChoiceError(message=message, at=table.at, hint="give each class one name"))
     if several := sorted(kind for kind in kinds if "|" in kind):
         notes.append(f"each combination of labels, such as `{several[0]}`, is a class of its own")
     used = {"files": table.place, "classes": label, "patients": patient}
@@ -465,9 +463,12 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     return entries
 
 
-def _error_kind(split: int | None) -> type[DataError]:
+def _error_kind(split: int | None, *, has_patients: bool) -> type[DataError]:
     """Returns the error for a faulty table, given the index of its split column.
 
-    A run without classes can ignore such a table, unless it would then train on test images.
+    A run without classes can ignore such a table, unless it would then train on test images, or
+    not know its patients.
     """
-    return DataError if split is None or RULES.get().split == "none" else ChoiceError
+    rules = RULES.get()
+    is_needed = has_patients and rules.together in ("auto", "patient") and rules.asks
+    return ChoiceError if is_needed or (split is not None and rules.split != "none") else DataError

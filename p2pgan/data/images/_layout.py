@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._rules import RULES, ChoiceError, ask
 from p2pgan.data.images._splits import Folders, Place, are_few, places_of
 from p2pgan.data.images._words import common_folders, is_filler, is_id, side_of
 from p2pgan.data.images.tree import ImageEntry, ImageTree, loose, plain
@@ -175,7 +175,7 @@ def folder_classes(tree: ImageTree) -> set[str]:
 
 
 def layout_warnings(tree: ImageTree) -> list[str]:
-    """Returns warnings about the strays of a finished tree, and about a split that it lacks."""
+    """Returns a warning about a finished tree's strays, and asks about a split that it lacks."""
     lines = []
     if tree.strays:
         lines.append(
@@ -183,9 +183,14 @@ def layout_warnings(tree: ImageTree) -> list[str]:
             "lie outside the folders of the splits or classes, and are left out"
         )
     if tree.split_files and RULES.get().split == "auto" and not any(f.is_test for f in tree.files):
-        lines.append(
-            f"warning: no test images were found in {names_text(tree.split_files, 3)}, so they are "
-            "chosen by content; a `test.txt` that lists their file names would mark them"
+        ask(
+            ChoiceError(
+                message=f"found no test images in {names_text(tree.split_files, 3)}, although the "
+                "name suggests a split",
+                at=str(tree.root),
+                hint="list the test images' file names in a `test.txt`, or use `--set "
+                "site.split=none` to choose them by content",
+            )
         )
     return lines
 

@@ -20,7 +20,7 @@ from PIL import Image
 
 from p2pgan.data.images import _nifti, dicom
 from p2pgan.data.images._pages import UNREADABLE
-from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._rules import RULES, ChoiceError, ask
 from p2pgan.data.images._words import MASK, is_filler, is_id, own_words, split_words, words_of
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.decode import SUFFIXES
@@ -157,7 +157,6 @@ class _Search:
         for file in tree.files:
             self._namesakes[self._names[file.inside].core].append(file)
         self._doubts: list[str] = []
-        self._shaded: list[ImageEntry] = []
 
     def kinds(self) -> list[list[ImageEntry]]:
         """Returns the groups of files that share their suffix and frequent words, largest first."""
@@ -185,13 +184,7 @@ class _Search:
 
     def remarks(self) -> list[str]:
         """Returns warnings about the kinds that may have been misjudged."""
-        if not self._shaded:
-            return self._doubts[:_DOUBTS_MAX]
-        shaded = (
-            f"warning: {len(self._shaded):,} files, such as `{_path(self._shaded[0])}`, are named "
-            "as masks, but have many shades and are trained on; `site.skip` can leave them out"
-        )
-        return [*self._doubts[:_DOUBTS_MAX], shaded]
+        return self._doubts[:_DOUBTS_MAX]
 
     def masks_of(self, kind: list[ImageEntry]) -> list[ImageEntry]:
         """Returns the masks among the files of one kind."""
@@ -200,8 +193,11 @@ class _Search:
         if 2 * len(paired) < len(sample):
             return self._named_masks(kind)
         if all(self._is_shaded(file) for file in paired[:: max(1, len(paired) // 3)]):
-            if all(_is_named(file) and self._has_unnamed_namesake(file) for file in paired):
-                self._shaded += kind
+            images = [_is_named(file) and self._unnamed_namesake(file) for file in paired]
+            if all(images):
+                both = zip(paired, filter(None, images), strict=True)
+                doubts = [_Pair(mask, image, is_only=False) for mask, image in both]
+                ask(self._choice("some files are named as masks, but have many shades", doubts))
             return []
         pairs = [p for file in paired if not self._is_shaded(file) and (p := self._pair(file))]
         if 2 * len(pairs) <= len(paired) or not self._are_masks(kind, pairs):
@@ -234,9 +230,9 @@ class _Search:
     def _has_namesake(self, file: ImageEntry) -> bool:
         return len(self._namesakes[self._names[file.inside].core]) > 1
 
-    def _has_unnamed_namesake(self, file: ImageEntry) -> bool:
+    def _unnamed_namesake(self, file: ImageEntry) -> ImageEntry | None:
         others = self._namesakes[self._names[file.inside].core][:_SAMPLE]
-        return any(not _is_named(other) and self._is_shaded(other) for other in others)
+        return next((one for one in others if not _is_named(one) and self._is_shaded(one)), None)
 
     def _pair(self, mask: ImageEntry) -> _Pair | None:
         """Returns a flat file with the nearest namesake that has shades and its proportions."""

@@ -52,19 +52,17 @@ class Groups(NamedTuple):
         return "no ids (files stay whole), so each file or study counts as a patient"
 
 
-def grouped(
-    path: Path | str, found: FittedImages, together: str, say: Say, *, asks: bool = True
-) -> Groups:
+def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> Groups:
     """Groups images as the setting `site.together` says.
 
     Raises:
         DataError: if it asks for patients or files, and there are none.
-        ChoiceError: if it `asks`, and the limit depends on whether some names are patients.
+        ChoiceError: if the limit depends on whether some names are patients.
     """
     if together in ("auto", "patient"):
         names, sources = _by_ids(found, guesses=False)
         if together == "auto":
-            names, sources = _with_guesses(path, found, (names, sources), asks=asks)
+            names, sources = _with_guesses(path, found, (names, sources))
         together = _resolved(path, together, names, say)
         is_single = together == "none" and _largest(names) > 1
         if is_single:
@@ -117,7 +115,7 @@ def _by_ids(found: FittedImages, *, guesses: bool) -> Ids:
     return names, sources
 
 
-def _with_guesses(path: Path | str, found: FittedImages, certain: Ids, *, asks: bool) -> Ids:
+def _with_guesses(path: Path | str, found: FittedImages, certain: Ids) -> Ids:
     """Takes the names that may be patients for patients, if that costs no class and no test image.
 
     Raises:
@@ -140,7 +138,7 @@ def _with_guesses(path: Path | str, found: FittedImages, certain: Ids, *, asks: 
         at_stake |= divided
     if not at_stake:
         return guessed if max(fewest.values(), default=0) >= least else certain
-    if not asks or rules.least == 1:
+    if not rules.asks or rules.least == 1:
         return certain
     are_folders = any(
         min(at_stake).split("/")[-1] in map(plain, f.inside[:-1]) for f in found.files

@@ -70,6 +70,8 @@ class Rules(NamedTuple):
     """What the values in the masks stand for. Without labels, each site has its own."""
     missing_masks: str = "refuse"
     burned_in_text: str = "ask"
+    asks: bool = True
+    """Whether a doubt stops the reading. It does not for a score or an audit of a stored run."""
 
     @property
     def decoding(self) -> str:
@@ -90,6 +92,12 @@ def changed_rules(**changes: Any) -> Iterator[None]:
         yield
     finally:
         RULES.reset(token)
+
+
+def ask(question: ChoiceError) -> None:
+    """Raises `question`, unless the images have been trained on, so that it comes too late."""
+    if RULES.get().asks:
+        raise question
 
 
 def threads(count: int | None) -> ThreadPoolExecutor:

@@ -20,7 +20,14 @@ from p2pgan.config._windows import Plan, Window
 from p2pgan.data.images import _levels
 from p2pgan.data.images._levels import WHITES
 from p2pgan.data.images._pointers import refuse_pointer_file
-from p2pgan.data.images._rules import RULES, changed_rules, room_for, unless_unused
+from p2pgan.data.images._rules import (
+    RULES,
+    ChoiceError,
+    ask,
+    changed_rules,
+    room_for,
+    unless_unused,
+)
 from p2pgan.data.images.tree import TESTS, TRAINING
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
@@ -119,9 +126,14 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
         count, shape = len(arrays[name]), arrays[name].shape
         is_alone = len(images) == 1 and not labels  # labels would confirm the number of images
         if is_alone and len(shape) == 3 and shape[0] == shape[1] != shape[2]:
-            notes.append(
-                f"warning: `{name}` is read as {count:,} images of {shape[2]} x {shape[1]}; if the "
-                "images lie along its last axis, save `numpy.moveaxis(array, -1, 0)`"
+            ask(
+                ChoiceError(
+                    message=f"cannot tell which axis of `{name}`, {_times(arrays[name])}, counts "
+                    "the images",
+                    at=str(path),
+                    hint="save `array[:, None]` if the first does, or `numpy.moveaxis(array, -1, "
+                    "0)[:, None]` if the last does",
+                )
             )
         # Splits with the same dtype share one scale, so that a darker split stays darker.
         alike = [ends[other] for other in images if arrays[other].dtype == arrays[name].dtype]

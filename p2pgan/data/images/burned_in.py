@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._rules import RULES, ChoiceError, ask
 from p2pgan.data.images._splits import are_few
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.tree import plain
@@ -26,14 +26,11 @@ _KINDS: Final = {
 }
 
 
-def without_text(
-    path: Path, found: FittedImages, say: Say, *, asks: bool, shows: bool
-) -> FittedImages:
+def without_text(path: Path, found: FittedImages, say: Say, *, shows: bool) -> FittedImages:
     """Leaves out the images that may show a name, as `site.burned_in_text` says.
 
-    Args:
-        asks: whether many of them stop the reading. A score or an audit must not stop.
-        shows: whether they are read only to be shown, so that the user can answer.
+    If the images are only read to be shown (`shows`), the question is a warning.
+
     Raises:
         ChoiceError: if there are many, and the setting does not say what becomes of them.
     """
@@ -61,6 +58,6 @@ def without_text(
     )
     if shows:
         say(f"warning: a run on these images would be refused: {question}")
-    elif asks:
-        raise question
+    else:
+        ask(question)
     return found

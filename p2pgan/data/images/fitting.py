@@ -47,6 +47,8 @@ ARRAYS_AT_ONCE: Final = 100
 CORES: Final = usable_cores()
 """Threads that read images: as many as there are cores for this process."""
 
+LOCALIZERS: Final = "localizers"
+
 _FLAT: Final = 32
 """Images with a smaller range of values are reported: they may be stored with an offset."""
 
@@ -74,7 +76,6 @@ _NOTES: Final = {
     "of it; a larger `size`, or images that are cut into tiles, keep it whole",
     "mask": "warning: {} have at most four shades, as masks do",
     "region": "{} are cropped to the scan region that they declare",
-    "localizer": "warning: {} are localizers, and are trained on unless you move them away",
     "volumes": "warning: {} are from files with several volumes, of which the first is read",
     "stretched": "{} are stretched, because their files say that the pixels are not square",
     "flat": "warning: {} have almost no contrast; `site.window` sets black and white",
@@ -259,12 +260,14 @@ def _with_masks_apart(both: FittedImages) -> FittedImages:
 
 
 def _without_skipped(images: FittedImages) -> FittedImages:
-    """Removes blank slices, and slices in another plane than the one that `site.axis` names."""
+    """Removes blank slices, localizers, and slices in another plane than `site.axis` names."""
     rules, kinds = RULES.get(), {}
     if not rules.keep_blank:
         kinds["blank"] = "blank slices"
     if rules.axis in PLANES:
         kinds |= {plane: f"{plane} slices" for plane in PLANES if plane != rules.axis}
+    if not all("localizer" in notes for notes in images.notes):
+        kinds["localizer"] = LOCALIZERS
     skipped: dict[str, list[int]] = {}
     for place, notes in enumerate(images.notes):
         if kind := next((kinds[key] for key in notes if key in kinds), ""):
