@@ -1,7 +1,6 @@
 """`p2pgan data`: lists and downloads data sets, and shows how they are read and partitioned."""
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -26,9 +25,7 @@ from p2pgan.errors import DataError
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
-    from rich.progress import TaskID
-
-    from p2pgan.data.benchmarks.download import DatasetState, Progress
+    from p2pgan.data.benchmarks.download import DatasetState
     from p2pgan.data.datasets import Dataset
     from p2pgan.data.partition import Shard
     from p2pgan.data.types import Indices
@@ -114,15 +111,11 @@ def download(
 ) -> None:
     """Fetch and verify a data set from public mirrors.
 
-    An interrupted download is continued.
-
     Example: p2pgan data download mnist
     """
     from p2pgan.data.benchmarks.download import download
 
-    with _progress() as progress:
-        paths = download(name, data_dir(), progress=progress)
-    if paths:
+    if paths := download(name, data_dir()):
         typer.echo("\n".join(str(path) for path in paths))
     else:
         typer.echo(f"`{name}` comes with the installation: nothing to download")
@@ -256,22 +249,3 @@ def _shard_lines(shards: Sequence["Shard"], classes: int) -> list[str]:
         for shard in shards
     ]
     return [" ".join(cells) for cells in (header, *rows)]
-
-
-@contextmanager
-def _progress() -> "Iterator[Progress]":
-    """Yields a callback that shows download bars on stderr, if that is a terminal."""
-    from rich.console import Console
-    from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn
-
-    columns = (TextColumn("{task.description}"), BarColumn(), DownloadColumn())
-    console = Console(stderr=True)
-    with Progress(*columns, console=console, disable=not console.is_terminal) as bars:
-        tasks: dict[str, TaskID] = {}
-
-        def show(name: str, received_bytes: int, total_bytes: int) -> None:
-            if name not in tasks:
-                tasks[name] = bars.add_task(name)
-            bars.update(tasks[name], completed=received_bytes, total=total_bytes)
-
-        yield show

@@ -11,7 +11,6 @@ import numpy as np
 from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.images import _mask_survey
 from p2pgan.data.images._classes import are_ids, missing_from, with_classes
-from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._mask_files import check_complete
 from p2pgan.data.images._mask_fitting import mask_reader
 from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
@@ -22,7 +21,9 @@ from p2pgan.data.images.burned_in import without_text
 from p2pgan.data.images.cache import forget_withdrawn, note_source, shape_name
 from p2pgan.data.images.fitting import (
     LOCALIZERS,
+    SHOWN_MAX,
     FittedImages,
+    evenly_spaced,
     fitted,
     fitted_arrays,
     with_array_masks,

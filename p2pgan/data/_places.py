@@ -2,14 +2,15 @@
 
 from pathlib import Path
 
-from p2pgan import optional
+from p2pgan.data.benchmarks.read import MissingDataError
+from p2pgan.data.images.archive import archive_of
 
 
 def existing_folder(path: str, data_dir: Path) -> tuple[Path, str]:
     """Returns where `folder:PATH` lies, and a note if it could lie in two places."""
     place = folder_at(path, data_dir)
-    if not place.exists() and not optional.archives.archive_of(place):
-        raise optional.benchmarks.MissingDataError(
+    if not place.exists() and not archive_of(place):
+        raise MissingDataError(
             message="no such folder",
             got="no such folder",
             at=path,
@@ -26,4 +27,4 @@ def existing_folder(path: str, data_dir: Path) -> tuple[Path, str]:
 def folder_at(path: str, data_dir: Path) -> Path:
     """Resolves a path in the working directory if it exists there, else in `data_dir`."""
     here = Path(path).expanduser()
-    return here if here.exists() or optional.archives.archive_of(here) else data_dir / here
+    return here if here.exists() or archive_of(here) else data_dir / here

@@ -14,9 +14,16 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan import optional
 from p2pgan.config._mask_labels import VOID
 from p2pgan.data._places import folder_at as folder_at
+from p2pgan.data.benchmarks.read import (
+    MissingDataError,
+    elsewhere,
+    files_at,
+    folder_of,
+    note_of,
+    read_published,
+)
 from p2pgan.data.split import Split
 from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError, unknown_name
@@ -218,18 +225,16 @@ def _is_digits_table(table: npt.NDArray[np.float64]) -> bool:
 
 def _published(name: str, data_dir: Path) -> Dataset:
     """Loads MNIST or CIFAR-10 with its official split."""
-    with optional.benchmarks.files_at(optional.benchmarks.folder_of(name, data_dir)) as files:
-        if not files.has(name) and (other := optional.benchmarks.elsewhere(name, data_dir)):
-            raise optional.benchmarks.MissingDataError(
+    with files_at(folder_of(name, data_dir)) as files:
+        if not files.has(name) and (other := elsewhere(name, data_dir)):
+            raise MissingDataError(
                 message=f"the data set `{name}` is missing, but `{other}` has files in its format",
                 got=f"no files, but some of its format in `{other}`",
                 at=str(files.place),
                 hint=f"run `p2pgan data download {name}`, or use those files with `--dataset "
                 f"folder:{other}`",
             )
-        training, tests = (
-            optional.benchmarks.read_published(name, files, is_test=each) for each in (False, True)
-        )
+        training, tests = (read_published(name, files, is_test=each) for each in (False, True))
     return Dataset(
         name=name,
         images=training.images,
@@ -237,7 +242,7 @@ def _published(name: str, data_dir: Path) -> Dataset:
         test_images=tests.images,
         test_labels=tests.labels,
         classes=10,
-        note=optional.benchmarks.note_of(training, tests),
+        note=note_of(training, tests),
     )
 
 

@@ -188,7 +188,7 @@ def _parted(
     )
 
 
-def read_sites(
+def read_folders(
     path: Path, wanted: ImageSpec, *, store: Path | None, say: Say
 ) -> dict[str, OwnImages]:
     """Reads the images of several nodes with `read_own`, from one subfolder or file per node.

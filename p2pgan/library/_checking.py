@@ -16,9 +16,8 @@ from p2pgan.config.toml import flat
 from p2pgan.data._briefing import is_of_plan
 from p2pgan.data._mask_pictures import overlaid
 from p2pgan.data._small_classes import ALL_IMAGES, Census
-from p2pgan.data.images._examples import evenly_spaced
 from p2pgan.data.images._words import is_id
-from p2pgan.data.images.fitting import reading_progress
+from p2pgan.data.images.fitting import evenly_spaced, reading_progress
 from p2pgan.data.own import OwnImages
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, P2PGanError

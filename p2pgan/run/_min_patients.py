@@ -8,13 +8,12 @@ The same holds for the images that show a label of the masks, since no label may
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 
 import numpy as np
 
-from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.data._held_out import ImageSpec
 from p2pgan.data._small_classes import (
     ALL_IMAGES,
     Census,
@@ -26,12 +25,21 @@ from p2pgan.data._small_classes import (
 )
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.images._sparing import with_enough_tests
+from p2pgan.data.images.fitting import silent
+from p2pgan.data.images.sources import survey_sites
+from p2pgan.data.own import OwnImages
 from p2pgan.data.types import Indices, Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import model
-from p2pgan.run._reading import asks_for_limit, patient_limit, read_sites, wanted_shape
-from p2pgan.run._situation import surveys_of
-from p2pgan.run.images import has_own, unheard
+from p2pgan.run._reading import (
+    asks_for_limit,
+    has_own,
+    own_places,
+    patient_limit,
+    read_sites,
+    reading_rules,
+    wanted_shape,
+)
 from p2pgan.text.wording import count_text, names_text
 
 _KEY = "site.min_patients"
@@ -230,14 +238,14 @@ def small_sites(config: RunConfig) -> list[bool]:
         return []
     try:
         wanted = wanted_shape(config, model(config.model or "mlp-digits").image_shape)
-        sites, _ = read_sites(config, wanted, unheard)
+        sites, _ = read_sites(config, wanted, silent)
     except DataError:
         return []
     census = census_of(config, whole_shards(sites), ())
     return [not trained for trained in census.having("trained").values()]
 
 
-def whole_shards(sites: "Mapping[str, optional.own_images.OwnImages]") -> Shards:
+def whole_shards(sites: Mapping[str, OwnImages]) -> Shards:
     return {name: (own.dataset, np.arange(len(own.dataset.labels))) for name, own in sites.items()}
 
 
@@ -246,13 +254,14 @@ def unlisted_classes(config: RunConfig) -> list[str]:
     is_site = config.data is not None and patient_limit(config) > 1
     if not (is_site and config.train.conditional and config.classes):
         return []
-    found = {name for survey in surveys_of(config, Path()) for name in survey.labels}
+    with reading_rules(config):
+        found = {name for survey in survey_sites(own_places(config)) for name in survey.labels}
     return sorted(found - {*config.classes})
 
 
 def without_unlisted(
-    config: RunConfig, wanted: "optional.own_images.ImageSpec", say: Say
-) -> "tuple[dict[str, optional.own_images.OwnImages], str | None] | None":
+    config: RunConfig, wanted: ImageSpec, say: Say
+) -> tuple[dict[str, OwnImages], str | None] | None:
     """Reads a site's images like `read_sites`, without the small classes that the run lacks.
 
     A site can thus keep the name of a class that it leaves out to itself. Returns `None` unless the
@@ -275,7 +284,7 @@ def without_unlisted(
     lines += census_of(config, whole_shards(sites), names).table()
     for line in (*lines, _left_out_text(fewer, classes_text({"": unlisted})), _POOLING):
         say(line)
-    return {site: optional.own_images.OwnImages(data, config.classes)}, plan
+    return {site: OwnImages(data, config.classes)}, plan
 
 
 def _of_first_classes(data: Dataset, count: int) -> Dataset:

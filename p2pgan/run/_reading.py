@@ -1,13 +1,11 @@
 """Reads a run's images by its settings, and words those that all sites must share."""
 
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
-from functools import partial
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._windows import COMMON_READING, plan_of
 from p2pgan.config.run import RunConfig
@@ -15,9 +13,15 @@ from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.toml import value_of
 from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
-from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, SITES
-from p2pgan.data.images._rules import changed_rules
-from p2pgan.data.images.cache import forget_deleted
+from p2pgan.data._briefing import plan_lines
+from p2pgan.data._held_out import ImageSpec
+from p2pgan.data._site_places import site_places
+from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
+from p2pgan.data.images import cache
+from p2pgan.data.images._plan import Place, planned
+from p2pgan.data.images._rules import RULES, Rules, changed_rules
+from p2pgan.data.memory import MemoryImages, held, is_held
+from p2pgan.data.own import OwnImages, read_folders, read_own
 from p2pgan.data.split import Split
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError
@@ -32,6 +36,11 @@ def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
     fitting = (square for square in squares if (math.prod(square),) == inputs)
     channels, height, width = inputs if len(inputs) == 3 else next(fitting, FOLDER_SHAPE)
     return channels, height, width
+
+
+def has_own(config: RunConfig) -> bool:
+    """Whether each node has a separate data set, rather than a shard of a common one."""
+    return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
 
 
 def has_secrets(config: RunConfig) -> bool:
@@ -72,18 +81,18 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
     With differential privacy, each image is decoded independently of the others. Running out of
     memory raises a `DataError`.
     """
-    site, rules = config.site, optional.image_rules
-    is_held = optional.memory.is_held(config.data or config.dataset.removeprefix(f"{SITES}:"))
+    site = config.site
+    is_in_memory = is_held(config.data or config.dataset.removeprefix(f"{SITES}:"))
     asked = (config.classes, site.labels, site.label_column, site.patient_column)
     is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
-    chosen = rules.Rules(
+    chosen = Rules(
         fit=site.fit,
         keep_masks=site.keep_masks,
         labels=site.labels,
         label_column=site.label_column,
         patient_column=site.patient_column,
         needs_labels=config.uses_labels or any(asked) or not is_blind,
-        scratch=None if is_held else optional.image_cache.usual_store(),
+        scratch=None if is_in_memory else cache.usual_store(),
         keep_blank=site.keep_blank,
         color=site.color,
         window=site.window,
@@ -103,47 +112,58 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         missing_masks=site.missing_masks,
         burned_in_text=site.burned_in_text,
     )
-    with ExitStack() as stack:
-        stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
-        try:
-            yield
-        except MemoryError as error:
-            message = f"there is not enough memory for the images. {error}".strip(" .")
-            hint = "use fewer or smaller images, or give the process more memory"
-            raise DataError(message=message, at="the images", hint=hint) from None
+    token = RULES.set(chosen)
+    try:
+        yield
+    except MemoryError as error:
+        message = f"there is not enough memory for the images. {error}".strip(" .")
+        hint = "use fewer or smaller images, or give the process more memory"
+        raise DataError(message=message, at="the images", hint=hint) from None
+    finally:
+        RULES.reset(token)
 
 
-def held_images(config: RunConfig) -> "optional.memory.MemoryImages | None":
+def held_images(config: RunConfig) -> MemoryImages | None:
     """Returns the run's images if a program passed them in memory, else `None`.
 
     Raises:
         MissingDataError: if they were passed to another process.
     """
     name = config.data or config.dataset.removeprefix(f"{SITES}:")
-    return optional.memory.held(name) if optional.memory.is_held(name) else None
+    return held(name) if is_held(name) else None
+
+
+def own_places(config: RunConfig) -> list[Place]:
+    """Returns the paths or arrays of the images that `data` or `sites:` names, by site."""
+    if (given := held_images(config)) is not None:
+        places = [one for one in given.sites.values() if isinstance(one, Path | Sequence)]
+        return [] if given.streams else places
+    if config.data is not None:
+        return [Path(config.data).expanduser()]
+    return [place for _, place in site_places(_sites_path(config))]
+
+
+def _sites_path(config: RunConfig) -> Path:
+    return Path(config.dataset.partition(":")[2]).expanduser()
 
 
 def read_sites(
-    config: RunConfig, wanted: "optional.own_images.ImageSpec", say: Say, folder: Path | None = None
-) -> "tuple[dict[str, optional.own_images.OwnImages], str | None]":
+    config: RunConfig, wanted: ImageSpec, say: Say, folder: Path | None = None
+) -> tuple[dict[str, OwnImages], str | None]:
     """Reads all images of this process by one plan, and tells the user that plan.
 
     They are those of `folder`, if it is given. Returns them by site, and the value of `site.plan`.
     """
-    reader, store = optional.own_images, optional.image_cache.usual_store()
-    places: list[Any]
-    read: Callable[[], dict[str, optional.own_images.OwnImages]]
-    if (given := held_images(config)) is not None:
-        places = [one for one in given.sites.values() if isinstance(one, Path | Sequence)]
-        places = [] if given.streams else places
-        read = partial(given.read, wanted, say)
-    elif folder or config.data is not None:
-        places = [folder or Path(config.data or "").expanduser()]
-        read = lambda: {"": reader.read_own(places[0], wanted, store=store, say=say)}  # noqa: E731
-    else:
-        path = Path(config.dataset.partition(":")[2]).expanduser()
-        places = [place for _, place in reader.site_places(path)]
-        read = partial(reader.read_sites, path, wanted, store=store, say=say)
+    store = cache.usual_store()
+    places = [folder] if folder else own_places(config)
+
+    def read() -> dict[str, OwnImages]:
+        if (given := held_images(config)) is not None:
+            return given.read(wanted, say)
+        if path := folder or config.data:
+            return {"": read_own(Path(path).expanduser(), wanted, store=store, say=say)}
+        return read_folders(_sites_path(config), wanted, store=store, say=say)
+
     least, pools = patient_limit(config), config.site._pools
     with (
         reading_rules(config),
@@ -151,12 +171,12 @@ def read_sites(
     ):
         if not places:
             return read(), config.site.plan
-        with optional.image_plan.planned(places, store, wanted.shape) as reading:
+        with planned(places, store, wanted.shape) as reading:
             try:
                 sites = read()
             finally:
                 if store:
-                    forget_deleted(store)
+                    cache.forget_deleted(store)
         if not all(own.choices for own in sites.values()):  # they are examples, not images
             return sites, config.site.plan
         color = "gray" if wanted.shape[0] == 1 else "color"
@@ -167,7 +187,7 @@ def read_sites(
             config.site.color,
         )
         uses_classes = config.uses_labels or wanted.is_exact
-        for line in optional.image_briefing.plan_lines(
+        for line in plan_lines(
             reading, sites, wanted.shape, uses_classes=uses_classes, least=least, pools=pools
         ):
             say(line)
@@ -184,8 +204,8 @@ def common_reading(config: RunConfig) -> dict[str, Any]:
 
 def wanted_shape(
     config: RunConfig, shape: tuple[int, int, int], stored: Sequence[Split] | None = None
-) -> "optional.own_images.ImageSpec":
-    return optional.own_images.ImageSpec(
+) -> ImageSpec:
+    return ImageSpec(
         shape=picture_shape(shape),
         is_exact=config.scorer in OF_SINGLE and is_own(config.model or ""),
         classes=config.classes,
@@ -195,7 +215,7 @@ def wanted_shape(
     )
 
 
-def check_labeled(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> None:
+def check_labeled(config: RunConfig, sites: Mapping[str, OwnImages]) -> None:
     """Raises `ConfigError` if the run is conditional, and a site's images have no classes."""
     bare = [site for site, own in sites.items() if not own.classes]
     if config.train.conditional and bare:

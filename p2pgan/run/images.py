@@ -13,12 +13,12 @@ from typing import Final, TypeVar
 import msgspec
 import numpy as np
 
-from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.values import check
 from p2pgan.data._places import existing_folder
+from p2pgan.data._site_places import site_places
 from p2pgan.data.datasets import (
     DATASETS,
     FOLDER,
@@ -30,13 +30,19 @@ from p2pgan.data.datasets import (
     kind_of,
     load,
 )
+from p2pgan.data.examples import read_examples
+from p2pgan.data.images._rules import room_for
+from p2pgan.data.memory import is_held
+from p2pgan.data.own import OwnImages, own_of_examples
 from p2pgan.data.split import Split
 from p2pgan.data.types import Indices
 from p2pgan.data.types import Say as Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import task_of
 from p2pgan.overlay.graph import composed
+from p2pgan.run._min_patients import without_unlisted
 from p2pgan.run._reading import check_labeled, read_sites, reading_rules, wanted_shape
+from p2pgan.run._reading import has_own as has_own
 from p2pgan.run._reading import has_secrets as has_secrets
 from p2pgan.run._reading import held_images as held_images
 from p2pgan.run._reading import picture_shape as picture_shape
@@ -72,11 +78,6 @@ class RunImages:
     """The value of `site.plan` by which the images were read."""
 
 
-def has_own(config: RunConfig) -> bool:
-    """Whether each node has a separate data set, rather than a shard of a common one."""
-    return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
-
-
 def drawn_by_content(images: np.ndarray, purpose: bytes) -> np.ndarray:
     """Hashes each image to a number in [0, 1) that does not depend on any other image."""
     digests = (hashlib.blake2b(one.tobytes(), digest_size=6, key=purpose) for one in images)
@@ -108,18 +109,12 @@ def shared_images(
     classes: tuple[str, ...] = ()
     wanted, (kind, _, path) = wanted_shape(config, shape, stored), config.dataset.partition(":")
     plan = config.site.plan
-    if optional.memory.is_held(config.dataset):
+    if is_held(config.dataset):
         sites, plan = read_sites(config, wanted, unheard)
         held = _alone(config, sites)
         whole, classes = replace(held.whole, name=MEMORY), held.classes
-    elif (
-        wanted.is_exact
-        and kind == FOLDER
-        and (exact := optional.examples.read_examples(folder_at(path, data_dir)))
-    ):
-        whole = replace(
-            optional.own_images.own_of_examples(exact, wanted, path, say).dataset, name=FOLDER
-        )
+    elif wanted.is_exact and kind == FOLDER and (exact := read_examples(folder_at(path, data_dir))):
+        whole = replace(own_of_examples(exact, wanted, path, say).dataset, name=FOLDER)
     elif kind == FOLDER:
         place, note = existing_folder(path, data_dir)
         sites, plan = read_sites(config, replace(wanted, is_shared=True), say, place)
@@ -204,7 +199,7 @@ def own_images(
         sites, plan = read_sites(config, wanted, say)
     except DataError:
         is_site = config.data is not None
-        read = is_site and optional.min_patients.without_unlisted(config, wanted, say)
+        read = is_site and without_unlisted(config, wanted, say)
         if not read:
             raise
         sites, plan = read
@@ -219,13 +214,13 @@ def with_plan(config: RunConfig, images: RunImages) -> RunConfig:
     return msgspec.structs.replace(config, site=site)
 
 
-def _alone(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> RunImages:
+def _alone(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
     (own,) = sites.values()
     check_labeled(config, {"": own})
     return RunImages(own.dataset, own.dataset, own.classes)
 
 
-def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> RunImages:
+def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
     """Joins the data sets of all sites into one, and records which indices belong to each site."""
     owns = list(sites.values())
     classes = max((own.classes for own in owns), key=len)
@@ -277,7 +272,7 @@ def _stacked(parts: list[np.ndarray]) -> np.ndarray:
     if len(parts) == 1:
         return parts[0]
     shape = (sum(map(len, parts)), *parts[0].shape[1:])
-    room = optional.image_rules.room_for(shape) if parts[0].dtype == np.uint8 else None
+    room = room_for(shape) if parts[0].dtype == np.uint8 else None
     return np.concatenate(parts, out=room)
 
 
@@ -301,7 +296,7 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
         whole = np.arange(len(data.images)), np.arange(len(data.test_images))
         return replace(images, sites=dict.fromkeys(nodes, whole))
     if len(sites) != len(nodes):
-        is_list = optional.memory.is_held(at.removeprefix(f"{SITES}:"))
+        is_list = is_held(at.removeprefix(f"{SITES}:"))
         raise DataError(
             message=f"the run has {len(nodes)} nodes, but the number of "
             f"{'data sets given' if is_list else 'site folders'} is {len(sites)}",
@@ -345,12 +340,9 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
         names = ", ".join(f"`{name}`" for name in images.classes)
         say(f"the class names are sent to other nodes, so that all use the same classes: {names}")
     kind, _, path = config.dataset.partition(":")
-    place = path if optional.memory.is_held(path) else Path(path).expanduser().absolute()
+    place = path if is_held(path) else Path(path).expanduser().absolute()
     if path.endswith(SITE_SEPARATOR):
-        place = "".join(
-            f"{each.absolute()}{SITE_SEPARATOR}"
-            for _, each in optional.own_images.site_places(Path(path))
-        )
+        place = "".join(f"{each.absolute()}{SITE_SEPARATOR}" for _, each in site_places(Path(path)))
     dataset = f"{SITES}:{place}" if kind == SITES else OWN
     if config.data is not None and images.plan and config.site.plan is None:
         say(f"to read their images alike, other nodes need `--set site.plan='{images.plan}'`")
@@ -422,9 +414,7 @@ def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
     """Returns the name of each node's site, or the node's id if the site has no name."""
     kind, _, path = config.dataset.partition(":")
     names = (
-        [name for name, _ in optional.own_images.site_places(Path(path))]
-        if kind == SITES and not optional.memory.is_held(path)
-        else []
+        [name for name, _ in site_places(Path(path))] if kind == SITES and not is_held(path) else []
     )
     return dealt({name: name for name in (names if len(names) == len(nodes) else nodes)}, nodes)
 
@@ -440,4 +430,4 @@ def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None
     kind, _, path = config.dataset.partition(":")
     if kind != SITES or node not in nodes:
         return None
-    return str(dealt(dict(optional.own_images.site_places(Path(path))), nodes)[node])
+    return str(dealt(dict(site_places(Path(path))), nodes)[node])

@@ -16,6 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE
 from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
+from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import OWN, Dataset, kind_of
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.data.split import Split
@@ -30,6 +31,7 @@ from p2pgan.overlay.resolve import is_family
 from p2pgan.run import compatibility
 from p2pgan.run._guarantee import check_unit
 from p2pgan.run._mask_settings import check_masks, with_masks
+from p2pgan.run._min_patients import protected
 from p2pgan.run._placement import is_tried_for_room, placement_of
 from p2pgan.run._reading import asks_for_limit, can_stretch, patient_limit
 from p2pgan.run.batches import PrivacyCost, over_budget, with_noise
@@ -500,7 +502,7 @@ def _protected(config: RunConfig, images: RunImages, say: Say) -> RunImages:
     names = dict.fromkeys(nodes, "") if is_alone else site_names(config, nodes)
     shards = {names[node]: shard for node, (shard, _) in images.sites.items()}
     classes = images.classes or config.classes or images.dataset.class_names
-    kept = optional.min_patients.protected(config, images.dataset, shards, classes, say)
+    kept = protected(config, images.dataset, shards, classes, say)
     sites = {node: (kept[names[node]], tests) for node, (_, tests) in images.sites.items()}
     return replace(images, sites=sites)
 
@@ -524,7 +526,7 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
     else:
         try:
             return _from_shared(config, chosen, data_dir, say, None)
-        except optional.benchmarks.MissingDataError as error:
+        except MissingDataError as error:
             say(f"this coordinator does not score: {error.message or error.got}, at {error.at}")
             images = without_images(kind_of(config.dataset), shape)
     overlay = overlay_of(config, chosen)
@@ -558,9 +560,7 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
         count = len(experiment.nodes) + since
         last = partition(config.partition, experiment.dataset.labels, count, rng)[-1]
         if patient_limit(config) > 1:
-            kept = optional.min_patients.protected(
-                config, experiment.dataset, {node: last}, (), unheard
-            )
+            kept = protected(config, experiment.dataset, {node: last}, (), unheard)
             last = kept[node]
         check_shards([last], _fewest_images(config, experiment.model), [node])
         shards[node] = last

@@ -61,9 +61,7 @@ def test_nothing_is_downloaded_for_the_embedded_digits() -> None:
 
 
 def test_downloaded_files_are_printed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    def fake(name: str, folder: Path, *, progress: object) -> list[Path]:
-        assert callable(progress)
-        progress("file.gz", 10, 100)
+    def fake(name: str, folder: Path) -> list[Path]:
         return [folder / name / "file.gz"]
 
     monkeypatch.setattr("p2pgan.data.benchmarks.download.download", fake)

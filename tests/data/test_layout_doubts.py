@@ -44,7 +44,6 @@ def tests(root, rng):
     [
         ("test.png", []),
         ("metadata.csv", ["file,label", "x1.png,a,more"]),
-        ("metadata.csv", ["file,patient,subject", "x1.png,1,2"]),
         ("labels.csv", ["name,value", "width,32"]),
         ("logs/{}.csv", ["a,b"]),
     ],
@@ -91,11 +90,8 @@ def test_a_table_does_not_silently_train_on_a_test_folder(root, rng, name):
     fill(root, rng, "train/x{}.png", "test/y{}.png")
     rows = (f"{x}{n}.png,{'train' if n > 1 else 'test'}" for x in "xy" for n in range(10))
     text(root / name, "file,usage", *rows)
-    if name == "metadata.csv":  # its name says that it is meant
-        assert "`site.split=usage`" in Read(root).warnings
-    else:
-        with pytest.raises(DataError, match=r"`site\.split=usage`"):
-            Read(root)
+    with pytest.raises(DataError, match=r"`site\.split=usage`"):
+        Read(root)
     assert Read(root, **{"site.split": "usage"}).counts == (16, 4)
     assert Read(root, **{"site.split": "test"}).counts == (10, 10)
 
@@ -227,15 +223,17 @@ def test_the_folders_of_several_folds_need_a_choice(root, rng):
 def test_a_split_of_numbers_is_no_class_and_can_be_named(root, tests):
     rows = (f"{name},{1 + n % 2 if name in tests else 0}" for n, name in enumerate(NAMES))
     text(root / "list_eval_partition.csv", "image_id,partition", *rows)
-    read = Read(root)
-    assert (read.classes, "`site.split=partition`" in read.warnings) == ((), True)
+    with pytest.raises(DataError, match=r"`site\.split=partition`"):
+        Read(root)
+    assert Read(root, **{"site.split": "none"}).classes == ()
     assert Read(root, **{"site.split": "partition"}).counts == (15, 5)
 
 
 @pytest.mark.parametrize("name", ["train_test_split.txt", "splits.json", "test.txt"])
 def test_a_file_of_a_split_that_is_not_understood_is_named(root, tests, name):
     text(root / name, "1 0", "2 1")
-    assert name in Read(root).warnings
+    with pytest.raises(DataError, match=name):
+        Read(root)
     assert name not in Read(root, **{"site.split": "none"}).warnings
 
 

@@ -99,8 +99,8 @@ def test_the_background_may_have_any_value_and_samples_have_it_too(encode, given
 )
 def test_a_doubt_names_the_setting_that_ends_it(values, advice):
     site(np.random.default_rng(0), values=lambda mask: np.uint8(values)[mask])
-    read("a", said=(said := []))
-    assert advice in "".join(said)
+    with pytest.raises(DataError, match=advice):
+        read("a")
     key, value = advice.split("=")
     read("a", said=(said := []), **{key: [value]})
     assert not [line for line in said if "warning" in line and "mask_" in line]

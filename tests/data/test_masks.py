@@ -300,20 +300,14 @@ def test_the_channels_of_a_scan_share_its_mask(rng, images, mask):
     assert (len(masks), misplaced(fitted, masks)) == (8 * len(images), 0)
 
 
-@pytest.mark.parametrize(
-    ("values", "warning"),
-    [
-        (lambda mask: 1 - mask, "background is in doubt"),
-        (lambda mask: 2 * mask, "no label in common"),
-    ],
-)
-def test_values_that_may_be_misread_get_a_warning(rng, values, warning):
+def test_an_inverted_site_is_a_question_and_one_with_other_values_gets_a_warning(rng):
     site(rng, "a", labels=1)
-    read("a", said=(said := []))
-    assert warning not in "".join(said)
-    site(rng, "b", labels=1, values=values)
-    read("a", "b", said=said)
-    assert warning in "".join(said)
+    site(rng, "b", labels=1, values=lambda mask: 1 - mask)
+    with pytest.raises(DataError, match="background is in doubt"):
+        read("a", "b")
+    site(rng, "b", labels=1, values=lambda mask: 2 * mask)
+    read("a", "b", said=(said := []))
+    assert "no label in common" in "".join(said)
 
 
 MIRRORED = np.array([[1.0, 0, 0, -29], [0, -1.5, 0, 0], [0, 0, 4, 0], [0, 0, 0, 1]])

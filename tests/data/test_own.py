@@ -15,7 +15,7 @@ from p2pgan.data import _own_pixels
 from p2pgan.data._held_out import ImageOrigin, ImageSpec, chosen_for_tests
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import ImageTree, images_below
-from p2pgan.data.own import OwnImages, read_own, read_sites
+from p2pgan.data.own import OwnImages, read_folders, read_own
 from p2pgan.errors import DataError
 
 WANTED = ImageSpec(shape=(1, 8, 8))
@@ -83,7 +83,7 @@ def test_each_subfolder_is_a_node(scans: Path) -> None:
     for number in range(9, 13):
         paint(scans.parent / "scans10" / f"{number}.png", number)
     scans.rename(scans.parent / "scans2")
-    sites = read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
+    sites = read_folders(scans.parent, WANTED, store=None, say=lambda line: None)
     assert list(sites) == ["scans2", "scans10"]
     assert [own.classes for own in sites.values()] == [("covid", "normal"), ()]
 
@@ -165,7 +165,7 @@ def test_a_stack_of_scans_is_as_many_images(tmp_path: Path) -> None:
 def test_sites_may_be_files_of_arrays_and_share_their_classes(scans: Path) -> None:
     images = np.arange(40, dtype=np.uint8)[:, None, None].repeat(8, 1).repeat(8, 2)
     np.savez(scans.parent / "arrays.npz", images=images, labels=["a", "normal"] * 20)
-    sites = read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
+    sites = read_folders(scans.parent, WANTED, store=None, say=lambda line: None)
     assert {own.classes for own in sites.values()} == {("a", "covid", "normal")}
     assert [set(own.dataset.labels.tolist()) for own in sites.values()] == [{0, 2}, {1, 2}]
     assert {own.dataset.classes for own in sites.values()} == {3}
@@ -174,7 +174,7 @@ def test_sites_may_be_files_of_arrays_and_share_their_classes(scans: Path) -> No
 def test_images_beside_the_folders_of_nodes_are_refused(scans: Path) -> None:
     paint(scans.parent / "0.png", 0)
     with pytest.raises(DataError, match=r"loose image `0\.png`"):
-        read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
+        read_folders(scans.parent, WANTED, store=None, say=lambda line: None)
 
 
 @pytest.mark.slow
@@ -200,7 +200,7 @@ def test_names_in_another_encoding_are_read(scans: Path) -> None:
 def test_sites_that_write_a_class_in_two_ways_are_refused(scans: Path, name: str) -> None:
     shutil.copytree(scans / "covid", scans.parent / "other" / name)
     with pytest.raises(DataError, match=f"`{name}`"):
-        read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
+        read_folders(scans.parent, WANTED, store=None, say=lambda line: None)
 
 
 def test_the_folder_to_rename_is_that_of_the_class(tmp_path: Path) -> None:

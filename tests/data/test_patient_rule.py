@@ -184,3 +184,17 @@ def test_images_that_may_show_a_name_are_not_trained_on_unasked(kind, count):
     else:
         with pytest.raises(ChoiceError, match=r"patient's name.*site\.burned_in_text"):
             read("ask")
+
+
+@pytest.mark.parametrize("listed", [1, 0.4])
+def test_a_table_of_patients_is_never_dropped_in_silence(listed):
+    write("{kind}{p}-{n}.png", np.random.default_rng(0))
+    names = sorted((path.name for path in Path("scans").iterdir()), reverse=True)
+    rows = [f"{name},{name.split('-')[0]}" for name in names[: int(listed * len(names))]]
+    table = Path("scans/people.csv")
+    table.write_text("\n".join(["file,patient", *rows]))
+    data = planned(**{"train.conditional": False}).dataset
+    assert len({*data.patients, *data.test_patients}) <= len(names) - 22
+    table.write_text("\n".join(["file,patient", *rows, f"{names[0]},other"]))
+    with pytest.raises(ChoiceError, match="listed twice"):
+        planned(**{"train.conditional": False})

@@ -429,7 +429,7 @@ def test_a_run_without_classes_does_not_drop_a_faulty_split(tmp_path, rng, name,
     with pytest.raises(DataError, match=cause):
         Read(scans)
     if name == "metadata.csv":
-        assert cause in Read(scans, **{"site.split": "none"}).warnings
+        assert cause in Read(scans, **{"site.split": "none", "site.together": "none"}).warnings
 
 
 @pytest.mark.slow
@@ -526,9 +526,10 @@ def test_one_hot_columns_are_classes(tmp_path, rng):
         Read(scans, **{"train.conditional": True})
 
 
-def test_images_along_the_last_axis_are_reported(tmp_path, rng):
+def test_images_along_the_last_axis_are_a_question(tmp_path, rng):
     np.save(tmp_path / "last.npy", np.moveaxis(stored("8-bit PNG", organs(rng, 30)), 0, -1))
-    assert "moveaxis" in Read(tmp_path / "last.npy").warnings
+    with pytest.raises(DataError, match="moveaxis"):
+        Read(tmp_path / "last.npy")
     np.savez(tmp_path / "wide.npz", images=np.load(tmp_path / "last.npy"), labels=np.arange(16) % 2)
     wide = Read(tmp_path / "wide.npz")
     assert (wide.images.classes, "moveaxis" in wide.said) == (("0", "1"), False)

@@ -403,9 +403,10 @@ def test_spellings_of_one_patient_are_one_group(scans):
     assert "each of 4 patients" in read(scans)[1]
 
 
-def test_files_named_as_masks_with_many_shades_get_a_warning(scans):
+def test_files_named_as_masks_with_many_shades_are_a_question(scans):
     fill(scans, [f"{n}{end}.png" for n in range(4) for end in ("", "_mask")])
-    assert "warning: 4 files, such as `0_mask.png`, are named as masks" in read(scans)[1]
+    with pytest.raises(DataError, match=r"named as masks.*`site\.skip=\*_mask\.png`"):
+        read(scans)
 
 
 def test_large_images_stay_in_memory_without_a_cache(tmp_path, monkeypatch):

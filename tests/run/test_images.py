@@ -209,6 +209,7 @@ def test_nodes_with_a_folder_each_hear_of_other_classes_and_of_unused_images(tmp
             model="mlp-mnist",
             nodes=2,
             batch_size=4,
+            site=SiteConfig(min_patients=1),
             train=TrainConfig(conditional=True),
         )
         experiment = prepare(config, tmp_path, lines.append)

@@ -80,10 +80,9 @@ def test_each_way_to_ask_for_masks_gives_them(given):
 @pytest.mark.parametrize(
     ("given", "message"),
     [
-        ({"model": "pixel-16"}, "only a `joint-` model"),
+        ({"model": "mlp-digits"}, "only a `joint-` model"),
         ({"dataset": "digits"}, "`digits` has none"),
         ({"privacy.epsilon": 1.0}, "differential privacy"),
-        ({"revision": 7}, "`revision=7` has none"),
         ({"site.keep_masks": True}, "takes them for images"),
         ({"defaults": "plain"}, "only a `joint-` model"),
         ({"defaults": "plain", "model": "joint-16"}, "no defaults have chosen"),

@@ -4,14 +4,11 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-import torch
 from PIL import Image
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, P2PGanError
-from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._shared.clusters import Clustering, narrow_clusters
 from p2pgan.library._checking import checked, report_lines
 from p2pgan.library._new_settings import settings_of_new_run
 from p2pgan.library._resolving import resolved
@@ -70,22 +67,6 @@ def test_a_site_with_too_few_patients_in_all_is_refused_even_without_classes():
     config, data = configured("joint-24", 4, conditional=False), labeled([0] * 30, [0, 1, 2] * 10)
     with pytest.raises(DataError, match=r"at least 4 patients.* at `a` has 3"):
         protected(config, data, {"a": np.arange(30)}, (), print)
-
-
-@pytest.mark.parametrize(
-    ("labels", "patients", "words"),
-    [
-        ([0] * 40 + [1], None, "some groups"),
-        ([0] * 40, [0] * 20 + [*range(20)], "some groups"),
-        ([0] * 40, None, ""),
-    ],
-)
-def test_parts_of_revision_6_keep_all_images_and_warn_of_narrow_groups(labels, patients, words):
-    said, shards = [], {"": np.arange(len(labels))}
-    config, data = configured("parts-24-x1", 5), labeled(labels, patients)
-    config = with_settings(config, {"revision": 6})
-    assert len(protected(config, data, shards, "xy", said.append)[""]) == len(labels)
-    assert [words in line for line in said] == [True] * bool(words)
 
 
 @pytest.fixture
@@ -166,13 +147,6 @@ def test_the_table_of_data_check_is_what_a_run_trains_on(site, tmp_path, way, fa
     assert {*report["table"]} <= {*said} & {*report_lines(report)}
 
 
-def go_offline(monkeypatch):
-    def refuse(*_):
-        raise ConfigError(message="cannot get the pretrained weights", at="test")
-
-    monkeypatch.setattr(resnet, "fetched", refuse)
-
-
 LAYOUTS = {
     "{kind}/{id}/{n}.png": ["site.together=folder"],
     "all/{kind}/{id}+{n}.png": ["site.together=name:+"],
@@ -181,19 +155,16 @@ LAYOUTS = {
     "{n}.png": [],  # with a table
 }
 IDS = ("s{}", "patient{}", "AB_{}_x", "10{}0", "Zoë{}")
-CHOICES = (
-    *("seed=1", "offline", "train.augment=true", "train.discriminator_steps=2"),
-    *("model=parts-17-gray-x1", "model=mlp-digits", "algorithm=gossip-swap"),
-)
+CHOICES = ("seed=1", "model=mlp-digits", "algorithm=fl-gan")
 
 
 @pytest.mark.usefixtures("pretrained")
-@pytest.mark.parametrize("seed", range(42))
-def test_no_layout_model_fallback_or_way_trains_on_a_small_group(tmp_path, monkeypatch, seed):
+@pytest.mark.parametrize("seed", range(30))
+def test_no_layout_model_or_way_trains_on_a_small_group(tmp_path, seed):
     """Each image's gray level tells its patient, whatever the reader makes of the names."""
     rng, root = np.random.default_rng(seed), tmp_path / "site"
     layout, name = [*LAYOUTS][seed % 5], rng.choice(IDS)
-    choice, way = CHOICES[seed % 7], ("all nodes", "daemon", "study")[seed % 3]
+    choice, way = CHOICES[seed % 3], ("all nodes", "daemon")[seed // 15]
     counts = rng.integers([10, 10, 1], [13, 13, 10]) if seed % 4 else [rng.choice([1, 9]), 0, 0]
     kinds, rows = np.repeat(["cyst", "mass", "rare"], counts), ["file_name,label,patient_id"]
     for n, patient in enumerate(np.repeat(range(len(kinds)), 3 if seed % 4 else 14)):
@@ -206,9 +177,7 @@ def test_no_layout_model_fallback_or_way_trains_on_a_small_group(tmp_path, monke
         rows.append(f"{path.name},{kinds[patient]},{code}")
     if not LAYOUTS[layout]:
         (root / "metadata.csv").write_text("\n".join(rows))
-    if choice == "offline":
-        go_offline(monkeypatch)
-    words = [*LAYOUTS[layout], *[choice] * ("=" in choice), "batch_size=2"]
+    words = [*LAYOUTS[layout], choice, "batch_size=2"]
     words += ["train.conditional=true"] * bool(
         seed % 2 and ("{kind}" in layout or not LAYOUTS[layout])
     )
@@ -232,10 +201,9 @@ def test_no_layout_model_fallback_or_way_trains_on_a_small_group(tmp_path, monke
 @pytest.mark.parametrize(
     "words",
     [
-        "site.min_patients=16 privacy.epsilon=5",
-        "site.small_groups=pool train.augment=true",
+        "site.small_groups=pool privacy.epsilon=5",
+        "site.small_groups=pool model=mlp-digits",
         "site.small_groups=pool algorithm=md-gan",
-        "site.small_groups=pool revision=6",
         "withdrawn_slots=-1",
         "withdrawn_slots=999",
         "withdrawn_slots=1 model=mlp-digits",
@@ -246,45 +214,6 @@ def test_a_run_that_cannot_protect_as_it_was_told_stops(site, tmp_path, words):
     given = Sources({}, None, ("score.scorer=random", *words.split()), {})
     with pytest.raises(ConfigError, match=words.partition("=")[0]):
         started(given.with_sites([site("a", {0: 40}), site("b", {0: 41})]), tmp_path)
-
-
-@pytest.mark.parametrize("words", ["model=mlp-digits", "train.discriminator_steps=2"])
-def test_the_default_limit_holds_for_other_models_from_revision_7(site, tmp_path, words):
-    def given(revision):
-        return Sources({}, None, ("score.scorer=random", words, f"revision={revision}"), {})
-
-    paths = [site("a", {0: 12})]
-    started(given(6).with_sites(paths), tmp_path)
-    with pytest.raises(DataError, match="at least 16"):
-        started(given(7).with_sites(paths), tmp_path)
-
-
-@pytest.mark.slow
-def test_a_fallback_names_its_losses_and_no_diagnostic_causes_one(site, tmp_path):
-    paths = [site("a", {0: 30, 1: 30}), site("b", {0: 30, 1: 31})]
-    for words, losses in (
-        ("train.discriminator_steps=2", ["your classes"]),
-        (
-            "train.discriminator_steps=2 exchange.draw=push revision=7",
-            ["your classes", "last step"],
-        ),
-        ("algorithm=gossip-swap", ["parts-"]),
-    ):
-        said = started(sources(*words.split()).with_sites(paths), tmp_path)[1]
-        (line,) = (line for line in said if "falls back" in line)
-        assert all(loss in line for loss in losses)
-    with pytest.raises(ConfigError, match=r"diagnostic.*score\.discriminators"):
-        started(sources("score.discriminators=true").with_sites(paths), tmp_path)
-
-
-@pytest.mark.parametrize("seed", range(6))
-def test_no_cluster_of_an_older_model_has_too_few_patients(seed):
-    rng = np.random.default_rng(seed)
-    patients = np.repeat(range(20), rng.integers(1, 30, 20))
-    rows = torch.tensor(np.stack([patients, rng.random(len(patients))], 1))
-    clusters = Clustering(patients, 5).merged(narrow_clusters(rows, 32), rows, np.arange(len(rows)))
-    assert sum(map(len, clusters)) == len(rows)
-    assert 5 <= min(len(one[:, 0].unique()) for one in clusters) < 20
 
 
 @pytest.mark.slow
@@ -311,7 +240,7 @@ def test_folders_that_may_be_patients_stop_a_run_until_the_user_says_what_they_a
 def test_single_images_that_just_reach_the_limit_are_all_accepted(site, tmp_path, seed):
     counts = dict(enumerate(np.random.default_rng(seed).integers(10, 12, 1 + seed % 3)))
     paths = [site("a", counts)]
-    given = sources("model=pixel-24-gray", f"train.conditional={str(len(counts) > 1).lower()}")
+    given = sources("model=mlp-mnist", f"train.conditional={str(len(counts) > 1).lower()}")
     plan, said = started(given.with_sites(paths), tmp_path)
     assert (np.bincount(plan.dataset.labels[plan.shards["0"]], minlength=len(counts)) >= 10).all()
     spare = sum(counts.values()) - 10 * len(counts)
@@ -373,7 +302,7 @@ def test_pooling_is_advised_if_only_the_test_images_are_missing_from_a_pool(site
 
 def test_a_site_that_keeps_a_small_class_to_itself_sees_the_table_and_the_option(site, tmp_path):
     values = {"data": str(site("a", {0: 30, 1: 30, 2: 5})), "classes": ["0", "1"], "nodes": 1}
-    config, said = with_settings(sources("model=pixel-24-gray").config(), values), []
+    config, said = with_settings(sources("model=mlp-mnist").config(), values), []
     prepare(with_settings(config, {"train.conditional": True}), tmp_path, said.append)
     assert any(line.startswith("2 ") and "left out" in line for line in said)
     assert any("small_groups=pool" in line for line in said)
@@ -381,7 +310,7 @@ def test_a_site_that_keeps_a_small_class_to_itself_sees_the_table_and_the_option
 
 def test_a_large_class_that_the_run_lacks_is_never_dropped_as_a_small_one(site, tmp_path):
     values = {"data": str(site("a", {0: 30, 1: 30, 2: 30})), "classes": ["0", "1"], "nodes": 1}
-    config = with_settings(sources("model=pixel-24-gray").config(), values)
+    config = with_settings(sources("model=mlp-mnist").config(), values)
     with pytest.raises(P2PGanError, match="`2`"):
         prepare(with_settings(config, {"train.conditional": True}), tmp_path, print)
 
@@ -390,7 +319,7 @@ def test_a_large_class_that_the_run_lacks_is_never_dropped_as_a_small_one(site, 
 def test_an_audit_does_not_clear_a_site_that_could_spare_no_test_image(tmp_path):
     images, run = write_shaded(tmp_path / "north", "dark", 16, side=8), tmp_path / "run"
     scores = "--set score.scorer=random --set score.samples=8 --set score.times=1"
-    terminal.done(f"train {images} --out {run} --model pixel-8-gray -i 2 {scores}")
+    terminal.done(f"train {images} --out {run} --model mlp-digits -i 2 {scores}")
     audit = f"audit {run} --out {tmp_path / 'audit.html'} --fail-on inconclusive"
     assert terminal.p2pgan(audit).exit_code == 3
 
@@ -447,7 +376,7 @@ def test_a_warning_says_what_is_lost_and_advises_pooling_where_it_can_help(other
 @pytest.mark.parametrize(
     ("counts", "settings", "kind", "words"),
     [
-        ([(3,), (1,)], {}, DataError, r"4 training images.*`b` has 1.*=1`.*site\.together.*=pool"),
+        ([(3,), (1,)], {}, DataError, r"4 training images.*`b` has 1.*=1`.*=pool"),
         ([(0, 2), (4,)], POOLS, DataError, r"`a` has 2.*=2` if they are not private; or else add"),
         ([(2, 2), (4, 4)], {}, DataError, r"every class at `a` has fewer than 4"),
         ([(2, 2), (4, 0)], {}, NoLargeClassError, r"every class at `a`.*conditional=false"),

@@ -9,7 +9,7 @@ import pytest
 from p2pgan.config.coordinator import FederatedConfig, SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, PrivacyConfig, TrainConfig
-from p2pgan.data.datasets import MissingDataError
+from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.errors import ConfigError
 from p2pgan.node.roles import check_algorithm
 from p2pgan.run.experiment import Experiment

@@ -1,4 +1,4 @@
-"""File names, sizes, checksums and mirrors of MNIST and CIFAR-10.
+"""File names, checksums and mirrors of MNIST and CIFAR-10.
 
 Checksums are SHA-256. Those of the files as served verify a download. Those of the unpacked
 contents show whether a file on disk is the original.
@@ -86,10 +86,9 @@ FILE_NAMES = {
 
 @dataclass(frozen=True)
 class Remote:
-    """A file to download, with its size, its checksum and the mirrors that serve it."""
+    """A file to download, with its checksum and the mirrors that serve it."""
 
     name: str
-    size_bytes: int
     sha256: str
     mirrors: tuple[str, ...]
     """Folders to try in this order; the file's name is appended."""
@@ -109,25 +108,21 @@ REMOTES = {
     "mnist": (
         Remote(
             "train-images-idx3-ubyte.gz",
-            9_912_422,
             "440fcabf73cc546fa21475e81ea370265605f56be210a4024d2ca8f203523609",
             _MNIST_MIRRORS,
         ),
         Remote(
             "train-labels-idx1-ubyte.gz",
-            28_881,
             "3552534a0a558bbed6aed32b30c495cca23d567ec52cac8be1a0730e8010255c",
             _MNIST_MIRRORS,
         ),
         Remote(
             "t10k-images-idx3-ubyte.gz",
-            1_648_877,
             "8d422c7b0a1c1c79245a5bcf07fe86e33eeafee792b84584aec276f5a2dbc4e6",
             _MNIST_MIRRORS,
         ),
         Remote(
             "t10k-labels-idx1-ubyte.gz",
-            4_542,
             "f7ae60f92e00ec6debd23a6088c31dbd2371eca3ffa0defaefb259924204aec6",
             _MNIST_MIRRORS,
         ),
@@ -135,7 +130,6 @@ REMOTES = {
     "cifar10": (
         Remote(
             "cifar-10-binary.tar.gz",
-            170_052_171,
             "c4a38c50a1bc5f3a1c5537f2155ab9d68f9f25eb1ed8d9ddda3db29a59bca1dd",
             _CIFAR_MIRRORS,
         ),

@@ -32,8 +32,7 @@ from p2pgan.data.images._mask_pixels import (
     value_of,
 )
 from p2pgan.data.images._mask_strays import Held, meant_values
-from p2pgan.data.images._progress import PROGRESS, with_progress
-from p2pgan.data.images._rules import RULES, threads
+from p2pgan.data.images._rules import PROGRESS, RULES, threads, with_progress
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.cache import private
 from p2pgan.data.images.tree import ImageEntry, ImageTree

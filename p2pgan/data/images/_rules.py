@@ -1,4 +1,4 @@
-"""Holds the rules by which a run reads images, and allocates memory or disk space for them."""
+"""Holds the rules by which a run reads images, allocates room for them, and reports progress."""
 
 import errno
 import hashlib
@@ -6,19 +6,20 @@ import math
 import mmap
 import os
 import tempfile
-from collections.abc import Iterator
+import time
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 import numpy as np
 
 from p2pgan._system.limits import free_memory
 from p2pgan.config._mask_labels import Meaning
 from p2pgan.config._windows import Plan
-from p2pgan.data.types import ImagesU8
+from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
 from p2pgan.text.wording import bytes_text
 
@@ -155,3 +156,21 @@ def room_for(shape: tuple[int, ...]) -> ImagesU8:
         hint = "free some disk space, or set `XDG_CACHE_HOME` to a folder on another disk"
         message = f"{need} of disk space, which cannot be reserved: {error.strerror}"
         raise DataError(message=message, at=str(folder), hint=hint) from None
+
+
+PROGRESS_S: Final = 10.0
+"""Interval between progress lines."""
+
+_Item = TypeVar("_Item")
+
+PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
+
+
+def with_progress(items: Iterable[_Item], total: int, say: Say, verb: str) -> Iterator[_Item]:
+    begun = reported = time.monotonic()
+    for count, each in enumerate(items, start=1):
+        yield each
+        if (now := time.monotonic()) - reported >= PROGRESS_S:
+            reported, left_s = now, (now - begun) / count * (total - count)
+            left = f"{left_s / 60:.0f} min" if left_s > 90 else f"{left_s:.0f} s"
+            say(f"{verb} {count:,} of {total:,} images, about {left} left")

@@ -36,8 +36,7 @@ from p2pgan.data.images._pages import (
     scans_of,
     tag,
 )
-from p2pgan.data.images._progress import PROGRESS, with_progress
-from p2pgan.data.images._rules import RULES, changed_rules, threads
+from p2pgan.data.images._rules import PROGRESS, RULES, changed_rules, threads, with_progress
 from p2pgan.data.images._units import common_units
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import ArrayPart

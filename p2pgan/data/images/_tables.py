@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from p2pgan.data.images._columns import FILE, LABEL, PATIENT, column_key, number
-from p2pgan.data.images._pointers import refuse_pointer
 from p2pgan.data.images._rules import RULES, ChoiceError
 from p2pgan.data.images._words import side_of, split_words
+from p2pgan.data.images.archive import refuse_pointer
 from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
 from p2pgan.errors import DataError
 from p2pgan.text.decoding import decode

@@ -19,7 +19,6 @@ import numpy.typing as npt
 from p2pgan.config._windows import Plan, Window
 from p2pgan.data.images import _levels
 from p2pgan.data.images._levels import WHITES
-from p2pgan.data.images._pointers import refuse_pointer_file
 from p2pgan.data.images._rules import (
     RULES,
     ChoiceError,
@@ -28,6 +27,7 @@ from p2pgan.data.images._rules import (
     room_for,
     unless_unused,
 )
+from p2pgan.data.images.archive import refuse_pointer_file
 from p2pgan.data.images.tree import TESTS, TRAINING
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError

@@ -23,9 +23,8 @@ from p2pgan.data.images._pages import (
     pixel_aspect,
     scans_of,
 )
-from p2pgan.data.images._pointers import refuse_pointer
 from p2pgan.data.images._rules import RULES
-from p2pgan.data.images.archive import HEAD_BYTES
+from p2pgan.data.images.archive import HEAD_BYTES, refuse_pointer
 from p2pgan.errors import DataError
 
 SUFFIXES: Final = frozenset(

@@ -10,7 +10,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import numpy as np
 import numpy.typing as npt
@@ -20,14 +20,12 @@ from p2pgan._system.limits import usable_cores
 from p2pgan.config._sample_form import ratio_of
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import dicom
-from p2pgan.data.images._examples import SHOWN_MAX, evenly_spaced
 from p2pgan.data.images._levels import BLANK
 from p2pgan.data.images._mask_fitting import MaskReader
 from p2pgan.data.images._mask_pixels import Values
 from p2pgan.data.images._mask_survey import content_of
 from p2pgan.data.images._pages import Geometry, byte_page
-from p2pgan.data.images._progress import PROGRESS, with_progress
-from p2pgan.data.images._rules import RULES, room_for, threads
+from p2pgan.data.images._rules import PROGRESS, RULES, room_for, threads, with_progress
 from p2pgan.data.images._sequences import Sequences
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import ArrayPart, scaled_by_plan
@@ -469,3 +467,15 @@ def _write(cache: Path | None, rows: _Rows, say: Say) -> None:
             write_cache(cache, rows.pixels, rows.entries)
         except DataError as error:
             say(f"cannot cache the images, so the next start reads them again: {error}")
+
+
+_Item = TypeVar("_Item")
+
+SHOWN_MAX: Final = 10
+"""The number of skipped images of one kind that are kept to be shown."""
+
+
+def evenly_spaced(items: Sequence[_Item], most: int) -> list[_Item]:
+    """Returns up to `most` evenly spaced items."""
+    count = min(len(items), most)
+    return [items[number * len(items) // count] for number in range(count)]

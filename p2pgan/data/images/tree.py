@@ -23,10 +23,17 @@ from PIL import Image
 
 from p2pgan.data.images import _nifti, dicom
 from p2pgan.data.images._pages import UNREADABLE
-from p2pgan.data.images._pointers import FETCH, POINTER, is_pointer
 from p2pgan.data.images._rules import RULES
 from p2pgan.data.images._words import MASK, common_folders, is_list_name, side_of, speaks_of_tests
-from p2pgan.data.images.archive import HEAD_BYTES, Archive, archive_of, archive_stem
+from p2pgan.data.images.archive import (
+    FETCH,
+    HEAD_BYTES,
+    POINTER,
+    Archive,
+    archive_of,
+    archive_stem,
+    is_pointer,
+)
 from p2pgan.data.images.archive import SUFFIXES as ARCHIVES
 from p2pgan.data.images.decode import SUFFIXES
 from p2pgan.errors import DataError, unknown_name

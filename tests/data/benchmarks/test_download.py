@@ -1,4 +1,4 @@
-"""Downloads from a server on this machine: mirrors, checksums, resuming, archives."""
+"""Downloads from a server on this machine: mirrors, checksums, archives."""
 
 import contextlib
 import gzip
@@ -7,8 +7,6 @@ import io
 import os
 import tarfile
 import threading
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -19,11 +17,9 @@ import pytest
 from p2pgan.data.benchmarks import catalog
 from p2pgan.data.benchmarks.catalog import Remote
 from p2pgan.data.benchmarks.download import (
-    Response,
     download,
     fetch,
     is_original,
-    open_url,
     unpack_cifar,
     verify,
 )
@@ -40,33 +36,24 @@ class Server:
 
     url: str = ""
     files: dict[str, bytes] = field(default_factory=dict)
-    asked: list[tuple[str, str]] = field(default_factory=list)
-    """Path and `Range` header of each request."""
-    with_ranges: bool = True
+    asked: list[str] = field(default_factory=list)
     cut_after_bytes: int | None = None
     """Close the connection after so many bytes of a body."""
 
     def remote(self, *folders: str, name: str = "file.gz", body: bytes = CONTENTS) -> Remote:
         sha256 = hashlib.sha256(body).hexdigest()
-        return Remote(name, len(body), sha256, tuple(f"{self.url}/{each}/" for each in folders))
+        return Remote(name, sha256, tuple(f"{self.url}/{each}/" for each in folders))
 
 
 def handler_of(server: Server) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            wanted = self.headers.get("Range", "")
-            server.asked.append((self.path, wanted))
+            server.asked.append(self.path)
             body = server.files.get(self.path)
             if body is None:
                 self.send_error(404)
                 return
-            start = int(wanted.removeprefix("bytes=").rstrip("-") or 0) if wanted else 0
-            if start and server.with_ranges:
-                self.send_response(206)
-                self.send_header("Content-Range", f"bytes {start}-{len(body) - 1}/{len(body)}")
-                body = body[start:]
-            else:
-                self.send_response(200)
+            self.send_response(200)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             with contextlib.suppress(ConnectionError):  # the client may hang up
@@ -91,120 +78,37 @@ def server() -> Iterator[Server]:
     thread.join()
 
 
-def get(remote: Remote, path: Path) -> list[int]:
-    """Fetches; returns what progress was told."""
-    seen: list[int] = []
-
-    def progress(name: str, received_bytes: int, total_bytes: int) -> None:
-        assert name == remote.name
-        assert total_bytes == remote.size_bytes
-        seen.append(received_bytes)
-
-    fetch(remote, path, progress=progress, opener=open_url)
-    return seen
-
-
-def test_a_file_arrives_whole_and_progress_is_told(server: Server, tmp_path: Path) -> None:
-    server.files["/a/file.gz"] = CONTENTS
-    path = tmp_path / "file.gz"
-    seen = get(server.remote("a"), path)
-    assert path.read_bytes() == CONTENTS
-    assert seen == sorted(seen)
-    assert seen[-1] == len(CONTENTS)
-    assert len(seen) > 1
-    assert list(tmp_path.iterdir()) == [path], "no `.part` is left"
-
-
 def test_the_next_mirror_is_tried(server: Server, tmp_path: Path) -> None:
     """The first does not have it, the second has something else of the same length."""
     server.files["/bad/file.gz"] = CONTENTS[::-1]
     server.files["/good/file.gz"] = CONTENTS
-    get(server.remote("absent", "bad", "good"), tmp_path / "file.gz")
+    fetch(server.remote("absent", "bad", "good"), tmp_path / "file.gz")
     assert (tmp_path / "file.gz").read_bytes() == CONTENTS
-    assert [path for path, _ in server.asked] == [
+    assert server.asked == [
         "/absent/file.gz",
         "/bad/file.gz",
         "/good/file.gz",
     ]
 
 
-@pytest.mark.parametrize("extra", [1, 10_000_000])
-def test_more_than_was_promised_is_not_kept(server: Server, tmp_path: Path, extra: int) -> None:
-    server.files["/a/file.gz"] = CONTENTS + bytes(extra)
-    with pytest.raises(DataError, match="larger than the original"):
-        get(server.remote("a"), tmp_path / "file.gz")
-    assert not (tmp_path / "file.gz").exists()
-    part = tmp_path / "file.gz.part"
-    assert not part.exists() or part.stat().st_size <= len(CONTENTS)
-
-
-def test_a_partial_file_is_continued(server: Server, tmp_path: Path) -> None:
-    server.files["/a/file.gz"] = CONTENTS
-    (tmp_path / "file.gz.part").write_bytes(CONTENTS[:1000])
-    get(server.remote("a"), tmp_path / "file.gz")
-    assert (tmp_path / "file.gz").read_bytes() == CONTENTS
-    assert server.asked == [("/a/file.gz", "bytes=1000-")]
-
-
-def test_a_server_without_ranges_sends_everything_again(server: Server, tmp_path: Path) -> None:
-    server.files["/a/file.gz"] = CONTENTS
-    server.with_ranges = False
-    (tmp_path / "file.gz.part").write_bytes(b"something else")
-    get(server.remote("a"), tmp_path / "file.gz")
-    assert (tmp_path / "file.gz").read_bytes() == CONTENTS
-
-
-def test_a_wrong_beginning_is_thrown_away(server: Server, tmp_path: Path) -> None:
-    """Else every later attempt would continue it and fail."""
-    server.files["/a/file.gz"] = CONTENTS
-    (tmp_path / "file.gz.part").write_bytes(b"<html>please log in</html>")
-    get(server.remote("a"), tmp_path / "file.gz")
-    assert (tmp_path / "file.gz").read_bytes() == CONTENTS
-    assert [wanted for _, wanted in server.asked] == ["bytes=26-", ""]
-
-
-def test_a_finished_partial_file_needs_no_network(tmp_path: Path) -> None:
-    (tmp_path / "file.gz.part").write_bytes(CONTENTS)
-    remote = Server(url="http://127.0.0.1:1").remote("a")
-    assert get(remote, tmp_path / "file.gz") == []
-    assert (tmp_path / "file.gz").read_bytes() == CONTENTS
-
-
-def test_a_broken_connection_keeps_what_came_for_the_next_attempt(
-    server: Server, tmp_path: Path
-) -> None:
-    server.files["/a/file.gz"] = CONTENTS
-    server.cut_after_bytes = 5000
-    with pytest.raises(DataError, match=r"ended after 5,000 of 1,024,000 bytes"):
-        get(server.remote("a"), tmp_path / "file.gz")
-    assert (tmp_path / "file.gz.part").read_bytes() == CONTENTS[:5000]
-    server.cut_after_bytes = None
-    get(server.remote("a"), tmp_path / "file.gz")
-    assert (tmp_path / "file.gz").read_bytes() == CONTENTS
-    assert server.asked[-1] == ("/a/file.gz", "bytes=5000-")
-
-
 def test_all_mirrors_down_is_one_line_with_each_reason(server: Server, tmp_path: Path) -> None:
     server.files["/bad/file.gz"] = CONTENTS[::-1]
     (tmp_path / "file.gz").write_bytes(b"what was there before")
     with pytest.raises(DataError) as caught:
-        get(server.remote("absent", "bad"), tmp_path / "file.gz")
+        fetch(server.remote("absent", "bad"), tmp_path / "file.gz")
     line = str(caught.value)
     assert "`file.gz`" in line
-    assert f"{server.url}/absent/: 404 Not Found" in line
+    assert f"{server.url}/absent/: 404" in line
     assert f"{server.url}/bad/: the SHA-256" in line
     assert "\n" not in line
     assert (tmp_path / "file.gz").read_bytes() == b"what was there before"
 
 
-def test_no_network_is_one_clear_line(tmp_path: Path) -> None:
-    def refused(request: urllib.request.Request) -> Response:
-        raise urllib.error.URLError(OSError(-3, "Temporary failure in name resolution"))
-
-    with pytest.raises(DataError, match="Temporary failure in name resolution") as caught:
-        download("mnist", tmp_path, opener=refused)
-    assert "network" in caught.value.hint
-    assert "yann.lecun.com" in str(caught.value)
+def test_a_broken_connection_leaves_nothing_behind(server: Server, tmp_path: Path) -> None:
+    server.files["/a/file.gz"], server.cut_after_bytes = CONTENTS, 1000
+    with pytest.raises(DataError, match=r"cannot download.*check the network"):
+        fetch(server.remote("a"), tmp_path / "file.gz")
+    assert not [*tmp_path.iterdir()]
 
 
 def tiny_catalog(monkeypatch: pytest.MonkeyPatch, server: Server) -> dict[str, bytes]:
@@ -239,7 +143,7 @@ def test_only_damaged_files_are_fetched_again(
     paths[2].write_bytes(paths[2].read_bytes()[:-3])
     del server.asked[:]
     download("mnist", tmp_path)
-    assert server.asked == [(f"/m/{paths[2].name}", "")]
+    assert server.asked == [f"/m/{paths[2].name}"]
     assert paths[2].read_bytes() == contents[paths[2].name]
 
 

@@ -12,7 +12,7 @@ from PIL import Image
 from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.images import archive
 from p2pgan.data.images.archive import Archive
-from p2pgan.data.own import read_own, read_sites
+from p2pgan.data.own import read_folders, read_own
 from p2pgan.errors import DataError
 from tests.data.formats import folder_data
 
@@ -61,7 +61,7 @@ def test_each_site_may_be_one(pets):
     packed(pets / "cat", "gztar").rename(pets / "lab.tar.gz")
     packed(pets / "cat")
     shutil.rmtree(pets / "dog")
-    sites = read_sites(pets, WANTED, store=None, say=print)
+    sites = read_folders(pets, WANTED, store=None, say=print)
     assert list(sites) == ["cat", "lab"]
     assert np.array_equal(sites["cat"].dataset.images, sites["lab"].dataset.images)
 

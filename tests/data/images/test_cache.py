@@ -149,7 +149,7 @@ def test_a_full_disk_is_no_reason_to_stop(photos: Path, monkeypatch: pytest.Monk
 
 
 def test_the_nodes_of_a_machine_decode_a_shared_folder_once(photos, decoded, monkeypatch):
-    monkeypatch.setattr("p2pgan.data.images._progress.PROGRESS_S", 0)
+    monkeypatch.setattr("p2pgan.data.images._rules.PROGRESS_S", 0)
     config, lines = RunConfig(dataset=f"folder:{photos}"), []
     with fitting.reading_progress(lines.append):
         first, second = (shared_images(config, (3, 8, 8), photos).dataset for _ in range(2))
