@@ -6,7 +6,6 @@ from pathlib import Path
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config.run import RunConfig
-from p2pgan.node.roles import whole_overlay
 from p2pgan.run.experiment import Experiment
 from p2pgan.sim.lockstep import run as lockstep
 from p2pgan.sim.lockstep._time_limit import ProcessorLimit
@@ -27,7 +26,7 @@ def prepared(planned: PlannedRun, data_dir: Path) -> Experiment:
     if planned.cell.clock == "lockstep":
         return lockstep.prepared(planned.config, data_dir)
     plan = virtual.prepared(planned.config, data_dir)
-    virtual.physics_of(plan, whole_overlay(plan))  # reads the files of speeds and sessions
+    virtual.physics_of(plan, plan.system.with_hubs(plan.overlay))  # reads speeds and sessions
     assert isinstance(plan, Experiment), "a comparison trains networks"
     return plan
 

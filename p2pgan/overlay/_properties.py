@@ -2,6 +2,9 @@
 
 Any edge may have `latency_s`, `bandwidth_mbps` and `loss`, and any node may have `iteration_s`. An
 edge may also state them under other usual names that have a unit, such as `rtt_ms`.
+
+The map of a real network has places and speeds instead, as in the Internet Topology Zoo. What it
+leaves out is unknown rather than ideal, so such a link gets the median of the others.
 """
 
 import math
@@ -10,6 +13,7 @@ import sys
 from collections.abc import Callable, Mapping
 from functools import cached_property, lru_cache
 from itertools import pairwise
+from statistics import median
 from typing import Final
 
 import networkx as nx
@@ -29,6 +33,8 @@ _RANGES: Final[Mapping[str, tuple[str, Callable[[float], bool]]]] = {
     "bandwidth_mbps": ("above 0", lambda value: value > 0),
     "loss": ("from 0 to 1", lambda value: 0 <= value <= 1),
     "iteration_s": ("above 0 and at most 86400", lambda value: 0 < value <= 86_400),
+    "latitude": ("from -90 to 90", lambda value: abs(value) <= 90),
+    "longitude": ("from -360 to 360", lambda value: abs(value) <= 360),
 }
 
 
@@ -50,9 +56,16 @@ _SPELLINGS: Final = (
     ("latency_s", "lat(ency)?|delay|owd", _SECONDS),
     ("latency_s", "rtt|ping|roundtrip(time)?", {unit: 2 * n for unit, n in _SECONDS.items()}),
     ("bandwidth_mbps", "bandwidth|bw|throughput|capacity|speed|(bit|data)?rate|", _MEGABITS),
+    ("bandwidth_mbps", "speedraw", {"": 1e6}),
     ("loss", "(packet)?loss(rate)?", {"": 1.0, "pct": 100.0, "percent": 100.0}),
 )
 """Each property with other names for it, and how many of each unit make one of its own."""
+
+_OF_MAPS: Final = ("LinkSpeedRaw", "LinkSpeed", "LinkSpeedUnits")
+"""A map's speed of a link in bit/s, and the two attributes that repeat it."""
+
+_EARTH_RADIUS_KM: Final = 6371.0
+_FIBER_KM_PER_S: Final = 200_000.0
 
 _OF_LINKS: Final = re.compile(
     r"laten|delay|rtt|ping|trip|jitter|band|^bw|throughput|capacity|speed|rate|bps|bit|loss|drop"
@@ -99,7 +112,54 @@ def link_values(overlay: Overlay, name: str) -> dict[Ends, float]:
         numbers = (_number(attributes, key, at, *_meaning(key)) for key in (name, *others))
         if (value := next((one for one in numbers if one is not None), None)) is not None:
             values[source, target] = values[target, source] = value
-    return values
+    if name == "latency_s" and not values:
+        return _with_median(overlay, _delays(overlay))
+    is_map = any(_OF_MAPS[0] in attributes for *_, attributes in overlay.graph.edges(data=True))
+    return _with_median(overlay, values) if name == "bandwidth_mbps" and is_map else values
+
+
+def _with_median(overlay: Overlay, known: dict[Ends, float]) -> dict[Ends, float]:
+    """Returns the `known` values, and their median for all other edges, if any is known."""
+    if not known:
+        return {}
+    arcs = ((node, peer) for node in overlay.nodes for peer in overlay.graph[node])
+    return dict.fromkeys(arcs, median(known.values())) | known
+
+
+def _delays(overlay: Overlay) -> dict[Ends, float]:
+    """Returns the seconds that light takes in a straight fiber, for edges between known places."""
+    places = {node: place for node in overlay.nodes if (place := _place(overlay, node))}
+    return {
+        (node, peer): _distance_km(places[node], places[peer]) / _FIBER_KM_PER_S
+        for node in places
+        for peer in overlay.graph[node]
+        if peer in places
+    }
+
+
+def _place(overlay: Overlay, node: str) -> tuple[float, float] | None:
+    """Returns a node's latitude and longitude in radians, if it states both."""
+    attributes, at = overlay.graph.nodes[node], f"overlay `{overlay.name}`: node `{node}`"
+    keys = {key.casefold(): key for key in attributes}
+    latitude, longitude = (
+        _number(attributes, next((keys[one] for one in names if one in keys), ""), at, names[0])
+        for names in (("latitude", "lat"), ("longitude", "lon", "lng"))
+    )
+    if latitude is None or longitude is None:
+        return None
+    return math.radians(latitude), math.radians(longitude)
+
+
+def _distance_km(one: tuple[float, float], other: tuple[float, float]) -> float:
+    """Returns the great-circle distance between two places, by the haversine formula."""
+    north, east = (math.sin((a - b) / 2) ** 2 for a, b in zip(one, other, strict=True))
+    haversine = north + math.cos(one[0]) * math.cos(other[0]) * east
+    return 2 * _EARTH_RADIUS_KM * math.asin(math.sqrt(min(1.0, haversine)))
+
+
+def property_of(key: str) -> str:
+    """Returns the property of `IDEAL_LINK` that an edge's attribute states, or nothing."""
+    return _meaning(key)[0]
 
 
 def with_bytes(name: str) -> str:
@@ -125,7 +185,7 @@ def unread_attributes(overlay: Overlay) -> list[str]:
     If no edge states any property, that may be any number but the weight.
     """
     edges = [attributes for *_, attributes in overlay.graph.edges(data=True)]
-    keys = {key for attributes in edges for key in attributes}
+    keys = {key for attributes in edges for key in attributes} - {*_OF_MAPS[1:]}
     unread = {key for key in keys if not _meaning(key)[0]}
     numeric = {key for one in edges for key, value in one.items() if type(value) in (int, float)}
     doubtful = numeric - {"weight", "id", "key"} if unread == keys else set()

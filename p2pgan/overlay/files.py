@@ -9,25 +9,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from p2pgan import optional
 from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.files import write_atomic
-from p2pgan.overlay.formats import nodelink
-from p2pgan.overlay.formats.nodelink import to_node_link
+from p2pgan.overlay.formats import edgelist, markup, nodelink
 from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, assemble, composed
-from p2pgan.text.decoding import unicode_encoding
+from p2pgan.overlay.maps import without_parallel_links
+from p2pgan.text.decoding import decode
 from p2pgan.text.numbers import Notation
-
-__all__ = [
-    "FORMATS",
-    "Format",
-    "from_node_link",
-    "read",
-    "ready",
-    "render",
-    "to_node_link",
-    "write",
-]
 
 FILE_BYTES_MAX = 64 * 1024 * 1024
 """Maximum size of an overlay file. A complete overlay of 1,000 nodes takes about 20 MB."""
@@ -42,38 +30,28 @@ class Format:
     parse: Callable[[bytes, str], RawGraph] | None
 
 
-def _on_demand(module: str, function: str) -> Callable[..., Any]:
-    """Returns a reader or writer whose module is loaded at its first call."""
-    return lambda *arguments: getattr(getattr(optional, module), function)(*arguments)
-
-
 FORMATS: Mapping[str, Format] = {
     "json": Format((".json",), nodelink.render, nodelink.parse),
-    "graphml": Format(
-        (".graphml",), _on_demand("xml", "render_graphml"), _on_demand("xml", "parse_graphml")
-    ),
-    "gexf": Format((".gexf",), _on_demand("xml", "render_gexf"), _on_demand("xml", "parse_gexf")),
-    "edges": Format(
-        (".edges", ".edgelist", ".txt"),
-        _on_demand("edgelist", "render"),
-        _on_demand("edgelist", "parse"),
-    ),
-    "dot": Format((".dot", ".gv"), _on_demand("dot", "render"), None),
-    "cytoscape": Format((".cyjs",), _on_demand("cytoscape", "render"), nodelink.parse),
+    "graphml": Format((".graphml",), markup.render_graphml, markup.parse_graphml),
+    "gexf": Format((".gexf",), markup.render_gexf, markup.parse_gexf),
+    "edges": Format((".edges", ".edgelist", ".txt"), edgelist.render, edgelist.parse),
+    "dot": Format((".dot", ".gv"), markup.render_dot, None),
+    "cytoscape": Format((".cyjs",), nodelink.render_cytoscape, nodelink.parse),
 }
 """All formats, by the name that `--format` takes."""
 
 _ONLY_READ: Mapping[str, Callable[[bytes, str], RawGraph]] = {
-    **dict.fromkeys((".csv", ".tsv", ".ncol", ".mtx"), _on_demand("edgelist", "parse")),
-    ".adjlist": _on_demand("edgelist", "parse_adjacency"),
-    ".graphmlz": _on_demand("xml", "parse_graphml"),
-    ".xml": _on_demand("xml", "parse_graphml"),
+    **dict.fromkeys((".csv", ".tsv", ".ncol", ".mtx"), edgelist.parse),
+    **dict.fromkeys((".graphmlz", ".xml"), markup.parse_graphml),
+    ".adjlist": edgelist.parse_adjacency,
+    ".gml": markup.parse_gml,
 }
 
 _BEGINNINGS = {
     r'\{\s*"': nodelink.parse,
-    r"(?=<).*<gexf\b": _on_demand("xml", "parse_gexf"),
-    r"(?=<).*<graphml\b": _on_demand("xml", "parse_graphml"),
+    r"(?=<).*<gexf\b": markup.parse_gexf,
+    r"(?=<).*<graphml\b": markup.parse_graphml,
+    r"(?m).*^graph\s*\[": markup.parse_gml,
 }
 """Content patterns that override the suffix: Notepad and browsers append `.txt` or `.xml`."""
 
@@ -92,7 +70,7 @@ def read(path: str | os.PathLike[str], *, undirected: bool = False) -> Overlay:
     plain = path.with_suffix("") if path.suffix.lower() == ".gz" else path
     parse = _parser(plain.suffix.lower(), str(path))
     data = _bytes(path)
-    head = data[:4096].decode(unicode_encoding(data), "replace").lstrip("\ufeff \t\r\n")
+    head = decode(data, str(path), OverlayError).lstrip()[:4096]
     parse = next(
         (one for start, one in _BEGINNINGS.items() if re.match(start, head, re.DOTALL)), parse
     )
@@ -159,8 +137,7 @@ def write(overlay: Overlay, path: str | os.PathLike[str], format: str | None = N
             file that cannot be written.
     """
     path = Path(path)
-    data = render(overlay, format) if format else _rendered(overlay, _format_of(path))
-    write_atomic(path, data, OverlayError)
+    write_atomic(path, render(overlay, format or format_of(path)), OverlayError)
 
 
 def render(overlay: Overlay, format: str) -> bytes:
@@ -171,14 +148,12 @@ def render(overlay: Overlay, format: str) -> bytes:
     """
     if format not in FORMATS:
         raise unknown_name(OverlayError, "a format", format, FORMATS, "--format")
-    return _rendered(overlay, FORMATS[format])
+    return FORMATS[format].render(overlay)
 
 
-def _rendered(overlay: Overlay, format: Format) -> bytes:
-    if format is FORMATS["gexf"] and "schedule" in overlay.graph.graph:
-        message, hint = "GEXF cannot store edges that change each round", "save it as `.json`"
-        raise OverlayError(message=message, at=f"overlay `{overlay.name}`", hint=hint)
-    return format.render(overlay)
+def to_node_link(overlay: Overlay) -> dict[str, Any]:
+    """Returns the overlay as a node-link dictionary, in which all keys and ids are strings."""
+    return nodelink.to_node_link(overlay)
 
 
 def from_node_link(tables: object, at: str = "overlay") -> Overlay:
@@ -214,16 +189,7 @@ def format_of(path: Path) -> str:
     Raises:
         OverlayError: if no writable format has that suffix.
     """
-    wanted = _format_of(path)
-    return next(name for name, form in FORMATS.items() if form is wanted)
-
-
-def _by_suffix() -> dict[str, Format]:
-    return {suffix: form for form in FORMATS.values() for suffix in form.suffixes}
-
-
-def _format_of(path: Path) -> Format:
-    known = _by_suffix()
+    known = {suffix: name for name, form in FORMATS.items() for suffix in form.suffixes}
     suffix = path.suffix.lower()
     if suffix in _ONLY_READ:
         message = f"`{suffix}` files can be read but not written"
@@ -231,6 +197,10 @@ def _format_of(path: Path) -> Format:
     if suffix not in known:
         raise unknown_name(OverlayError, "an overlay file suffix", suffix, known, str(path))
     return known[suffix]
+
+
+def _by_suffix() -> dict[str, Format]:
+    return {suffix: form for form in FORMATS.values() for suffix in form.suffixes}
 
 
 def _bytes(path: Path) -> bytes:
@@ -257,6 +227,6 @@ def _bytes(path: Path) -> bytes:
 
 
 def _overlay(parts: RawGraph, name: str, at: str) -> Overlay:
-    graph = assemble(parts, at)
+    graph = assemble(without_parallel_links(parts), at)
     given: Any = graph.graph.get("name")
     return Overlay(given if isinstance(given, str) and given else name, graph)

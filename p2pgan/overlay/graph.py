@@ -19,7 +19,6 @@ import networkx as nx
 
 from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.overlay.addresses import check_address, check_public_key
-from p2pgan.text.notes import note
 
 # Validation of nodes and edges.
 #
@@ -75,8 +74,8 @@ class RawGraph:
     nodes: Iterable[RawNode]
     edges: Iterable[RawEdge]
     directed: bool = False
-    ignores_directions: bool = False
-    """Whether a one-way edge counts for both directions, with a warning."""
+    is_multigraph: bool = False
+    """Whether repeated edges are parallel links, which `maps.without_parallel_links` joins."""
 
 
 def composed(text: str) -> str:
@@ -100,6 +99,7 @@ def _parts_once(graph: nx.Graph, at: str) -> RawGraph:
             for source, target, data in graph.edges(data=True)
         ),
         directed=graph.is_directed(),
+        is_multigraph=graph.is_multigraph(),
     )
 
 
@@ -120,7 +120,7 @@ def assemble(parts: RawGraph, at: str) -> nx.Graph:
         raise OverlayError(message="the overlay has no nodes", at=at)
     arcs = _add_edges(graph, parts.edges)
     if parts.directed:
-        _check_symmetric(arcs, is_lenient=parts.ignores_directions)
+        _check_symmetric(arcs)
     return nx.freeze(graph)
 
 
@@ -176,12 +176,9 @@ def _add_edges(graph: nx.Graph, edges: Iterable[RawEdge]) -> dict[tuple[str, str
     return arcs
 
 
-def _check_symmetric(arcs: Mapping[tuple[str, str], str], *, is_lenient: bool) -> None:
+def _check_symmetric(arcs: Mapping[tuple[str, str], str]) -> None:
     for (source, target), at in arcs.items():
         if (target, source) not in arcs:
-            if is_lenient:
-                note("edge directions are ignored, since neighbors talk both ways", at)
-                return
             raise OverlayError(
                 message=f"the directed edge `{source}` -> `{target}` has no reverse, but an "
                 "overlay must be undirected",

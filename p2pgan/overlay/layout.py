@@ -1,12 +1,11 @@
 """Computes node positions and edge curves for drawing an overlay.
 
-A family with a natural form (circle, star, grid) keeps it; other graphs are laid out by stress
-majorization.
+A family with a natural form (circle, star, grid) keeps it; networkx lays out the others.
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Final, Literal
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, Literal
 
 import networkx as nx
 import numpy as np
@@ -14,10 +13,6 @@ import numpy.typing as npt
 
 from p2pgan.overlay.graph import Overlay
 from p2pgan.types import COORDINATOR
-
-if TYPE_CHECKING:
-    from scipy.sparse import csr_array
-
 
 # Edge routing: curves that avoid nodes and each other.
 #
@@ -149,141 +144,11 @@ def _dodging(where_N2: Points, ends_E22: Points, radius: float) -> list[Bend]:
     return [[controls[best][edge].tolist()] if best else [] for edge, best in enumerate(best_E)]
 
 
-# Stress layout: positions whose distances match the graph's as closely as the plane allows.
-#
-# N nodes, K landmarks. The stress `Σ (|x_i - x_j| - d_ij)² / d_ij²` over all pairs, with `d` in
-# hops, is the energy of Kamada and Kawai 1989. It is minimized by majorization (Gansner, Koren and
-# North 2004, Graph drawing by stress majorization, section 2), which needs one factorization and
-# then one matrix product per step: 0.3 s for 1,000 nodes.
+STRESS_MAX: Final = 800
+"""The most nodes whose distances are fitted to their hops, at a cost that grows with their square.
+A larger component is drawn by the eigenvectors of its Laplacian."""
 
-LANDMARKS_MAX: Final = 1000
-"""Maximum number of landmarks, which are laid out jointly at cubic cost.
-
-The other nodes are placed between them.
-"""
-
-HOPS_MAX: Final = 2_000_000
-"""Limit on landmarks times nodes. Large graphs get fewer landmarks, down to `PIVOTS_MAX`."""
-
-PIVOTS_MAX: Final = 50
-"""Maximum number of pivots, the nodes whose distances give the initial layout."""
-
-STEPS_MAX: Final = 40
-
-RELAXATION: Final = 1.5
-"""Over-relaxation factor, which reduces the number of steps.
-
-Steps of up to twice the normal length never increase the stress (de Leeuw and Heiser 1980).
-"""
-
-STEP_MIN: Final = 0.003
-"""Convergence threshold: the size of a step relative to the layout."""
-
-Places = npt.NDArray[np.float64]
-Hops = npt.NDArray[np.float64]
-
-
-def least_stress(adjacency_NN: "csr_array") -> Places:
-    """Returns 2D node positions whose distances approximate the hop counts in a connected graph.
-
-    It uses stress majorization. The result has shape (N, 2), is centered, and is deterministic.
-    """
-    from scipy.sparse.csgraph import shortest_path
-
-    count = adjacency_NN.shape[0]
-    if count == 1:
-        return np.zeros((1, 2))
-    landmarks_K = _spaced(count, min(LANDMARKS_MAX, max(PIVOTS_MAX, HOPS_MAX // count)))
-    hops_KN = shortest_path(adjacency_NN, unweighted=True, indices=landmarks_K)
-    start_N2 = _start(hops_KN[_spaced(len(landmarks_K), PIVOTS_MAX)])
-    places_K2 = _majorized(hops_KN[:, landmarks_K], start_N2[landmarks_K])
-    if len(landmarks_K) == count:
-        return places_K2
-    places_N2 = _between(hops_KN, places_K2, start_N2)
-    places_N2[landmarks_K] = places_K2
-    return places_N2
-
-
-def _spaced(count: int, most: int) -> npt.NDArray[np.intp]:
-    return np.arange(min(count, most)) * count // min(count, most)
-
-
-def _start(hops_PN: Hops) -> Places:
-    """Returns initial 2D node positions from the hop counts to a few reference nodes (pivots).
-
-    This is pivot MDS (Brandes and Pich 2007). Each node is then shifted slightly in its own
-    direction, since in symmetric graphs several nodes would otherwise land on the same spot.
-    """
-    squares_NP = hops_PN.T**2
-    centered_NP = squares_NP - squares_NP.mean(axis=0) - squares_NP.mean(axis=1, keepdims=True)
-    centered_NP = -0.5 * (centered_NP + squares_NP.mean())
-    _, vectors_PP = np.linalg.eigh(centered_NP.T @ centered_NP)
-    plane_N2 = centered_NP @ vectors_PP[:, [-1, -2]]
-    # An eigenvector's sign is arbitrary, so fix it by making its largest entry positive.
-    largest_2 = np.abs(plane_N2).argmax(axis=0)
-    plane_N2 *= np.sign(plane_N2[largest_2, [0, 1]]) + (plane_N2[largest_2, [0, 1]] == 0)
-    plane_N2 *= hops_PN.max() / max(float(np.ptp(plane_N2, axis=0).max()), 1e-9)
-    angle_N = 2 * np.pi * np.arange(len(plane_N2)) / len(plane_N2)
-    plane_N2 += 0.3 * np.column_stack([np.cos(angle_N), np.sin(angle_N)])
-    return np.asarray(plane_N2)
-
-
-def _majorized(hops_KK: Hops, places_K2: Places) -> Places:
-    """Moves the 2D positions `places_K2` until their distances approximate the hop counts.
-
-    This is stress majorization (Gansner, Koren and North 2004, section 2.2).
-    """
-    from scipy.linalg import cho_factor, cho_solve
-
-    count = len(hops_KK)
-    with np.errstate(divide="ignore"):
-        near_KK = (1 / hops_KK).astype(np.float32)
-    np.fill_diagonal(near_KK, 0.0)
-    laplacian_KK = -(near_KK.astype(np.float64) ** 2)
-    np.fill_diagonal(laplacian_KK, -laplacian_KK.sum(axis=1))
-    factor = cho_factor(laplacian_KK + 1 / count)  # the offset pins the layout's center
-    for _ in range(STEPS_MAX):
-        pulls_KK = _lengths(places_K2, places_K2)
-        np.divide(near_KK, pulls_KK, out=pulls_KK)
-        pulled_K2 = pulls_KK.sum(axis=1)[:, None] * places_K2 - pulls_KK @ places_K2
-        step_K2 = cho_solve(factor, pulled_K2) - places_K2
-        places_K2 = places_K2 + RELAXATION * step_K2
-        if np.std(step_K2) < STEP_MIN * np.std(places_K2):
-            break
-    return places_K2
-
-
-def _between(hops_KN: Hops, places_K2: Places, places_N2: Places) -> Places:
-    """Positions every node by its hop counts to K landmark nodes, whose positions stay fixed.
-
-    `places_K2` holds the landmarks' positions, and `places_N2` the initial positions of all nodes.
-    """
-    near_NK = 1 / np.maximum(hops_KN.T, 1)
-    weights_NK = near_NK**2
-    weights_NK /= weights_NK.sum(axis=1, keepdims=True)
-    for _ in range(20):
-        lengths_NK = _lengths(places_N2, places_K2)
-        reach_NK = weights_NK * hops_KN.T / lengths_NK
-        places_N2 = (
-            weights_NK @ places_K2
-            + reach_NK.sum(axis=1, keepdims=True) * places_N2
-            - reach_NK @ places_K2
-        )
-    return places_N2
-
-
-def _lengths(one_N2: Places, other_K2: Places) -> npt.NDArray[np.float32]:
-    """Returns the distances between two sets of 2D points, with a small positive minimum.
-
-    It computes in float32 and in place, because this is the slowest part of the layout.
-    """
-    one_N2, other_K2 = one_N2.astype(np.float32), other_K2.astype(np.float32)
-    lengths_NK = (-2 * one_N2) @ other_K2.T
-    lengths_NK += (one_N2**2).sum(axis=1)[:, None]
-    lengths_NK += (other_K2**2).sum(axis=1)
-    np.maximum(lengths_NK, 1e-6, out=lengths_NK)
-    return np.sqrt(lengths_NK, out=lengths_NK)
-
+_STEPS_MAX: Final = 40
 
 _ROOM = 0.6
 """Gap between components, whose radii grow with the square root of their sizes."""
@@ -357,16 +222,6 @@ def square_around(where_N2: Positions) -> tuple[Positions, float]:
     return (low + high) / 2, 0.56 * max(float((high - low).max()), 1.0) + 0.06
 
 
-def shape_of_edges(overlay: Overlay) -> Callable[[Positions], list[Positions]]:
-    """Returns a function that maps an edge's two end points to the polylines that draw it.
-
-    Depending on the overlay's layout, an edge is a straight line, a curve, or two short lines.
-    """
-    form = form_of(overlay)
-    where_N2 = positions(overlay) if form == "torus" else np.zeros((0, 2))
-    return lambda ends: edge_lines(form, where_N2, ends[np.newaxis])
-
-
 def edge_lines(form: Form, where_N2: Positions, ends_E22: Positions) -> list[Positions]:
     """Returns the polylines that draw edges, given the layout, node positions and end points."""
     if form == "circle" and len(ends_E22):
@@ -383,7 +238,7 @@ def _apart(where_N2: Positions) -> Positions:
     count = len(where_N2)
     least = 0.7 * float(np.ptp(where_N2, axis=0).max()) / np.sqrt(count)
     where_N2 = where_N2 + 0.01 * least * _circle(count)
-    for _ in range(min(STEPS_MAX, _PUSHES_MAX // count)):
+    for _ in range(min(_STEPS_MAX, _PUSHES_MAX // count)):
         away_NK, near_NK = kd_tree(where_N2).query(where_N2, k=range(2, min(count, 7) + 1))
         if away_NK.min() > 0.9 * least:
             break
@@ -418,15 +273,13 @@ def _by_pieces(overlay: Overlay) -> Positions:
 
 def _spread(overlay: Overlay, component: tuple[str, ...]) -> Mapping[str, Positions]:
     """Returns the positions of a component's nodes, scaled to [-1, 1]."""
-    from scipy.sparse import csr_array
-
     if len(component) == 1:
         return {component[0]: np.zeros(2)}
-    index = {node: number for number, node in enumerate(component)}
-    pairs = [(index[node], index[peer]) for node in component for peer in overlay.graph[node]]
-    rows, columns = np.array(pairs, dtype=np.intp).reshape(-1, 2).T
-    shape = len(component), len(component)
-    places_N2 = least_stress(csr_array((np.ones(len(pairs)), (rows, columns)), shape=shape))
+    graph = nx.Graph()
+    graph.add_nodes_from(component)  # a view of a subgraph has no fixed order
+    graph.add_edges_from(overlay.graph.edges(component))
+    layout = nx.kamada_kawai_layout if len(graph) <= STRESS_MAX else nx.spectral_layout
+    places_N2 = np.array([*layout(graph).values()])
     places_N2 -= (places_N2.min(axis=0) + places_N2.max(axis=0)) / 2
     places_N2 /= max(float(np.abs(places_N2).max()), 1e-9)
     return dict(zip(component, places_N2, strict=True))

@@ -17,7 +17,8 @@ from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.overlay import files, generate
 from p2pgan.overlay.formats import nodelink
-from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.graph import Overlay, assemble, take_apart
+from p2pgan.overlay.maps import without_parallel_links
 from p2pgan.overlay.schedules import ROUNDS_MAX, SCHEDULE, schedule_of
 from p2pgan.user_code import blamed, defined_at
 
@@ -56,7 +57,11 @@ def overlay_of_graph(graph: object) -> Overlay:
             raise OverlayError(message=message, at="overlay")
         copy.add_nodes_from([(_id(node), _plain(about))])
     copy.add_edges_from((_id(a), _id(b), _plain(about)) for a, b, about in graph.edges(data=True))
-    return Overlay(str(graph.name or "graph"), copy)
+    name = str(graph.name or "graph")
+    if copy.is_multigraph():
+        at = f"overlay `{name}`"
+        return Overlay(name, assemble(without_parallel_links(take_apart(copy, at)), at))
+    return Overlay(name, copy)
 
 
 def _union(rounds: Sequence[nx.Graph]) -> nx.Graph:

@@ -2,7 +2,6 @@
 
 import codecs
 import re
-from contextlib import suppress
 from typing import Final
 
 from p2pgan.errors import P2PGanError
@@ -26,55 +25,49 @@ _NO_TEXT: Final = {
     b"%PDF-": "a PDF",
 }
 
-_NOT_WESTERN: Final = re.compile(
-    rb"""
-      [\x80-\xff]{3}                                  # a word of another script
-    | [\xc2-\xdf][\x80-\xbf]                          # UTF-8 in the same file
-    | [a-z][\xc0-\xde]                                # a capital inside a word
-    | [A-Za-z][\x80\x84\x85\x91\x93\x94\x96\x97\xa7-\xbf][a-z]  # a sign inside a word
-    | [\x81-\x83\x86-\x90\x98-\x9b\x9d-\x9f\xa1-\xa6\xff]       # letters of DOS and Mac OS
-    """,
-    re.VERBOSE,
-)
-"""Matches bytes that are unlikely in Windows-1252 text. Statistical detectors would need more text
-than a few names."""
+_ENCODINGS: Final = ["utf_8", "utf_16", "utf_32", "cp1252"]
+"""UTF-16 and UTF-32 need their byte-order mark. A few names are too little to tell more apart."""
 
 
-def decode(data: bytes, at: str, error: type[P2PGanError], *, declared: str = "") -> str:
+def decode(data: bytes, at: str, error: type[P2PGanError]) -> str:
     """Decodes a text file, removing byte-order marks and converting line ends to line feeds.
-
-    UTF-8, UTF-16 and UTF-32 are read with or without a mark. Windows-1252, which includes Latin-1,
-    is accepted with a note if the result looks like Western text.
 
     Args:
         data: the whole content of the file.
         at: the file's name, for messages.
         error: class of the error to raise.
-        declared: the encoding that the file declares, which is used if it is not valid Unicode.
     Raises:
-        error: if the encoding is unsupported (naming the line), or the file is not plain text.
+        error: if the file is not plain text, or has another encoding.
     """
+    from charset_normalizer import from_bytes
+
     for magic, kind in _NO_TEXT.items():
         if data.startswith(magic):
             hint = "unpack it, or save it as plain text or CSV"
             raise error(expected="plain text", got=kind, at=at, hint=hint)
-    encoding = unicode_encoding(data)
-    try:
-        text = data.decode(encoding)
-    except UnicodeDecodeError as failure:
-        line = _with_line_feeds(data[: failure.start].decode(encoding)).count("\n") + 1
-        place = f"{at}: line {line}"
-        legacy = _legacy(data, declared, place) if encoding == "utf-8" else None
-        if legacy is None:
-            raise error(
-                expected=f"text in {encoding.upper()}",
-                got=f"the byte 0x{data[failure.start]:02x} of another encoding",
-                at=place,
-                hint="save the file as UTF-8",
-            ) from None
-        text = legacy
+    # With so small a sample, the first encoding that fits all bytes wins. A larger one would judge
+    # the text by its looks, and take UTF-8 with arrows or units for Windows-1252.
+    found = from_bytes(
+        data,
+        cp_isolation=_ENCODINGS,
+        steps=1,
+        chunk_size=1,
+        threshold=100,
+        preemptive_behaviour=False,
+    ).best()
+    if found is None or "\0" in str(found):
+        raise error(
+            expected="text in UTF-8, Windows-1252, or UTF-16 with a byte-order mark",
+            got="another encoding, or binary data",
+            at=at,
+            hint="save the file as UTF-8",
+        )
+    # Python's `csv` writes two carriage returns on Windows if the file was opened in text mode.
+    text = re.sub(r"\r{1,2}\n|\r", "\n", str(found))
+    if found.encoding == "cp1252" and (word := re.search(r"[!-~]{0,20}[^\0-\x7f]\w{0,20}", text)):
+        note(f"the file is not UTF-8 and was read as Windows-1252, which gives `{word[0]}`", at)
     # Concatenated files have one mark each, and the Windows `copy` command appends Ctrl-Z.
-    return _with_line_feeds(text).lstrip("\ufeff").replace("\n\ufeff", "\n").removesuffix("\x1a")
+    return text.lstrip("\ufeff").replace("\n\ufeff", "\n").removesuffix("\x1a")
 
 
 def unicode_encoding(head: bytes) -> str:
@@ -83,23 +76,6 @@ def unicode_encoding(head: bytes) -> str:
     zeros = "".join("x" if byte else "0" for byte in head[:4])
     marked = (name for mark, name in _MARKS.items() if head.startswith(mark))
     return next(marked, _ZEROS.get(zeros, "utf-8"))
-
-
-def _legacy(data: bytes, declared: str, at: str) -> str | None:
-    if declared and not declared.lower().startswith("utf"):
-        with suppress(LookupError, ValueError):
-            return data.decode(declared)
-    if _NOT_WESTERN.search(data):
-        return None
-    text = data.decode("cp1252")
-    word = next(token[0] for token in re.finditer(r"\w+|\W", text) if not token[0].isascii())
-    note(f"the file is not UTF-8 and was read as Windows-1252, which gives `{word[:40]}`", at)
-    return text
-
-
-def _with_line_feeds(text: str) -> str:
-    # Python's `csv` writes two carriage returns on Windows if the file was opened in text mode.
-    return re.sub(r"\r{1,2}\n|\r", "\n", text)
 
 
 def syntax_hint(line: str) -> str:

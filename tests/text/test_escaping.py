@@ -9,7 +9,7 @@ import pytest
 
 from p2pgan.errors import ConfigError
 from p2pgan.inspect.exports.tables import write_csv
-from p2pgan.overlay.formats import dot
+from p2pgan.overlay.formats import markup
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.picture import draw
 from p2pgan.record.schema import PeerJoined
@@ -56,4 +56,4 @@ def test_dollars_in_a_picture_are_no_formula(tmp_path):
 
 
 def test_entities_in_dot_stay_text():
-    assert b'"R&D" -- "&amp;lt;"' in dot.render(Overlay("o", nx.Graph([("R&D", "&lt;")])))
+    assert b'"R&D" -- "&amp;lt;"' in markup.render_dot(Overlay("o", nx.Graph([("R&D", "&lt;")])))

@@ -20,10 +20,9 @@ from itertools import chain
 from typing import Any, Final
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay.formats.edge_table import table_parts, with_commented_header
+from p2pgan.overlay.formats.edge_table import table_parts
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph, RawNode, composed
 from p2pgan.text.decoding import decode
-from p2pgan.text.notes import note
 from p2pgan.text.numbers import Notation, readings
 from p2pgan.text.table import Row, Table, column_name, is_comment, table_of
 
@@ -47,7 +46,9 @@ def list_parts(table: Table) -> RawGraph:
     nodes = {row.cells[0]: table.place(row) for row in rows}
     edges = []
     for row in rows:
-        for peer in (name.strip() for cell in row.cells[1:] for name in re.split("[,;]", cell)):
+        for peer in (
+            name.strip(" []") for cell in row.cells[1:] for name in re.split("[,;]", cell)
+        ):
             are_several = peer not in nodes and any(word in nodes for word in peer.split())
             for name in filter(None, peer.split() if are_several else [peer]):
                 nodes.setdefault(name, table.place(row))
@@ -62,7 +63,7 @@ def _has_header(table: Table) -> bool:
 def matrix_parts(table: Table) -> RawGraph | None:
     """Parses a square adjacency matrix, with or without names; returns `None` for other tables.
 
-    Entries other than 0 and 1 are weights. One triangle may be empty.
+    Entries other than 0 and 1 are weights. One triangle may be empty, and the diagonal is ignored.
 
     Raises:
         OverlayError: if an entry is not a number.
@@ -113,9 +114,7 @@ def _parts(table: Table, names: Sequence[str], rows: Sequence[Row]) -> RawGraph:
             if value is None or j >= len(names):
                 expected = f"{len(names)} numbers in a row of the adjacency matrix"
                 raise OverlayError(expected=expected, got=table.shown(row), at=at)
-            if value and i == j:
-                note("the diagonal of the adjacency matrix is ignored", table.at)
-            elif value:
+            if value and i != j:
                 entries[i, j] = value
     is_weighted = {*entries.values()} != {1}
     edges = [
@@ -128,12 +127,6 @@ def _parts(table: Table, names: Sequence[str], rows: Sequence[Row]) -> RawGraph:
 
 _LITERAL = re.compile(r"""(?:[^"{#]|"[^"]*")*+(?<=[\s,;|])(?=\{)""")
 """Matches the part of a line before a dictionary of attributes."""
-
-_TUPLE = re.compile(r"\(([0-9]+(?:, [0-9]+)+)\)(?!\S)")
-"""Matches a node of a networkx grid, such as `(0, 1)`."""
-
-_BRACKETED = re.compile(r"\s*([^\s,;]+: +)?[(\[]((?(1)|(?=.*,))[^][()]*)[)\]],?\s*")
-"""Matches an edge as Python prints it, `('a', 'b')`, or a node and neighbors, `a: [b, c]`."""
 
 
 def render(overlay: Overlay) -> bytes:
@@ -179,8 +172,7 @@ def parse(data: bytes, at: str) -> RawGraph:
     if re.search(r"(?m)^\W*adjacency list\W*$", comments) or is_list(table):
         rest = list_parts(table)
     else:
-        table = with_commented_header(table, lines)
-        rest = matrix_parts(table) or table_parts(table, comments, extras.literals)
+        rest = matrix_parts(table) or table_parts(table, lines, extras.literals)
     nodes = [RawNode(node, about, f"{at}: node `{node}`") for node, about in extras.nodes.items()]
     nodes += [node for node in rest.nodes if node.id not in extras.nodes]
     return RawGraph(extras.graph, nodes, [*extras.edges, *rest.edges], rest.directed)
@@ -227,9 +219,7 @@ class _Found:
         if "{" in line and (before := _LITERAL.match(line)):
             self.literals[number] = _attributes(line[before.end() :], at)
             line = before[0]
-        if bracketed := _BRACKETED.fullmatch(line):
-            return (bracketed[1] or "") + bracketed[2]
-        return _TUPLE.sub(lambda node: node[1].replace(", ", "-"), line)
+        return line
 
     def _read_comment(self, line: str, at: str) -> None:
         self.comments.append(line)

@@ -1,11 +1,12 @@
-"""Reads and writes overlays as node-link JSON, and reads other libraries' JSON dialects.
+"""Reads and writes overlays as JSON: networkx's node-link form, and Cytoscape's elements.
 
-Built-in overlays and a run's `overlay.json` use node-link JSON. networkx called the edge list
-`links` before 3.4, and `edges` since. Both are read, and `edges` is written.
+Built-in overlays, group files and a run's `overlay.json` are node-link JSON. They are read row by
+row, since networkx would take a misspelled end of an edge for a new node.
 """
 
 import json
 import math
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -16,145 +17,7 @@ from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph, RawNode, json_text
 from p2pgan.text.decoding import decode, syntax_hint
 
-# JSON dialects of other graph libraries, converted to node-link JSON.
-#
-# Unrecognized documents pass unchanged, so that `parts_of` reports the error with its place.
-
-Tables = dict[str, Any]
-
-
-def as_node_link(document: Any) -> Any:
-    """Converts a NetworkX, graphology (Sigma), Cytoscape, D3 or vis.js document to node-link."""
-    if _are_objects(document) and document and "data" in document[0]:
-        document = {"elements": document}
-    if not isinstance(document, dict) or not document:
-        return document
-    if "nodes" not in document:
-        return _cytoscape(document) if "elements" in document else _neighbors(document)
-    if _are_pairs(document.get("graph")):
-        document = document | {"graph": dict(document["graph"])}
-    nodes = document["nodes"]
-    if not nodes or not _are_objects(nodes):
-        return document
-    if "id" not in nodes[0] and "data" in nodes[0]:
-        return _cytoscape({"elements": document})
-    if "id" not in nodes[0] and "key" in nodes[0]:
-        return _graphology(document)
-    name = next((name for name in ("edges", "links") if name in document), None)
-    if name is None:
-        return _adjacency(document)
-    return _with_named_ends(document, name) if _are_objects(document[name]) else document
-
-
-def _are_objects(rows: Any) -> bool:
-    return isinstance(rows, list) and all(isinstance(row, dict) for row in rows)
-
-
-def _are_pairs(rows: Any) -> bool:
-    return isinstance(rows, list) and all(
-        isinstance(row, list) and len(row) == 2 and isinstance(row[0], str) for row in rows
-    )
-
-
-def _inner(row: Tables, name: str) -> Tables:
-    return inner if isinstance(inner := row.get(name), dict) else {}
-
-
-def _cytoscape(document: Tables) -> Tables:
-    elements = document["elements"]
-    if _are_objects(elements):
-        rows, elements = elements, {"nodes": [], "edges": []}
-        for row in rows:
-            elements[
-                "edges" if {"source", "target"} <= _inner(row, "data").keys() else "nodes"
-            ].append(row)
-    if not isinstance(elements, dict):
-        return document
-    nodes, edges = elements.get("nodes", []), elements.get("edges", [])
-    if not _are_objects(nodes) or not _are_objects(edges):
-        return elements
-    nodes = [
-        _inner(row, "data") | ({"position": row["position"]} if "position" in row else {})
-        for row in nodes
-    ]
-    edges = [{k: v for k, v in _inner(row, "data").items() if k != "id"} for row in edges]
-    # A compound node only groups other nodes and is dropped, unless an edge ends at it.
-    boxes = {str(row["parent"]) for row in nodes if "parent" in row}
-    boxes -= {str(row.get(end)) for row in edges for end in ("source", "target")}
-    graph = document.get("data", {})
-    return document | {
-        "graph": dict(graph) if _are_pairs(graph) else graph,
-        "nodes": [row for row in nodes if str(row.get("id")) not in boxes],
-        "edges": edges,
-    }
-
-
-def _graphology(document: Tables) -> Tables:
-    edges = document.get("edges", [])
-    if _are_objects(edges):
-        edges = [
-            _inner(row, "attributes") | {end: row.get(end) for end in ("source", "target")}
-            for row in edges
-        ]
-    return {
-        "directed": _inner(document, "options").get("type") == "directed",
-        "graph": _inner(document, "attributes"),
-        "nodes": [_inner(row, "attributes") | {"id": row.get("key")} for row in document["nodes"]],
-        "edges": edges,
-    }
-
-
-def _adjacency(document: Tables) -> Tables:
-    """Converts the output of NetworkX's `adjacency_data`."""
-    nodes, lists = document["nodes"], document.get("adjacency")
-    if not isinstance(lists, list) or len(lists) != len(nodes) or not all(map(_are_objects, lists)):
-        return document
-    edges = [
-        {k: v for k, v in peer.items() if k != "id"}
-        | {"source": node.get("id"), "target": peer.get("id")}
-        for node, peers in zip(nodes, lists, strict=True)
-        for peer in peers
-    ]
-    return document | {"edges": edges}
-
-
-def _neighbors(document: Tables) -> Tables:
-    """Converts NetworkX's `to_dict_of_lists` and `to_dict_of_dicts`, keyed by node."""
-    edges = []
-    for node, peers in document.items():
-        if not isinstance(peers, list | dict) or any(str(peer) not in document for peer in peers):
-            return document
-        about = peers if isinstance(peers, dict) else {}
-        if not _are_objects([*about.values()]):
-            return document
-        edges += [about.get(str(peer), {}) | {"source": node, "target": peer} for peer in peers]
-    return {"nodes": [{"id": node} for node in document], "edges": edges} if edges else document
-
-
-def _with_named_ends(document: Tables, name: str) -> Tables:
-    """Rewrites vis.js and D3 edges so that each has node ids as its `source` and `target`.
-
-    vis.js calls these keys `from` and `to`, and D3 may refer to nodes by `name` or by list index.
-    `name` is the document's key for the edge list.
-    """
-    nodes, edges = document["nodes"], document[name]
-    if not edges:
-        return document
-    if all("from" in row and "source" not in row for row in edges):
-        renamed = {"from": "source", "to": "target"}
-        edges = [{renamed.get(key, key): value for key, value in row.items()} for row in edges]
-    if all("name" in row and "id" not in row for row in nodes):
-        nodes = [row | {"id": row["name"]} for row in nodes]
-    ids = [row.get("id") for row in nodes]
-    ends = (row.get(end) for row in edges for end in ("source", "target"))
-    are_places = all(type(end) is int and 0 <= end < len(ids) for end in ends)
-    if are_places and all(isinstance(node, str) and not node.isdecimal() for node in ids):
-        edges = [row | {end: ids[row[end]] for end in ("source", "target")} for row in edges]
-    return document | {"nodes": nodes, name: edges}
-
-
-_OF_NODES = frozenset({"id"})
-_OF_EDGES = frozenset({"source", "target", "key"})
+_ENDS = ("source", "target")
 
 
 def to_node_link(overlay: Overlay) -> dict[str, Any]:
@@ -167,71 +30,36 @@ def to_node_link(overlay: Overlay) -> dict[str, Any]:
 
 
 def _ids_first(item: tuple[str, Any]) -> bool:
-    return item[0] not in ("id", "source", "target")
-
-
-def parts_of(tables: object, at: str) -> RawGraph:
-    """Parses a node-link dictionary into an unvalidated graph.
-
-    Raises:
-        OverlayError: if a key is missing or a value has the wrong type.
-    """
-    root = _table(tables, f"{at}: $")
-    edges = "links" if "edges" not in root and "links" in root else "edges"
-    return RawGraph(
-        attributes=_table(root.get("graph", {}), f"{at}: $.graph"),
-        nodes=list(_nodes(root, at)),
-        edges=list(_edges(root, edges, at)),
-        directed=root.get("directed", False) is True,
-    )
-
-
-def parse(data: bytes, at: str) -> RawGraph:
-    """Parses a JSON file, in node-link form or another dialect, into an unvalidated graph.
-
-    Raises:
-        OverlayError: if the file is not JSON, a key is missing, or a value has the wrong type.
-    """
-    text = decode(data, at, OverlayError)
-    try:
-        tables = json.loads(text, object_pairs_hook=_object)
-    except json.JSONDecodeError as error:
-        place = f"{at}: line {error.lineno}, column {error.colno}"
-        hint = syntax_hint(
-            text.split("\n")[error.lineno - 1][max(0, error.colno - 20) : error.colno + 5]
-        )
-        if text[: error.pos].rstrip().endswith(",") and text.startswith(("]", "}"), error.pos):
-            hint = "remove the comma after the last item"
-        message = f"the file is not valid JSON: {error.msg}"
-        raise OverlayError(message=message, at=place, hint=hint) from None
-    except (ValueError, RecursionError) as error:
-        reason = "values are nested too deeply" if isinstance(error, RecursionError) else error
-        raise OverlayError(message=f"cannot read the JSON file: {reason}", at=at) from None
-    return parts_of(as_node_link(tables), at)
-
-
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Builds a dictionary from the key-value pairs of a JSON object, for `json.loads`.
-
-    A duplicate key raises `ValueError`. `NaN` values, which pandas writes for missing data, are
-    dropped.
-    """
-    if len(dict(pairs)) < len(pairs):
-        ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
-        raise ValueError(f"the key `{key}` appears twice in one object")
-    return {
-        key: value for key, value in pairs if not (isinstance(value, float) and math.isnan(value))
-    }
+    return item[0] not in ("id", *_ENDS)
 
 
 def render(overlay: Overlay) -> bytes:
     """Returns node-link JSON with one node or edge per line, for readable diffs."""
-    tables = to_node_link(overlay)
     lines = [
         f'  "{key}": {_rows(value) if isinstance(value, list) else _json(value)}'
-        for key, value in tables.items()
+        for key, value in to_node_link(overlay).items()
     ]
     return ("{\n" + ",\n".join(lines) + "\n}\n").encode()
+
+
+def render_cytoscape(overlay: Overlay) -> bytes:
+    """Returns the overlay as JSON of the form `{"elements": {"nodes": […], "edges": […]}}`.
+
+    A node is drawn at its `position` attribute, such as `{"x": 10, "y": 20}` in pixels with y
+    pointing down. An edge's `id` attribute is replaced, since element ids must be unique.
+    """
+    tables = to_node_link(overlay)
+    prefix = "e"
+    while any(re.fullmatch(f"{prefix}[0-9]+", node) for node in overlay.nodes):
+        prefix += "e"
+    nodes = [_element(row) for row in tables["nodes"]]
+    edges = [_element(row | {"id": f"{prefix}{i}"}) for i, row in enumerate(tables["edges"])]
+    document = {"data": tables["graph"], "elements": {"nodes": nodes, "edges": edges}}
+    return f"{_json(document)}\n".encode()
+
+
+def _element(row: dict[str, Any]) -> dict[str, Any]:
+    return {"data": _without(row, "position")} | _only(row, "position")
 
 
 def _rows(rows: list[dict[str, Any]]) -> str:
@@ -244,17 +72,89 @@ def _json(value: object) -> str:
     return json.dumps(value, ensure_ascii=False, allow_nan=False)
 
 
-def _nodes(root: Mapping[str, Any], at: str) -> Iterator[RawNode]:
-    for place, row in _listed(root, "nodes", at):
-        yield RawNode(_key(row, "id", place), _without(row, _OF_NODES), place)
+def parse(data: bytes, at: str) -> RawGraph:
+    """Parses a file of node-link or Cytoscape JSON into an unvalidated graph.
+
+    Raises:
+        OverlayError: if the file is not JSON, a key is missing, or a value has the wrong type.
+    """
+    text = decode(data, at, OverlayError)
+    try:
+        tables = json.loads(text, object_pairs_hook=_object)
+    except json.JSONDecodeError as error:
+        place = f"{at}: line {error.lineno}, column {error.colno}"
+        line = text.split("\n")[error.lineno - 1]
+        hint = syntax_hint(line[max(0, error.colno - 20) : error.colno + 5])
+        if text[: error.pos].rstrip().endswith(",") and text.startswith(("]", "}"), error.pos):
+            hint = "remove the comma after the last item"
+        message = f"the file is not valid JSON: {error.msg}"
+        raise OverlayError(message=message, at=place, hint=hint) from None
+    except (ValueError, RecursionError) as error:
+        reason = "values are nested too deeply" if isinstance(error, RecursionError) else error
+        raise OverlayError(message=f"cannot read the JSON file: {reason}", at=at) from None
+    is_cytoscape = isinstance(tables, dict) and "elements" in tables and "nodes" not in tables
+    return parts_of(_from_cytoscape(tables, at) if is_cytoscape else tables, at)
 
 
-def _edges(root: Mapping[str, Any], name: str, at: str) -> Iterator[RawEdge]:
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Builds a JSON object without `NaN`, which pandas writes for missing data.
+
+    Raises:
+        ValueError: if a key appears twice.
+    """
+    if len(dict(pairs)) < len(pairs):
+        ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
+        raise ValueError(f"the key `{key}` appears twice in one object")
+    return {
+        key: value for key, value in pairs if not (isinstance(value, float) and math.isnan(value))
+    }
+
+
+def _from_cytoscape(document: Mapping[str, Any], at: str) -> dict[str, Any]:
+    """Converts Cytoscape's elements to a node-link dictionary."""
+    elements = {"edges": [], **_table(document["elements"], f"{at}: $.elements")}
+    nodes, edges = (
+        [
+            {**_table(_key(row, "data", place), place), **_only(row, "position")}
+            for place, row in _listed(elements, name, at)
+        ]
+        for name in ("nodes", "edges")
+    )
+    about = document.get("data")  # networkx writes a list of pairs, which says little
+    return {
+        **document,
+        "graph": about if isinstance(about, dict) else {},
+        "nodes": nodes,
+        "edges": [_without(row, "id") for row in edges],
+    }
+
+
+def parts_of(tables: object, at: str) -> RawGraph:
+    """Parses a node-link dictionary into an unvalidated graph. Its edges may be called `links`.
+
+    Raises:
+        OverlayError: if a key is missing or a value has the wrong type.
+    """
+    root = _table(tables, f"{at}: $")
+    edges = "links" if "edges" not in root and "links" in root else "edges"
+    is_multigraph = root.get("multigraph") is True
     # `key` tells parallel edges of a multigraph apart; in a simple graph it is an attribute.
-    own = _OF_EDGES if root.get("multigraph") is True else _OF_EDGES - {"key"}
-    for place, row in _listed(root, name, at):
-        ends = _key(row, "source", place), _key(row, "target", place)
-        yield RawEdge(*ends, _without(row, own), place)
+    own = (*_ENDS, "key") if is_multigraph else _ENDS
+    return RawGraph(
+        attributes=_table(root.get("graph", {}), f"{at}: $.graph"),
+        nodes=[
+            RawNode(_key(row, "id", place), _without(row, "id"), place)
+            for place, row in _listed(root, "nodes", at)
+        ],
+        edges=[
+            RawEdge(
+                _key(row, "source", place), _key(row, "target", place), _without(row, *own), place
+            )
+            for place, row in _listed(root, edges, at)
+        ],
+        directed=root.get("directed", False) is True,
+        is_multigraph=is_multigraph,
+    )
 
 
 def _listed(root: Mapping[str, Any], name: str, at: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
@@ -269,7 +169,8 @@ def _listed(root: Mapping[str, Any], name: str, at: str) -> Iterator[tuple[str, 
 def _key(table: Mapping[str, Any], name: str, at: str) -> Any:
     if name not in table:
         keys = ", ".join(f"`{key}`" for key in list(table)[:10]) or "no key at all"
-        raise OverlayError(message=f"the key `{name}` is missing (found {keys})", at=at)
+        hint = "write the file as `networkx.node_link_data` does"
+        raise OverlayError(message=f"the key `{name}` is missing (found {keys})", at=at, hint=hint)
     return table[name]
 
 
@@ -279,5 +180,9 @@ def _table(value: object, at: str) -> Mapping[str, Any]:
     return value
 
 
-def _without(row: Mapping[str, Any], keys: frozenset[str]) -> dict[str, Any]:
+def _without(row: Mapping[str, Any], *keys: str) -> dict[str, Any]:
     return {name: value for name, value in row.items() if name not in keys}
+
+
+def _only(row: Mapping[str, Any], key: str) -> dict[str, Any]:
+    return {key: row[key]} if key in row else {}

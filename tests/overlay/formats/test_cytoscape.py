@@ -2,7 +2,7 @@ import json
 
 import networkx as nx
 
-from p2pgan.overlay.formats.cytoscape import render
+from p2pgan.overlay.formats.nodelink import render_cytoscape as render
 from p2pgan.overlay.graph import Overlay
 
 

@@ -1,6 +1,6 @@
 import networkx as nx
 
-from p2pgan.overlay.formats.dot import render
+from p2pgan.overlay.formats.markup import render_dot as render
 from p2pgan.overlay.graph import Overlay
 
 

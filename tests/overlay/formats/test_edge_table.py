@@ -1,3 +1,7 @@
+import random
+from contextlib import suppress
+from itertools import pairwise
+
 import pytest
 
 from p2pgan.errors import OverlayError
@@ -26,7 +30,6 @@ from p2pgan.errors import OverlayError
         ("%%MatrixMarket matrix coordinate pattern symmetric\n3 3 2\n2 1\n3 2", "1-2 2-3"),
         ("0 1 1\n1 2 1\n2 0 1", "0-1:1 0-2:1 1-2:1"),
         ("1,2.0\n2,3.0e+00", "1-2 2-3"),
-        ("(0, 0) (0, 1) {}", "0-0-0-1"),
         ("Zoe\u0308 a\nb Zo\u00eb", "Zoë-a Zoë-b"),
         ("# p2pgan nodes: %a, 'b' c\n%a, 'b'\nc, d", "%a,-'b' c-d"),
     ],
@@ -44,6 +47,7 @@ def test_edges_as_they_are_written(edges_in, text, edges):
         ("a b\nb, c\nc d", "a node id"),
         ("a,b,1\nTotal,,1", "not edges"),
         ("a b\nTotal 1", "totals"),
+        ("Oslo bern\nbern oslo", "one node or two"),
         ("a,b\n#REF!,b", "#REF!"),
         ("a,b,1\nb,c,1,5", "at most 3 columns"),
         ("a;b;2\nb;c;2.000", "2 or 2000"),
@@ -54,11 +58,6 @@ def test_what_is_ambiguous_names_its_line(edges_in, text, cause):
     with pytest.raises(OverlayError, match=cause) as caught:
         edges_in(text)
     assert caught.value.at.endswith("line 2")
-
-
-def test_two_spellings_are_noted(graph_in, caplog):
-    assert len(graph_in("Oslo bern\nbern oslo")) == 3
-    assert "`Oslo` and `oslo`" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -73,7 +72,6 @@ def test_two_spellings_are_noted(graph_in, caplog):
         ("a\tWard #B\na\tWard #3", "Ward #3-a Ward #B-a"),
         ("a\tb 2\nb\tc 3", "a-b:2 b-c:3"),
         ("Lab\tLab 2\nLab\tLab 3", "Lab-Lab 2 Lab-Lab 3"),
-        ("('a', 'b'),\n['b', 'c']", "a-b b-c"),
         ("0: [1, 2]\n1: [0]\n3: []", "0-1 0-2 3"),
     ],
 )
@@ -116,13 +114,9 @@ def test_columns_are_found_by_name(graph_in):
 @pytest.mark.parametrize(
     ("text", "edges"),
     [
-        ("source target\ntarget x", "source-target target-x"),
         ("node1 node2\nnode3 node4\nnode4 node5", "node1-node2 node3-node4 node4-node5"),
-        (",0,1\n0,a,b\n1,b,c\n2,c,d", "a-b b-c c-d"),
-        ('"from" "to"\n"1" "a" "b"\n"2" "b" "c"', "a-b b-c"),
         ("Links from here to there\na b\nb c", "a-b b-c"),
         ("3 2\n2 1\n1 0", "0-1 1-2 2-3"),
-        ("left right\n1 2\n2 3", "1-2 2-3"),
         ("ward,partner,weight\noslo,rome,2", "oslo-rome:2"),
         ("a,b\nb,c\nsource,target\nz,c", "a-b b-c c-z"),
     ],
@@ -144,6 +138,10 @@ def test_a_first_row_that_stands_apart_is_questioned(edges_in):
         ("3 2\n0 1\n1 2", "numbers of nodes and edges"),
         ("Links 2031\noslo rome\nrome bern", "a title"),
         ("Id,Label\n1,Oslo", "`Id,Label`"),
+        ("left right\n1 2\n2 3", "a header"),
+        ("0,1\na,b\nb,c", "a header"),
+        (",0,1\n0,a,b\n1,b,c\n2,c,d", "two node ids"),
+        ("('a', 'b')\n('b', 'c')", "a node id"),
         ("Oslo Ward 1\nBern Ward 2", "part of a name"),
     ],
 )
@@ -158,17 +156,11 @@ def test_other_first_rows_that_may_be_no_edge(edges_in, text, cause):
         ("id,node1,node2\n1,7,8\n2,8,9", "7-8 8-9"),
         ("# weight source target\n5 1 2\n7 2 3", "1-2:5 2-3:7"),
         ("# columns: from to\n1 2 5\n2 3 7", "1-2:5 2-3:7"),
-        ("0,1\na,b\nb,c", "a-b b-c"),
         ("Node1,Node2\nNodeA,NodeB\nNodeB,NodeC", "NodeA-NodeB NodeB-NodeC"),
     ],
 )
 def test_headers_of_databases_numpy_and_pandas(edges_in, text, edges):
     assert edges_in(text) == edges
-
-
-def test_a_last_row_that_stands_apart_is_noted(edges_in, caplog):
-    edges_in("a b\nb c\n\nExported today")
-    assert "`Exported today`" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -185,3 +177,22 @@ def test_a_table_that_is_no_list_of_edges_is_refused(edges_in, text, cause):
 
 def test_whole_numbers_name_the_same_node_however_they_are_written(edges_in):
     assert edges_in("1,2.0\n2,3.0") == "1-2 2-3"
+
+
+def test_a_last_row_that_stands_apart_is_questioned(edges_in):
+    with pytest.raises(OverlayError, match=r"`Exported today`.*line 4"):
+        edges_in("a b\nb c\n\nExported today")
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_a_header_never_becomes_a_node_whichever_column_is_missing(graph_in, seed):
+    draw = random.Random(seed)
+    names = draw.choice([["oslo", "rome", "bern", "kyiv"], [*"0123"], ["n1", "n2", "n3", "n4"]])
+    ends = draw.choice(["source target", "From To", "src dst", "site partner", "node1 node2"])
+    header = [*ends.split(), draw.choice(["weight", "latency_ms", "km"])]
+    rows = [header, *([a, b, str(draw.randint(5, 99))] for a, b in pairwise(names))]
+    separator = draw.choice(",;\t ")
+    for missing in (0, 1, 2, None):
+        kept = ([cell for i, cell in enumerate(row) if i != missing] for row in rows)
+        with suppress(OverlayError):
+            assert [*graph_in("\n".join(map(separator.join, kept)), ".csv")] == names

@@ -63,13 +63,6 @@ def test_a_directed_file_needs_both_directions() -> None:
     assert "reverse" in error.message
 
 
-def test_parallel_edges_of_a_multigraph_must_agree() -> None:
-    same = [{"source": "a", "target": "b", "key": key, "x": 1} for key in (0, 1)]
-    assert edges_of({**PAIR, "multigraph": True, "edges": same}) == [["a", "b"]]
-    other = [same[0], {**same[1], "x": 2}]
-    assert refused({**PAIR, "multigraph": True, "edges": other}).at == "x.json: $.edges[1]"
-
-
 @pytest.mark.parametrize(
     ("tables", "place", "expected"),
     [
@@ -104,7 +97,7 @@ def test_errors_name_the_place(tables: Any, place: str, expected: str) -> None:
         (b'{"nodes": [', "x.json: line 1, column 12", "Expecting value"),
         (b"", "x.json: line 1, column 1", "Expecting value"),
         (b'{"nodes":\n [}', "x.json: line 2, column 3", "Expecting value"),
-        (b'{"a": "\xff"}', "x.json: line 1", "another encoding"),
+        (b'{"a": "\x81"}', "x.json", "another encoding"),
         (b"[" * 200_000, "x.json", "nested too deeply"),
         (b'{"nodes": [' + b"9" * 5000 + b"]}", "x.json", "digits"),
     ],
@@ -130,20 +123,12 @@ EDGE = {"source": "a", "target": "b", "weight": 2}
 @pytest.mark.parametrize(
     "document",
     [
-        nx.adjacency_data(WEIGHTED),
         nx.cytoscape_data(WEIGHTED),
-        nx.to_dict_of_dicts(WEIGHTED),
-        [{"data": row} for row in ({"id": "box"}, {"id": "a", "parent": "box"}, NODES[1], EDGE)],
-        {
-            "nodes": [{"key": "a"}, {"key": "b"}],
-            "edges": [{"source": "a", "target": "b", "attributes": {"weight": 2}}],
-        },
         {
             "nodes": NODES,
             "edges": [EDGE | {"id": 7}, EDGE | {"id": 8, "source": "b", "target": "a"}],
         },
-        {"nodes": NODES, "edges": [{"from": "a", "to": "b", "weight": "2", "km": float("nan")}]},
-        {"nodes": [{"name": "a"}, {"name": "b"}], "links": [EDGE | {"source": 0, "target": 1}]},
+        {"nodes": NODES, "edges": [EDGE | {"weight": "2", "km": float("nan")}]},
     ],
 )
 def test_every_dialect_gives_the_same(edges_in, document):
@@ -153,12 +138,6 @@ def test_every_dialect_gives_the_same(edges_in, document):
 def test_a_key_that_comes_twice_loses_nothing_silently(edges_in):
     with pytest.raises(OverlayError, match=r"`edges`.*twice"):
         edges_in('{"nodes": [{"id": 1}], "edges": [1], "edges": []}', ".json")
-
-
-def test_cytoscape_elements_need_no_wrapper() -> None:
-    tables = {key: [{"data": row} for row in rows] for key, rows in PAIR.items()}
-    graph = assemble(parse(json.dumps(tables).encode(), "x.json"), "x.json")
-    assert list(graph.edges) == [("a", "b")]
 
 
 def test_a_comma_after_the_last_item_gets_its_own_hint() -> None:
