@@ -1,9 +1,8 @@
-"""What a benchmark has found: kept as JSON, printed, written into a page with a figure."""
+"""What a benchmark has found: kept as JSON, and printed."""
 
 import os
 import platform
 import re
-from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -11,13 +10,7 @@ import msgspec
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from tools.benches.jobs import Ceilings
-from tools.benches.workloads import WORKLOADS, Outcome, Point, Row
-
-BEGIN, END = "<!-- bench: begin -->", "<!-- bench: end -->"
-"""Around what `--write` replaces in a page."""
-
-FIGURE = Path("../pictures/performance.svg")
-"""Relative to the page."""
+from tools.benches.workloads import WORKLOADS, Outcome, Row
 
 
 class Machine(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,10 +42,6 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
         """In the order of the workloads, whenever they were measured."""
         known = [name for name in WORKLOADS if name in self.outcomes]
         return [row for name in known for row in self.outcomes[name].rows]
-
-    @property
-    def points(self) -> list[Point]:
-        return [point for outcome in self.outcomes.values() for point in outcome.points]
 
     @property
     def is_met(self) -> bool:
@@ -188,91 +177,3 @@ def notes(report: Report) -> list[str]:
     if not disturbed:
         return failed
     return [*failed, f"disturbed (cores that other programs used): {', '.join(disturbed)}"]
-
-
-MARKDOWN_COLUMNS = (0, 1, 3, 4, 5, 8, 9, 10, 11)
-"""Of `HEADER`; bars and the setting at which plain was best are in the JSON."""
-
-
-def markdown(report: Report, figure: Path | None) -> str:
-    """The block of a page: machine, table, figure."""
-    lines = [*about(report), ""]
-    lines += [_markdown_row(HEADER), _markdown_row(["---"] * len(HEADER))]
-    lines += [_markdown_row(cells(row)) for row in report.rows]
-    lines += ["", *(f"{note}\n" for note in notes(report))]
-    if figure is not None:
-        lines += [f"![Milliseconds per node-iteration against the number of nodes]({figure})", ""]
-    return "\n".join(lines)
-
-
-def _markdown_row(row: Sequence[str]) -> str:
-    return "| " + " | ".join(row[column] for column in MARKDOWN_COLUMNS) + " |"
-
-
-def check_page(page: Path) -> tuple[str, str]:
-    """What stands before and after a page's marked block.
-
-    Raises:
-        RecordError: if there is no such block.
-    """
-    text = page.read_text(encoding="utf-8") if page.is_file() else ""
-    head, begin, rest = text.partition(BEGIN)
-    _, end, tail = rest.partition(END)
-    if not (begin and end):
-        raise RecordError(
-            expected=f"a page with a block between `{BEGIN}` and `{END}`",
-            got="none",
-            at=str(page),
-        )
-    return head, tail
-
-
-def write_page(report: Report, page: Path) -> None:
-    """Replaces the marked block of a page, and draws its figure.
-
-    Raises:
-        RecordError: if the page has no such block, or cannot be written.
-    """
-    head, tail = check_page(page)
-    if report.points:
-        (page.parent / FIGURE).parent.mkdir(exist_ok=True)
-        draw(report.points, page.parent / FIGURE)
-    figure = FIGURE if report.points else None
-    block = f"{BEGIN}\n\n{markdown(report, figure)}\n{END}"
-    write_atomic(page, (head + block + tail).encode(), RecordError)
-
-
-STYLES: Mapping[str, tuple[str, str]] = {"ours": ("black", "o-"), "plain": ("dimgrey", "s--")}
-LABELS = {"ours": "p2pgan, with exchanges", "plain": "plain PyTorch loop, 1 thread"}
-
-
-def draw(points: Sequence[Point], path: Path) -> None:
-    """Cost of a node-iteration against the number of nodes, both logarithmic; bars are ranges."""
-    import matplotlib as mpl
-    from matplotlib.figure import Figure
-    from matplotlib.ticker import LogLocator
-
-    # Without a date and with a fixed salt, the same points give the same file.
-    with mpl.rc_context({"svg.hashsalt": "p2pgan", "font.size": 10}):
-        figure = Figure(figsize=(6.4, 3.6), layout="constrained")
-        axes = figure.subplots()
-        for side, (color, style) in STYLES.items():
-            own = sorted((p for p in points if p.side == side), key=lambda p: p.nodes)
-            if own:
-                spread = [[p.ms - p.low for p in own], [p.high - p.ms for p in own]]
-                nodes, costs = [p.nodes for p in own], [p.ms for p in own]
-                axes.errorbar(
-                    *(nodes, costs, spread),
-                    fmt=style,
-                    color=color,
-                    capsize=3,
-                    label=LABELS[side],
-                )
-        axes.set(xscale="log", yscale="log", xlabel="nodes", ylabel="ms per node-iteration")
-        for axis in (axes.xaxis, axes.yaxis):
-            axis.set_major_formatter(lambda value, _: f"{value:,g}")
-            axis.set_minor_formatter("")
-        axes.yaxis.set_major_locator(LogLocator(subs=(1, 2, 5)))
-        axes.grid(alpha=0.3)
-        axes.legend()
-        figure.savefig(path, metadata={"Date": None})

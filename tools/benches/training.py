@@ -3,7 +3,7 @@
     tools/bench --only w1,w2 --json results.json
 
 Workloads take turns with the plain loop, each side in a process of its own. Exit code 1: something
-failed or missed its bar. What is measured and counted: docs/results/performance.md.
+failed or missed its bar. What is measured and counted: docs/results.md.
 """
 
 import sys
@@ -62,15 +62,10 @@ def bench(
         Path | None,
         typer.Option("--from", help="Results to start from; measures only what `--only` names."),
     ] = None,
-    write: Annotated[
-        Path | None, typer.Option(help="A page whose marked block to replace.")
-    ] = None,
 ) -> None:
-    """Measures, prints the table, and writes what was asked for."""
+    """Measures, prints the table, and keeps the results if asked to."""
     if quick:
         repeats, seconds = QUICK
-    if write:
-        bench_report.check_page(write)  # now, and not after ten minutes
     workloads = chosen(only, WORKLOADS) if only or known is None else []
     report = bench_report.load(known) if known else None
     for newer in run(workloads, repeats, seconds, report):
@@ -79,8 +74,6 @@ def bench(
             bench_report.save(report, json)
     assert report is not None
     print(bench_report.table(report))
-    if write:
-        bench_report.write_page(report, write)
     raise typer.Exit(0 if report.is_met else 1)
 
 

@@ -84,22 +84,10 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
         return self.value is not None and self.bar.is_met(self.value)
 
 
-class Point(msgspec.Struct, frozen=True, kw_only=True):
-    """One point of the figure."""
-
-    side: str
-    nodes: int
-    ms: float
-    """Milliseconds per node-iteration, median."""
-    low: float
-    high: float
-
-
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     """What one workload gives."""
 
     rows: list[Row] = []
-    points: list[Point] = []
     others_cores: float = 0.0
     """That other programs used meanwhile."""
 
@@ -219,7 +207,7 @@ SCALED = (100, 1_000, 10_000)
 
 
 def scaling(workload: Workload, results: Results, limits: Limits) -> Outcome:
-    """The cost of a node-iteration with more and more nodes, the figure, and the memory of most."""
+    """The cost of a node-iteration with more and more nodes, and the memory of most."""
     base, *others = (f"ours, {nodes}" for nodes in SCALED)
     among = {name: workload.jobs[name] for name in (base, *others)}
     compared = Workload(name=workload.name, jobs=among, judge=scaling)
@@ -237,33 +225,12 @@ def scaling(workload: Workload, results: Results, limits: Limits) -> Outcome:
     if not most.error:
         value = most.peak_bytes / 1e9
         memory = msgspec.structs.replace(memory, value=value, peak_bytes=most.peak_bytes)
-    return Outcome(rows=[*rows, memory], points=points(workload, results))
+    return Outcome(rows=[*rows, memory])
 
 
 def allowed_bytes(state: int) -> float:
     """1.3 times the networks' state, and 1 GB for everything else."""
     return 1.3 * state + 1e9
-
-
-def points(workload: Workload, results: Results) -> list[Point]:
-    """The figure's points of the sides that were measured, the best plain setting of each size."""
-    found: dict[tuple[str, int], Point] = {}
-    for name, job in workload.jobs.items():
-        if results[name].error:
-            continue
-        costs = results[name].costs_ms
-        side = "plain" if job.side == "plain" else "ours"
-        point = Point(
-            side=side,
-            nodes=job.nodes,
-            ms=statistics.median(costs),
-            low=min(costs),
-            high=max(costs),
-        )
-        known = found.get((side, job.nodes))
-        if known is None or point.ms < known.ms:
-            found[side, job.nodes] = point
-    return list(found.values())
 
 
 def share_of_ceiling(title: str, bar: Bar) -> Callable[[Workload, Results, Limits], Outcome]:
@@ -353,13 +320,7 @@ def _with(job: Job, **changes: object) -> Job:
 
 
 def _scaling_jobs() -> dict[str, Job]:
-    sizes = (1, 10, *SCALED)
-    ours = {f"ours, {nodes}": _with(W1, nodes=nodes, resampled=True) for nodes in sizes}
-    plain = {
-        f"plain, {nodes}": _with(W1, side="plain", nodes=nodes, resampled=True, threads=1)
-        for nodes in sizes[:3]
-    }
-    return ours | plain
+    return {f"ours, {nodes}": _with(W1, nodes=nodes, resampled=True) for nodes in SCALED}
 
 
 def _runs_of(ranks: int, threads: int) -> Callable[[Path], float]:

@@ -1,17 +1,13 @@
-"""Measures what the default model does with small classes.
+"""Do small classes give their images away?
 
-    python -m tools.studies.small_classes rare
-    python -m tools.studies.small_classes identified IMAGES.npz [ITERATIONS]
-    python -m tools.studies.small_classes pooled mnist|IMAGES [ITERATIONS [SEED ...]]
+    python -m tools.studies.small_classes IMAGES.npz
 
-`rare` trains on MNIST classes of 3,000, 3,000 and 20 images, and counts the samples that show their
-class. `identified` deals the `images` of a file at random into classes of several sizes, trains on
-all of them, and then looks for each class's images among 1,000 others, with only the export.
-`pooled` measures what `site.small_groups=pool` learns and reveals.
+This deals the `images` of a file at random into classes of several sizes, trains the default model
+on all of them, and then looks for each class's images among 1,000 others, with only the export.
 """
 
+import argparse
 import runpy
-import sys
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -21,42 +17,24 @@ import torch
 from torch import Tensor
 
 import p2pgan
-from p2pgan.data.datasets import load
 from p2pgan.gan.scoring.leaks import thumbnails
 from p2pgan.gan.sites._joint.family import JointFamily
-from p2pgan.library.paths import data_dir
 from p2pgan.pixels import to_uint8
 from p2pgan.run.results.saved import Run
-from tools.studies._pooled_classes import pooled
 
 _SIZES = (1, 1, 3, 3, 5, 5, 8, 8, 10, 10, 12, 12, 16, 16, 20, 20, 32, 200)
 _OTHERS, _SAMPLES, _SLICES = 1000, 300, 20
 
 
-def _trained(folder: Path, iterations: int, least: int | None, **arrays: np.ndarray) -> p2pgan.Run:
+def _trained(folder: Path, iterations: int, least: int, **arrays: np.ndarray) -> p2pgan.Run:
     np.savez(folder / "site.npz", allow_pickle=False, **arrays)
     settings: dict[str, Any] = {
         "iterations": iterations,
         "score": {"scorer": "random", "samples": 16, "times": 1},
         "train": {"conditional": True},
-        "site": {} if least is None else {"min_patients": least},
+        "site": {"min_patients": least},
     }
     return p2pgan.train(folder / "site.npz", out=folder / "run", **settings)
-
-
-def rare(folder: Path) -> None:
-    """Prints the share of each class's samples whose nearest real digit is of that class."""
-    data, counts = load("mnist", data_dir()), {3: 3000, 8: 3000, 5: 20}
-    own = np.concatenate([np.flatnonzero(data.labels == k)[:n] for k, n in counts.items()])
-    tests = np.flatnonzero(np.isin(data.test_labels, [*counts]))[:100]
-    training = {"x_train": data.images[own, 0], "y_train": data.labels[own]}
-    held_out = {"x_test": data.test_images[tests, 0], "y_test": data.test_labels[tests]}
-    run = _trained(folder, 400, None, **training, **held_out)
-    known = thumbnails(data.test_images).flatten(1)
-    for digit, count in counts.items():
-        samples = thumbnails(to_uint8(run.sample(500, label=str(digit)).numpy())).flatten(1)
-        shown = data.test_labels[torch.cdist(samples, known).argmin(1)]
-        print(f"digit {digit}, {count:,} images: {(shown == digit).mean():.0%} show it")
 
 
 def identified(folder: Path, file: Path, iterations: int) -> None:
@@ -108,14 +86,14 @@ def identified(folder: Path, file: Path, iterations: int) -> None:
         print(name, *cells, sep=" | ")
 
 
-if __name__ == "__main__":
+def main() -> None:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("images", type=Path)
+    parser.add_argument("--iterations", type=int, default=400)
+    options = parser.parse_args()
     with tempfile.TemporaryDirectory() as place:
-        if sys.argv[1:] == ["rare"]:
-            rare(Path(place))
-        elif sys.argv[1:2] == ["identified"] and sys.argv[2:]:
-            identified(Path(place), Path(sys.argv[2]), int((sys.argv[3:] or [400])[0]))
-        elif sys.argv[1:2] == ["pooled"] and sys.argv[2:]:
-            length, *seeds = map(int, sys.argv[3:] or ["400"])
-            pooled(Path(place), sys.argv[2], length, seeds or [0, 1, 2])
-        else:
-            sys.exit(__doc__)
+        identified(Path(place), options.images, options.iterations)
+
+
+if __name__ == "__main__":
+    main()

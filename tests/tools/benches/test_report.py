@@ -1,4 +1,4 @@
-"""Results of the benchmark: kept, printed, and written into a page."""
+"""Results of the benchmark: kept, and printed."""
 
 from pathlib import Path
 
@@ -8,8 +8,8 @@ import pytest
 from p2pgan.errors import RecordError
 from tools.benches import report as bench_report
 from tools.benches.jobs import Ceilings
-from tools.benches.report import BEGIN, END, HEADER, Machine, Report, cells, draw, load, save, table
-from tools.benches.workloads import Bar, Outcome, Point, Row, Speed
+from tools.benches.report import HEADER, Machine, Report, cells, load, save, table
+from tools.benches.workloads import Bar, Outcome, Row, Speed
 
 SPEED = Speed(
     per_s=2000.4, gflops=18.68, gbytes_per_s=4.83, compute_share=0.1868, memory_share=0.2415
@@ -27,16 +27,6 @@ GOOD = Row(
     peak_bytes=430_000_000,
 )
 BAD = Row(workload="start-up", title="start-up", bar=Bar(limit=3, unit=" s"), error="no disk")
-POINTS = [
-    Point(side=side, nodes=nodes, ms=ms, low=0.9 * ms, high=1.1 * ms)
-    for side, nodes, ms in (
-        ("ours", 1, 0.4),
-        ("ours", 10, 0.1),
-        ("ours", 10_000, 0.1),
-        ("plain", 1, 1.2),
-        ("plain", 10, 1.2),
-    )
-]
 
 
 def report(**outcomes: Outcome) -> Report:
@@ -52,7 +42,7 @@ def report(**outcomes: Outcome) -> Report:
     )
 
 
-FULL = report(start_up=Outcome(rows=[BAD]), w1=Outcome(rows=[GOOD], points=POINTS))
+FULL = report(start_up=Outcome(rows=[BAD]), w1=Outcome(rows=[GOOD]))
 
 
 def test_cells_have_three_digits_and_shares() -> None:
@@ -114,48 +104,6 @@ def test_results_are_the_same_after_a_file(tmp_path: Path) -> None:
         load(path)
     with pytest.raises(RecordError, match="expected results"):
         load(tmp_path / "none.json")
-
-
-@pytest.mark.slow
-def test_only_the_marked_block_of_a_page_is_replaced(tmp_path: Path) -> None:
-    page = tmp_path / "results" / "page.md"
-    page.parent.mkdir()
-    page.write_text(f"# Before\n\n{BEGIN}\nold\n{END}\n\nafter\n")
-    bench_report.write_page(FULL, page)
-    text = page.read_text()
-    assert text.startswith(f"# Before\n\n{BEGIN}\n")
-    assert text.endswith(f"{END}\n\nafter\n")
-    assert "old" not in text
-    assert "| W1: digits | 202 | 2,000 | 9.88x | 8.00 to 12.3 | 18.7 (19%) |" in text
-    assert "(../pictures/performance.svg)" in text
-    assert (tmp_path / "pictures" / "performance.svg").is_file()
-    bench_report.write_page(FULL, page)
-    assert page.read_text() == text
-
-
-def test_without_points_there_is_no_figure(tmp_path: Path) -> None:
-    page = tmp_path / "page.md"
-    page.write_text(f"{BEGIN}{END}")
-    bench_report.write_page(report(w1=Outcome(rows=[GOOD])), page)
-    assert "performance.svg" not in page.read_text()
-    assert not (tmp_path / "pictures").exists()
-
-
-@pytest.mark.parametrize("text", ["", BEGIN, f"{END} {BEGIN}"])
-def test_a_page_without_block_is_refused(tmp_path: Path, text: str) -> None:
-    page = tmp_path / "page.md"
-    page.write_text(text)
-    with pytest.raises(RecordError, match="expected a page with a block"):
-        bench_report.write_page(FULL, page)
-
-
-@pytest.mark.slow
-def test_the_figure_is_small_and_the_same_every_time(tmp_path: Path) -> None:
-    first, second = tmp_path / "a.svg", tmp_path / "b.svg"
-    draw(POINTS, first)
-    draw(list(reversed(POINTS)), second)
-    assert first.read_bytes() == second.read_bytes()
-    assert len(first.read_bytes()) < 100_000
 
 
 def test_the_machine_is_read_from_its_files(tmp_path: Path) -> None:

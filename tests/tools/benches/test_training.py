@@ -1,7 +1,6 @@
-"""The benchmark's command line: what it measures, keeps, writes and says at its end."""
+"""The benchmark's command line: what it measures, keeps and says at its end."""
 
 import os
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,7 +9,7 @@ from typer.testing import CliRunner
 
 from tools.benches import training as bench
 from tools.benches.jobs import Ceilings
-from tools.benches.report import BEGIN, END, Machine, Report, load, save
+from tools.benches.report import Machine, Report, load, save
 from tools.benches.run import Measured
 from tools.benches.workloads import WORKLOADS, Bar, Outcome, Row, Workload
 
@@ -86,26 +85,6 @@ def test_known_results_are_completed(calls: Calls, tmp_path: Path) -> None:
     CliRunner().invoke(bench.app, ["--from", str(path), "--only", "w1"])
     assert calls[0][0] == ["w1"]
     assert calls[0][3] == FULL
-
-
-def test_a_page_is_written(calls: Calls, tmp_path: Path) -> None:
-    page = tmp_path / "page.md"
-    page.write_text(f"{BEGIN}{END}")
-    assert CliRunner().invoke(bench.app, ["--write", str(page)]).exit_code == 0
-    assert "W1: digits" in page.read_text()
-
-
-def test_a_page_without_block_is_refused_before_anything_is_measured(
-    calls: Calls,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    monkeypatch.setattr(sys, "argv", ["bench", "--write", str(tmp_path / "none.md")])
-    with pytest.raises(SystemExit) as left:
-        bench.main()
-    assert (left.value.code, list(calls)) == (1, [])
-    assert capsys.readouterr().err.startswith("bench: expected a page with a block")
 
 
 def ceilings(gflops: float) -> dict[int, Ceilings]:

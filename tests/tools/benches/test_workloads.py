@@ -119,30 +119,23 @@ def test_costs_are_compared_at_the_costliest_of_the_others() -> None:
     assert row.error == "ours, 100: gone"
 
 
-def test_scaling_gives_the_cost_the_memory_and_the_figure() -> None:
+def test_scaling_gives_the_cost_and_the_memory() -> None:
     workload = WORKLOADS["scaling"]
     results = {name: rates(1000, 1000, 1000) for name in workload.jobs}
     results["ours, 10000"] = rates(900, 800, 1000, peak=10**10)
-    results["plain, 10"] = rates(50, 40, 80)
     cost, memory = workload.judge(workload, results, LIMITS).rows
     assert cost.value == pytest.approx(1000 / 900)
     assert cost.is_met
     assert (memory.value, memory.peak_bytes) == (10, 10**10)
     assert memory.bar.limit == pytest.approx((1.3 * 863_248 * 10_000 + 1e9) / 1e9, abs=0.05)
-    points = {(p.side, p.nodes): p for p in workload.judge(workload, results, LIMITS).points}
-    assert sorted(n for side, n in points if side == "ours") == [1, 10, 100, 1000, 10_000]
-    assert sorted(n for side, n in points if side == "plain") == [1, 10, 100]
-    plain = points["plain", 10]
-    assert (plain.ms, plain.low, plain.high) == (20, 12.5, 25)
 
 
-def test_what_was_measured_of_scaling_outlives_what_failed() -> None:
+def test_a_failure_of_the_largest_run_is_named_in_both_rows() -> None:
     workload = WORKLOADS["scaling"]
     results = {name: rates(1000) for name in workload.jobs}
     results["ours, 10000"] = broken("no room")
     outcome = workload.judge(workload, results, LIMITS)
     assert ["no room" in row.error for row in outcome.rows] == [True, True]
-    assert {p.nodes for p in outcome.points} == {1, 10, 100, 1000}
 
 
 def test_memory_may_be_the_state_and_a_third_and_a_gigabyte() -> None:
