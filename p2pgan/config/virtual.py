@@ -7,6 +7,7 @@ links take no time and nothing fails, as in the lockstep simulator.
 from typing import Annotated, Literal
 
 from p2pgan.config.distributions import bandwidth, latency, sessions, speeds
+from p2pgan.config.scenario import changes
 from p2pgan.config.values import AMOUNT, CHANCE, DAY, IF_SET, POSITIVE, SOME, Range, Table
 
 SPLIT_SHARE = 0.5
@@ -103,6 +104,11 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
     """Times per hour that a node's disk becomes full, so that it cannot save."""
     full_disk_s: Annotated[float, POSITIVE] = 60.0
     """Mean seconds for which a disk stays full (exponentially distributed)."""
+    scenario: Annotated[tuple[str, ...], IF_SET] = ()
+    """Planned faults, beside the random ones. Each entry is a time and one of these: `cut A B` (a
+    link); `split A …` (these nodes from the rest); `heal [A …]` (the cut or split of these nodes,
+    or all); `stop A …` (a crash); `sleep A …` (offline, keeping the state); `return A …`; `speed
+    FACTOR A …` (times their first speed). An example: `["30 split 0 1", "90 heal"]`."""
     calm_s: Annotated[float, AMOUNT] = 0.0
     """Seconds without faults at the end of `duration_s`, which show whether damage lasts."""
 
@@ -111,3 +117,4 @@ class VirtualConfig(Table, frozen=True, kw_only=True):
         bandwidth(self.bandwidth_mbps, "virtual.bandwidth_mbps")
         speeds(self.speeds, "virtual.speeds")
         sessions(self.sessions, "virtual.sessions")
+        changes(self.scenario)

@@ -220,6 +220,10 @@ def ledger_beside(checkpoint: Path) -> Path:
     return checkpoint.parent / NAME
 
 
+RELEASED: Final = "released.bin"
+"""The file beside a ledger with the noisy statistics that a node has released once."""
+
+
 class Ledger:
     """Tracks the privacy budget that one node has spent, across restarts."""
 
@@ -259,7 +263,7 @@ class Ledger:
         Raises:
             CheckpointError: if the earlier statistics are missing or damaged.
         """
-        path = self._path.with_name("released.bin")
+        path = self._path.with_name(RELEASED)
         if not self._before:
             write_atomic(path, words(release), CheckpointError)
             self.spend(1)

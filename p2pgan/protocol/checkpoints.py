@@ -33,6 +33,8 @@ class Vote(msgspec.Struct, frozen=True, kw_only=True):
     holders: list[str]
     is_fetched: bool
     missing: Missing = ()
+    is_whole: bool = False
+    """Whether all members took the last step."""
 
 
 class PeerState(msgspec.Struct, frozen=True, kw_only=True):

@@ -318,8 +318,9 @@ class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
     """Number of the discriminator that batches, feedback or a move belong to, from 0."""
     number: Count = 0
     """A count that depends on the purpose: a moving discriminator's Adam steps, an update's
-    training images, the iterations behind a `gift`, the iterations to make with a `model` (0 for a
-    whole round), the id of `sums`, a paired node's progress, or the nodes in the last mean.
+    training images, the iterations behind a `gift` or a `result`, the iterations to make with a
+    `model` (0 for a whole round), the id of `sums`, a paired node's progress, or the nodes in the
+    last mean.
     """
     weight: Annotated[float, msgspec.Meta(ge=0, le=MOST_WEIGHT)] = 0.0
     """The mixing weight of the networks; 0 if the algorithm sends no weights."""

@@ -11,7 +11,7 @@ import argparse
 import json
 import tempfile
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -20,7 +20,7 @@ import networkx as nx
 import numpy as np
 
 from p2pgan.config.toml import config_from, merge
-from p2pgan.gan.checkpoint import load
+from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.layers import Linear, Reshape
 from p2pgan.gan.networks import Network
 from p2pgan.node.roles import whole_overlay
@@ -60,6 +60,8 @@ class Played:
     """The time and the body of each record, by node."""
     generators: dict[str, np.ndarray]
     failures: dict[str, str]
+    saved: dict[str, Checkpoint]
+    """The checkpoints that the nodes have left."""
 
     def of(self, node: str, kind: type) -> list[Any]:
         return [body for _, body in self.records[node] if isinstance(body, kind)]
@@ -73,6 +75,7 @@ def play(
     graph: nx.Graph,
     speeds: Mapping[str, float] = {},
     outages: Sequence[Outage] = (),
+    meddle: Callable[[VirtualRun], None] = lambda run: None,
     **settings: Any,
 ) -> Played:
     """Runs nodes on `graph`, whose edges may say for how many rounds a `transfer` lasts."""
@@ -101,6 +104,7 @@ def play(
         )
         run = VirtualRun(plan, whole, physics, directory, "agreement", replay="")
         run.watchers.append(watch)
+        meddle(run)
         run.plan()
         while not run.world.is_over and run.world.step():
             assert run.world.timeline.now < END_S, "the run does not end"
@@ -110,11 +114,13 @@ def play(
         holders = [
             node for node in run.survivors if node == COORDINATOR or COORDINATOR not in whole.nodes
         ]
-        saved = {node: load(directory.checkpoint(node), plan.model) for node in holders}
+        paths = {node: directory.checkpoint(node) for node in holders}
+        saved = {node: load(path, plan.model) for node, path in paths.items() if path.is_file()}
     return Played(
         seconds=run.world.timeline.now,
         records=records,
         generators={node: one.generator.numpy() for node, one in saved.items()},
+        saved=saved,
         failures={node: run.world.members[node].ended.failure for node in run.survivors},
     )
 
@@ -181,8 +187,9 @@ def check(seed: int) -> str:
     return f"{'agree' if played.agree else 'differ and say so'}, after outages of {longest_s:.0f} s"
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
+def play_seeds(check: Callable[[int], str], description: str) -> int:
+    """Checks the seeds that the command line asks for, and returns the exit status."""
+    parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--count", type=int, default=100)
     options, outcomes = parser.parse_args(), Counter()
@@ -198,4 +205,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    raise SystemExit(main())
+    raise SystemExit(play_seeds(check, __doc__))

@@ -363,6 +363,9 @@ class CohortWork(ScoredWork):
         if arrival.purpose == "result":
             self._own("G").copy_(numbers(arrival.data))
             self._set_aside = {}  # a longer run goes on from the group's generator
+            if not (config := self._experiment.config).minutes:
+                self._iterations = max(self._iterations, min(arrival.number, config.iterations))
+                self._cohort.align(self._index, self._played)
             self._follow()
             return
         self._replace(arrival)

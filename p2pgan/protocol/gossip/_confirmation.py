@@ -12,6 +12,9 @@ generators, so there they tell who is *ready*, and only the first of those votes
 A node without a vote follows a neighbor that has one, and fetches its generator if that differs. A
 node also gives up its vote for a generator that is the result already. After the exact mean it does
 so only when it is started again, since one neighbor's word must not replace a guarded mean.
+
+A node saves once more before it says that it is sure, so that a kill cannot take that back. It then
+stays while further votes keep arriving, so that it can tell how many nodes hold the result.
 """
 
 import math
@@ -37,6 +40,9 @@ from p2pgan.record._result import is_majority
 
 _ASK_S: Final = 2.0
 """The interval at which a node asks its neighbors for their state. They answer at once."""
+
+_LINGER_S: Final = 2 * _ASK_S
+"""For how long a node that is sure waits for one more vote."""
 
 _VOTED: Final = ("voted", "sure")
 
@@ -64,6 +70,8 @@ class Confirmation:
         self._neighborhood, self._exchanges = neighborhood, exchanges
         self.rows: Callable[[], Sequence[Member]] = tuple
         """Returns the table of members, in which nodes that join the run appear."""
+        self.iterations: Callable[[], int] = int
+        """Returns the iterations behind the node's generator."""
         self.has_vote = self.is_fetched = self._is_ready = False
         self._has_fetched = False
         """Whether it has fetched a generator since its start, which it does only once."""
@@ -83,6 +91,14 @@ class Confirmation:
         self._began_s = self._asked_s = self._told_s = math.inf
         self._busy_s = 0.0
         """When some node was last known to be on its way to a vote."""
+        self._counted_s = -math.inf
+        """When the node last heard of a further holder."""
+        self._is_whole = self._is_recalled = False
+        self._certainty: Literal["unsaved", "saving", "saved"] = "unsaved"
+        """How far the checkpoint is that says that the node is sure."""
+        self._failing_since_s = math.inf
+        self._retry_s: float | None = None
+        """When the node tries again to save a vote that it could not."""
 
     # -- the missing nodes -------------------------------------------------------------------------
 
@@ -113,6 +129,7 @@ class Confirmation:
         self._missing.in_mean = in_mean
         self._update_members()
         is_valid = is_majority(participants, len(self._members))
+        self._is_whole = participants == len(self._members) and self._settings.result != "first"
         self._is_ready = is_valid and self._follows_one_node
         self.has_vote = is_valid and not self._is_ready
 
@@ -125,9 +142,21 @@ class Confirmation:
         return is_majority(self._holders.bit_count(), len(self._members))
 
     @property
+    def _are_all(self) -> bool:
+        return self._holders.bit_count() == len(self._members)
+
+    @property
     def is_sure(self) -> bool:
         """Whether the node's generator is the group's result."""
         return self.has_vote and self._are_most
+
+    @property
+    def is_unasked(self) -> bool:
+        """Whether the node has resumed with the result of all, and nobody is left to confirm it."""
+        votes = (one.fingerprint for one in self._heard.values() if one.state in _VOTED)
+        is_undisputed = all(vote == self._own.fingerprint for vote in votes)
+        is_open = self._is_recalled and self.has_vote and not self.is_sure
+        return is_open and self._is_whole and is_undisputed
 
     @property
     def holders(self) -> list[str]:
@@ -136,13 +165,20 @@ class Confirmation:
 
     def saved(self, length: tuple[int, float]) -> Vote:
         """Returns the vote for a checkpoint. It holds only for a run of this `length`."""
-        holders, missing = self.holders, self.missing
-        return Vote(length=length, holders=holders, is_fetched=self.is_fetched, missing=missing)
+        return Vote(
+            length=length,
+            holders=self.holders,
+            is_fetched=self.is_fetched,
+            missing=self.missing,
+            is_whole=self._is_whole,
+        )
 
     def recall(self, vote: Vote) -> None:
         """Restores the vote of an earlier start, with the nodes that were known to share it."""
         self.has_vote, self.is_fetched = True, vote.is_fetched
+        self._is_whole, self._is_recalled = vote.is_whole, True
         self._update_members(vote.holders)
+        self._certainty = "saved" if self.is_sure else "unsaved"
         if self.is_sure or self.is_fetched:
             self._missing.settle(vote.missing)
         else:
@@ -163,13 +199,22 @@ class Confirmation:
 
     def begin(self, fingerprint: str | None) -> None:
         """Takes part with the generator that was just saved; `None` if that has failed."""
+        now, self._retry_s = self._core.now, None
+        if self._certainty == "saving":  # its vote is on the disk in any case
+            self._certainty = "saved"
+            return
+        if fingerprint is None and (self.has_vote or self._is_ready):
+            self._failing_since_s = min(self._failing_since_s, now)
+            if now < self._failing_since_s + self._settings.silence_s:
+                self._retry_s = now + _ASK_S
+                return
         self.has_vote &= fingerprint is not None
         self._is_ready &= fingerprint is not None
         self._holders *= self.has_vote
         self._update_members([self._core.us.node] * (self.has_vote or self._is_ready))
         is_named = fingerprint and self._settings.result != "near"
         self._own = replace(self._own, fingerprint=fingerprint if is_named else "")
-        self._began_s = self._busy_s = self._core.now
+        self._began_s = self._busy_s = self._counted_s = now
         self._asked_s = self._told_s = -math.inf
 
     # -- events ------------------------------------------------------------------------------------
@@ -209,6 +254,7 @@ class Confirmation:
 
     def _vote(self) -> None:
         self.has_vote, self._is_ready, self._holders = True, False, 0
+        self._certainty, self._is_whole = "unsaved", False
         self._own = replace(self._own, state="busy")
 
     def let_go(self, reason: str) -> None:
@@ -224,8 +270,16 @@ class Confirmation:
     def advance(self, round: int) -> Literal["wait", "save", "end"]:
         """Does what has become possible, and returns what the node should do next."""
         now, settings = self._core.now, self._settings
+        if self._retry_s is not None:
+            return "save" if now >= self._retry_s else "wait"
+        known = self._holders
         for peer, message in self._heard.items():
             self._count(peer, message)
+        if self._holders != known:
+            self._counted_s = now
+        if self.is_sure and self._certainty == "unsaved":
+            self._certainty = "saving"
+            return "save"
         present = self._present()
         source = self._source(present)
         if self._may_vote(source):
@@ -238,7 +292,8 @@ class Confirmation:
             self._busy_s = now
         self._keep_in_touch()
         if self.is_sure:
-            is_over = not (served or any(map(self._needs_us, present)))
+            is_counting = present and not self._are_all and now < self._counted_s + _LINGER_S
+            is_over = not (served or is_counting or any(map(self._needs_us, present)))
         else:
             is_unaided = not (present or self.has_vote or self._is_ready)
             is_over = is_unaided or now >= self._busy_s + settings.silence_s
@@ -257,7 +312,7 @@ class Confirmation:
             return self._heard[source].fingerprint == self._own.fingerprint
         # The first node gives the others time to become ready, so that no second one votes.
         is_quiet = self._core.now >= self._busy_s + self._settings.silence_s / 2
-        is_due = self._holders.bit_count() == len(self._members) or (is_quiet and self._are_most)
+        is_due = self._are_all or (is_quiet and self._are_most)
         return self._is_ready and is_due and self.holders[0] == self._core.us.node
 
     def _count(self, peer: str, message: Confirm) -> None:
@@ -306,7 +361,9 @@ class Confirmation:
             return False
         self._sendings[peer] += 1
         self._sent_s[peer] = self._core.now
-        self._exchanges.send(peer, ("G",), round=round, parcel=Parcel(purpose="result"))
+        self._exchanges.send(
+            peer, ("G",), round=round, parcel=Parcel(purpose="result", number=self.iterations())
+        )
         return True
 
     def _needs_us(self, peer: str) -> bool:
@@ -326,10 +383,11 @@ class Confirmation:
         return message.roster == self._own.roster and not known & ours
 
     def _keep_in_touch(self) -> None:
-        """Tells the neighbors of a new state at once, and of further votes once in a round."""
+        """Tells the neighbors at once of a new state or a full count, and else once in a round."""
         now, own, told = self._core.now, self._own, self._told
         is_due = now >= self._asked_s + _ASK_S
         is_urgent = (own.state, own.source) != (told.state, told.source)
+        is_urgent |= self._are_all and own.holders != told.holders
         if is_due or is_urgent or (own != told and now >= self._told_s + self._settings.round_s):
             self._tell_all(asks=is_due)
             self._told, self._told_s = own, now
@@ -360,6 +418,7 @@ class Confirmation:
             holders=len(holders),
             members=len(self._members),
             nodes=holders[:_NAMES_LOGGED],
+            is_unasked=self.is_unasked or None,
             is_fetched=self.is_fetched or None,
             missing=dict(self.missing if self.is_sure else ()) or None,
         )

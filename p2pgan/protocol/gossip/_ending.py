@@ -37,6 +37,7 @@ class Peer(NamedTuple):
 
     phase: Callable[[], Phase]
     next_round: Callable[[], int]
+    iterations: Callable[[], int]
     members: Callable[[], Sequence[Member]]
     is_stopping: Callable[[], bool]
     is_mixing: Callable[[], bool]
@@ -74,6 +75,7 @@ class Ending:
             awaited = () if has_partial_views else self._settings.neighbors
             self._vote = Confirmation(self._core, step, *self._links, awaited)
             self._vote.is_again, self._vote.rows = self._settings.is_again, peer.members
+            self._vote.iterations = peer.iterations
             self.purposes.add("result")
 
     @property
@@ -162,6 +164,11 @@ class Ending:
             self._core.emit(Adopt(arrival=self._step.held))
         else:
             self.adopted()
+
+    @property
+    def fetched(self) -> Arrival | None:
+        """The run's result that the node is loading, because it has missed the end."""
+        return self._vote.arrival if self._vote else None
 
     def adopted(self) -> None:
         """Goes on once the node has the networks of the last step, or a fetched result."""
@@ -345,7 +352,7 @@ class _MeanEnding(Ending):
 
     @property
     def failure(self) -> str:
-        return "" if self._vote.is_sure else self._step.failure
+        return "" if self._vote.is_sure or self._vote.is_unasked else self._step.failure
 
     def hear(self, link: Link, message: Message, *, answers: bool) -> bool:
         if not isinstance(message, Branch):

@@ -96,6 +96,7 @@ class PeerMachine(Machine):
         peer = Peer(
             phase=lambda: self.phase,
             next_round=self._next_round,
+            iterations=lambda: self._iterations,
             members=self.members,
             is_stopping=lambda: bool(self._reason),
             is_mixing=lambda: self._mixing is not None,
@@ -279,7 +280,7 @@ class PeerMachine(Machine):
             case Phase.ADOPTING, ev.AdoptingDone() if self._gifts.is_wanted:
                 self._gift_adopted()
             case Phase.ADOPTING, ev.AdoptingDone():
-                self._ending.adopted()
+                self._result_adopted()
             case Phase.SCORING, ev.ScoringDone():
                 self._scoring_done(event)
             case _:
@@ -381,6 +382,14 @@ class PeerMachine(Machine):
             self._save(Cause.HALTED)
         else:
             self._begin()
+
+    def _result_adopted(self) -> None:
+        """Goes on after the last step. A fetched result brings its iterations, as a gift does."""
+        result = self._ending.fetched
+        if result and result.number > self._iterations and not self._pace.limit.is_set:
+            rounds, self._iterations = self._pace.joined_at(self._round, result.number)
+            self._round = max(self._round, rounds)
+        self._ending.adopted()
 
     def _mix_in_round(self, mix: do.Mix | None) -> None:
         """Starts a merge during the training, through any guard and any mixer of the user's."""

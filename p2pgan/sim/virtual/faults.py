@@ -24,7 +24,9 @@ from p2pgan.errors import ConfigError
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.virtual.hardware import read_table
 
-Kind = Literal["crash", "absence", "freeze", "pause", "partition", "full_disk", "late"]
+_RandomKind = Literal["crash", "absence", "freeze", "pause", "partition", "full_disk", "late"]
+
+Kind = _RandomKind | Literal["cut", "speed"]
 """The kinds of outage:
 
 - `crash`: the process dies, and restarts from its checkpoint if the outage has an end;
@@ -33,10 +35,13 @@ Kind = Literal["crash", "absence", "freeze", "pause", "partition", "full_disk", 
 - `pause`: training is suspended, but the node still communicates;
 - `partition`: no message passes between these nodes and the others;
 - `full_disk`: nothing can be saved;
-- `late`: the node has not started yet.
+- `late`: the node has not started yet;
+- `cut`: no message passes between these two nodes;
+- `speed`: the machine has another speed from now on.
 """
 
-KINDS: tuple[Kind, ...] = get_args(Kind)
+KINDS: tuple[Kind, ...] = get_args(_RandomKind)
+"""The kinds that are drawn at random. Only a scenario has the others."""
 
 KEY = "virtual.sessions"
 
@@ -58,6 +63,8 @@ class Outage:
     from_s: float
     to_s: float
     """The end time; infinite if the outage never ends."""
+    speed: float = 1.0
+    """For the kind `speed`, what the machine's first speed is multiplied by."""
 
 
 def outages(

@@ -189,6 +189,7 @@ class SimulatedWire:
         self._routes: dict[bytes, Session] = {}
         self._tallies: dict[str, Tallies] = {}
         self._parted: list[frozenset[str]] = []
+        self._cuts: list[frozenset[str]] = []
         """One side of each current partition."""
         self.messages_lost = 0
         """The messages lost on links, with broken connections, or to full queues."""
@@ -261,6 +262,22 @@ class SimulatedWire:
             if (connection.caller in side) != (connection.callee in side):
                 self._reach(connection)
 
+    def cut_link(self, ends: frozenset[str]) -> None:
+        """Lets no message pass between two nodes."""
+        self._cuts.append(ends)
+        for connection in self._between(ends):
+            self._listen(connection)
+
+    def heal_link(self, ends: frozenset[str]) -> None:
+        self._cuts.remove(ends)
+        for connection in self._between(ends):
+            self._reach(connection)
+
+    def _between(self, ends: frozenset[str]) -> list[Connection]:
+        one, other = sorted(ends)
+        keys = (one, other), (other, one)
+        return [self._connections[key] for key in keys if key in self._connections]
+
     def is_busy(self, caller: str, callee: str) -> bool:
         """Returns whether a message is queued or in flight on a connection."""
         connection = self._connections.get((caller, callee))
@@ -294,6 +311,8 @@ class SimulatedWire:
         return (*self._own[node], *self._theirs[node])
 
     def _is_parted(self, node: str, other: str) -> bool:
+        if self._cuts and {node, other} in self._cuts:
+            return True
         return bool(self._parted) and any((node in one) != (other in one) for one in self._parted)
 
     def _passes(self, sender: str, receiver: str) -> bool:

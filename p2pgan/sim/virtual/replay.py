@@ -13,9 +13,14 @@ from p2pgan._system.replacing import replace_file
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, config_from, read_settings
 from p2pgan.errors import ConfigError, RecordError
+from p2pgan.node.saving import RELEASED, ledger_beside
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import exclusive
+from p2pgan.run._guarantee import read_ledger
+from p2pgan.run._reading import has_secrets
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
 from p2pgan.run.resume import check_budget
 from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual.run import Progress, prepared, simulate
@@ -36,14 +41,29 @@ def resume(
 
     The new results replace those in `directory`, unless the new run is interrupted before it gets
     as far as the old one. The other arguments are those of `simulate`.
+
+    Raises:
+        ConfigError: if running it again would spend ε again.
     """
+    released: list[Path] = []
     if config.privacy.is_on:
-        check_budget(prepared(config, data_dir), directory)
+        plan = prepared(config, data_dir)
+        released = _released(plan, directory)
+        check_budget(plan, directory)
+
+    def keep_released(new: RunDirectory) -> None:
+        for path in released:
+            copy = new.path / path.relative_to(directory.path)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(path, copy)
+
     name, aside = directory.read_run_toml()[RUN_TABLE].get("name"), directory.path / ASIDE
     with exclusive(directory.path):
         shutil.rmtree(aside, ignore_errors=True)
         out = aside / directory.path.resolve().name
-        new = simulate(config, data_dir, out, on_progress, on_interrupt, name).summary
+        new = simulate(
+            config, data_dir, out, on_progress, on_interrupt, name, keep_released
+        ).summary
         old = directory.read_summary() if directory.summary.is_file() else new
         if new["interrupted"] and new["virtual"]["duration_s"] < old["virtual"]["duration_s"]:
             new = {**old, "interrupted": True}
@@ -51,6 +71,30 @@ def resume(
             _replace(directory, out)
         shutil.rmtree(aside)
     return Finished(directory=directory, summary=new)
+
+
+def _released(plan: RunPlan, directory: RunDirectory) -> list[Path]:
+    """Returns the files with which a private run can be played again without new noise.
+
+    On public images the seed draws the noise, so the run repeats itself. Noisy statistics that are
+    released once are kept with their ledgers. The secret noise of DP-SGD cannot be repeated.
+
+    Raises:
+        ConfigError: if a node has trained by DP-SGD on private images.
+    """
+    if not (isinstance(plan, Experiment) and has_secrets(plan.config)):
+        return []
+    ledgers = [ledger_beside(directory.checkpoint(node)) for node in plan.nodes]
+    spent = [path for path in ledgers if read_ledger(path)]
+    if spent and not plan.price.is_once:
+        raise ConfigError(
+            message="cannot resume this private run: virtual time plays a run again from its "
+            "start, which would spend its ε a second time",
+            at=str(directory.path),
+            hint="use its generator as it is; private runs in lockstep and with `up` can resume",
+        )
+    kept = (file for path in spent for file in (path, path.with_name(RELEASED)))
+    return [file for file in kept if file.is_file()]
 
 
 def _replace(directory: RunDirectory, new: Path) -> None:

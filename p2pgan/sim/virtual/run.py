@@ -52,10 +52,12 @@ from p2pgan.sim.virtual.faults import Outage, outages, resolved
 from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds
 from p2pgan.sim.virtual.links import HELD_ROUNDS, Links
 from p2pgan.sim.virtual.roles import CohortNodes, CoordinatedNodes
+from p2pgan.sim.virtual.scenario import planned_outages
 from p2pgan.sim.virtual.standin import StandIn, StandInCohort, stand_in
 from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
 from p2pgan.sim.virtual.world import MachineStep, NodeFactory, Observers, Physics, Watch, World
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR, NETS, Net
 
 LOOKS_PER_RUN: Final = 10
@@ -93,6 +95,7 @@ def simulate(
     on_progress: Callable[[Progress], None] = lambda progress: None,
     on_interrupt: Callable[[], None] = lambda: None,
     name: str | None = None,
+    on_begun: Callable[[RunDirectory], None] = lambda directory: None,
 ) -> Finished:
     """Runs `config` as a discrete-event simulation. On Ctrl-C, all nodes save and stop.
 
@@ -101,13 +104,14 @@ def simulate(
         on_progress: called a few times a second.
         on_interrupt: called when an interrupt has to wait.
         name: the run's name; `None` uses the name of its directory.
+        on_begun: called with the new run directory, before any node starts.
     Raises:
         P2PGanError: for bad settings or files, and for a violated invariant.
     """
     start_s = time.monotonic()
     design = prepared(config, data_dir)
     with rare_collections(design):
-        return _simulate(design, out, on_progress, on_interrupt, name, start_s)
+        return _simulate(design, out, on_progress, on_interrupt, name, on_begun, start_s)
 
 
 def _simulate(
@@ -116,12 +120,14 @@ def _simulate(
     on_progress: Callable[[Progress], None],
     on_interrupt: Callable[[], None],
     name: str | None,
+    on_begun: Callable[[RunDirectory], None],
     start_s: float,
 ) -> Finished:
     overlay = whole_overlay(design)
     physics = physics_of(design, overlay)
     named = {} if name is None else {"name": name}
     directory = begin(design, out, overlay, clock="virtual", **named)
+    on_begun(directory)
     run = VirtualRun(
         design=design,
         overlay=overlay,
@@ -192,15 +198,17 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
     `overlay` must include the coordinator, if there is one.
 
     Raises:
-        ConfigError, OverlayError: for a bad file of speeds or sessions, or missing edge attributes.
+        ConfigError, OverlayError: for a bad scenario, file of speeds or sessions, or edge.
     """
     config, seed, names = design.config.virtual, design.config.seed, overlay.nodes
     round_s = design.exchange_every * config.iteration_s
     machines = speeds(config, names, stream(seed, EVERYONE, "machines"), overlay)
     each_s = iterations_s(config, machines)
+    random = outages(config, names, horizon_s(design, each_s), each_s, seed)
+    planned = planned_outages(config.scenario, overlay)
     return Physics(
         links=Links(config, overlay, seed=seed, round_s=round_s),
-        outages=outages(config, names, horizon_s(design, each_s), each_s, seed),
+        outages=sorted([*random, *planned], key=lambda outage: outage.from_s),
         iteration_s=each_s,
         chunk_bytes=design.config.daemon.chunk_bytes,
         rng=stream(seed, EVERYONE, "network"),
@@ -576,12 +584,16 @@ class VirtualRun:
             self.checkers.injected(outage, what)
         if what != "ends":
             self.faults[outage.kind] = self.faults.get(outage.kind, 0) + 1
-        if outage.kind == "partition":
-            sizes = f"{len(outage.nodes)} of {len(self.overlay.nodes)} nodes on one side"
-            self._write(schema.FaultInjected(fault=outage.kind, detail=f"{what}: {sizes}"))
-            return
-        for node in sorted(outage.nodes):
-            self._write(schema.FaultInjected(fault=outage.kind, detail=what), node)
+        nodes, fault = sorted(outage.nodes, key=natural), outage.kind
+        if fault == "partition":
+            sizes = f"{len(nodes)} of {len(self.overlay.nodes)} nodes on one side"
+            self._write(schema.FaultInjected(fault=fault, nodes=nodes, detail=f"{what}: {sizes}"))
+        elif fault == "cut":
+            self._write(schema.FaultInjected(fault=fault, peer=nodes[1], detail=what), nodes[0])
+        else:
+            detail = f"{what}: speed {outage.speed:g}" if fault == "speed" else what
+            for node in nodes:
+                self._write(schema.FaultInjected(fault=fault, detail=detail), node)
 
     def _write(self, body: schema.Body, node: str = EVERYONE, clock: int = 0) -> None:
         if self.records is None:

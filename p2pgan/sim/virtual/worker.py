@@ -164,7 +164,9 @@ class VirtualWorker:
         standstills_s: Sequence[float] = (),
     ) -> None:
         self._timeline, self._trainings, self._work = timeline, together, work
-        self._iteration_s, self._outcome = iteration_s, outcome
+        self.iteration_s, self._outcome = iteration_s, outcome
+        self._iteration_s = iteration_s
+        """That of the current job, which a change of `iteration_s` does not affect."""
         self._standstills_s = standstills_s
         self._task: Task | None = None
         self._training: Training | None = None
@@ -173,6 +175,8 @@ class VirtualWorker:
         """The start of the current pause."""
 
     def give(self, job: Job) -> None:
+        if self._task is None:
+            self._iteration_s = self.iteration_s
         match job:
             case do.Train():
                 if isinstance(job, do.TrainRound):

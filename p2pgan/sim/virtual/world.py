@@ -169,6 +169,8 @@ class VirtualNode:
     """The number of current outages that suspend the process."""
     paused: int = 0
     """The number of current outages that pause training, including those in `suspended`."""
+    crashes: int = 0
+    """The number of current outages that keep the process from starting."""
     events: int = 0
     """Events handled by all incarnations."""
     deferred: list[ev.Event] = field(default_factory=list)
@@ -229,6 +231,9 @@ class World:
         """Nodes whose process runs, in the order in which they started."""
         self._lost: set[str] = set()
         """Nodes that are suspended for good."""
+        self._speeds: dict[str, float] = {}
+        """The factors on the speed of the machines that a scenario has changed."""
+        self._slowest: dict[str, float] = {}
         self.is_stopping = False
         """Whether `stop` was called."""
         late = {
@@ -243,7 +248,7 @@ class World:
             if node not in late:
                 self.timeline.at(0.0, partial(self._start, node))
         for outage in physics.outages:
-            self._plan(outage)
+            self.plan(outage)
 
     # -- running -----------------------------------------------------------------------------------
 
@@ -286,8 +291,8 @@ class World:
         return node in self._running
 
     def iteration_s(self, node: str) -> float:
-        """Returns the seconds that an iteration takes at a node."""
-        return self._physics.iteration_s[node]
+        """Returns the seconds that an iteration has taken at a node at most."""
+        return self._physics.iteration_s[node] / self._slowest.get(node, 1.0)
 
     # -- callbacks for the network -----------------------------------------------------------------
 
@@ -311,7 +316,7 @@ class World:
 
     def _start(self, node: str) -> None:
         member = self.members[node]
-        if member.host is not None or self.is_stopping or node in self._lost:
+        if member.host is not None or member.crashes or self.is_stopping or node in self._lost:
             return
         self._coming.discard(node)
         self._running[node] = None
@@ -328,7 +333,7 @@ class World:
             self.timeline,
             self._trainings,
             role.work,
-            self._physics.iteration_s[node],
+            self._physics.iteration_s[node] / self._speeds.get(node, 1.0),
             partial(self._outcome, member),
             self._standstills_s[node],
         )
@@ -382,7 +387,8 @@ class World:
 
     # -- outages -----------------------------------------------------------------------------------
 
-    def _plan(self, outage: Outage) -> None:
+    def plan(self, outage: Outage) -> None:
+        """Schedules an outage that has not begun yet."""
         if outage.kind == "late":
             for node in sorted(outage.nodes):
                 self.timeline.at(outage.to_s, partial(self._join, outage, node))
@@ -401,10 +407,17 @@ class World:
         ends = math.isfinite(outage.to_s)
         if outage.kind == "partition":
             self.network.part(outage.nodes)
+        elif outage.kind == "cut":
+            self.network.cut_link(outage.nodes)
         for node in sorted(outage.nodes):
             match outage.kind:
                 case "crash":
+                    self.members[node].crashes += 1
                     self.crash(node, returns=ends)
+                    if not ends:
+                        self._coming.discard(node)
+                case "speed":
+                    self._set_speed(node, outage.speed)
                 case "freeze" | "absence":
                     self._suspend(node)
                     if not ends:
@@ -420,10 +433,14 @@ class World:
         self._observers.injected(outage, "ends")
         if outage.kind == "partition":
             self.network.heal(outage.nodes)
+        elif outage.kind == "cut":
+            self.network.heal_link(outage.nodes)
         for node in sorted(outage.nodes):
             match outage.kind:
-                case "crash" if node in self._coming:
-                    self._start(node)
+                case "crash":
+                    self.members[node].crashes -= 1
+                    if node in self._coming:
+                        self._start(node)
                 case "freeze" | "absence":
                     self._resume(node, outage.to_s - outage.from_s)
                 case "pause":
@@ -438,6 +455,11 @@ class World:
             self._leave(member)
             if returns and node not in self._lost:
                 self._coming.add(node)
+
+    def _set_speed(self, node: str, factor: float) -> None:
+        self._speeds[node], self._slowest[node] = factor, min(factor, self._slowest.get(node, 1.0))
+        if (worker := self.members[node].worker) is not None:
+            worker.iteration_s = self._physics.iteration_s[node] / factor
 
     def _suspend(self, node: str) -> None:
         member = self.members[node]

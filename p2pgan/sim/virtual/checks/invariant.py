@@ -36,10 +36,10 @@ class OutageHistory:
         for node in outage.nodes:
             self._since_s[node] = now
         change = {"begins": 1, "ends": -1}.get(what, 0)
-        if outage.kind == "partition":
+        if outage.kind in ("partition", "cut"):
             self._partitions += change
             self._healed_s = now
-        elif outage.kind != "crash":  # a crash leaves no process to disturb
+        elif outage.kind not in ("crash", "speed"):  # a crash leaves no process to disturb
             for node in outage.nodes:
                 self._lasting[node] += change
 
