@@ -380,7 +380,7 @@ class VirtualRun:
         return Progress(
             virtual_s=world.timeline.now,
             horizon_s=self.horizon_s,
-            living=len(world.living),
+            living=sum(not world.is_suspended(node) for node in world.living),
             nodes=len(self.overlay.nodes),
             iterations=self._trainings.trained,
             events=self.trace.events,

@@ -19,6 +19,9 @@ def vote_of(holders, *, is_fetched=False, missing=()):
     return Vote(length=(1000, 0.0), holders=[*holders], is_fetched=is_fetched, missing=missing)
 
 
+LINGER_S = 4.0
+
+
 class Voting(Node):
     """A node with the neighbors `B` and `C`, after a last step of so many `participants`."""
 
@@ -54,7 +57,11 @@ class Voting(Node):
 
     def advance(self, after_s=None):
         self.core.now = self.core.now if after_s is None else BEGAN_S + after_s
-        return self.votes.advance(round=9)
+        action = self.votes.advance(round=9)
+        if action == "save" and self.votes.is_sure:
+            self.votes.begin(OURS)
+            return self.votes.advance(round=9)
+        return action
 
     def word(self):
         """Returns what the node answers when it is asked."""
@@ -72,11 +79,9 @@ class Voting(Node):
     [
         ({"participants": 3}, "voted", OURS, b"\1"),
         ({"participants": 2}, "wants", OURS, b"\0"),
-        ({"saved": None}, "wants", "", b"\0"),
         ({"result": "near"}, "voted", "", b"\1"),
         ({"result": "first"}, "ready", OURS, b"\1"),
         ({"result": "first", "participants": 2}, "wants", OURS, b"\0"),
-        ({"result": "first", "saved": None}, "wants", "", b"\0"),
         ({"members": "01234567A", "participants": 9}, "voted", OURS, b"\0\1"),
     ],
 )
@@ -140,7 +145,8 @@ def test_a_node_that_is_sure_stays_while_a_neighbor_can_learn_from_it(last, resu
     node = Voting(vote=vote_of("ABD"), result=result)
     node.hear("B", "sure")
     node.hear("C", **last)
-    assert (node.advance() == "wait", node.votes.waits_for()) == (stays, ["C"] * stays)
+    assert node.advance() == "wait", "it has not heard of all votes"
+    assert (node.advance(LINGER_S) == "wait", node.votes.waits_for()) == (stays, ["C"] * stays)
     assert node.advance(WAIT_S) == "end"
 
 
@@ -150,7 +156,8 @@ def test_it_stays_while_its_vote_is_queued_behind_networks(known, stays):
     node.exchanges.send("B", ("G",), round=9)
     for peer in "BC":
         node.hear(peer, "sure", known)
-    assert (node.advance() == "wait") == stays
+    node.advance()
+    assert (node.advance(LINGER_S) == "wait") == stays
 
 
 def test_an_unsure_node_waits_while_some_node_is_on_its_way_to_a_vote():
@@ -306,3 +313,26 @@ def test_questions_and_reports_get_one_answer_unless_the_node_is_held_up(answers
     assert [(one.missing, one.asks) for one in node.said("C")] == [
         ((("D", "died"),), False)
     ] * answers
+
+
+@pytest.mark.parametrize("result", ["same", "first"])
+def test_a_node_that_cannot_save_tries_again_and_then_goes_on_without_a_vote(result):
+    node = Voting(saved=None, result=result)
+    assert (node.advance(1.0), node.advance(2.0), node.word().state) == ("wait", "save", "busy")
+    node.advance(WAIT_S)
+    node.votes.begin(None)
+    told = node.word()
+    assert (told.state, told.fingerprint, told.holders) == ("wants", "", b"\0")
+
+
+def test_a_node_saves_before_it_says_that_it_is_sure_and_ends_once_it_knows_of_all():
+    node = Voting()
+    node.hear("B", holders="BC")
+    assert (node.votes.advance(round=9), node.said("B")) == ("save", [])
+    assert node.votes.saved((1, 1.0)).holders == [*"ABC"]
+    node.votes.begin(None)
+    assert node.advance() == "wait"
+    assert node.said("B")[-1].state == "sure", "its vote is saved already"
+    for peer in "BC":
+        node.hear(peer, "sure", "ABCD")
+    assert (node.advance(), node.said("B")[-1].holders) == ("end", b"\x0f")
