@@ -338,8 +338,8 @@ def test_a_round_is_logged_with_the_figures_of_its_training_despite_a_later_job(
 def test_the_details_of_a_merge_are_logged_with_its_own_message():
     mixed = [VectorMixed(peer="b", round=1, nets=["G"], exchange=name) for name in "xy"]
     around = Around([do.Record.of(body, 5) for body in mixed])
-    around.host.take(JobDone(event=EVENT, details={"y": {"parts": {"b": 2}}}))
-    assert [one.body.parts for one in around.feed()] == [None, {"b": 2}]
+    around.host.take(JobDone(event=EVENT, details={"y": {"excess": 2.0}}))
+    assert [one.body.excess for one in around.feed()] == [None, 2.0]
 
 
 @pytest.mark.parametrize(("is_single", "kind"), [(False, Scores), (True, Evaluated)])

@@ -2,7 +2,7 @@
 
     python -m tools.reliability.networks                    # all scenes
     python -m tools.reliability.networks relay --repeat 3
-    python -m tools.reliability.networks mixed --old CHECKOUT_OF_0.1.0
+    python -m tools.reliability.networks mixed --old CHECKOUT_OF_THE_SAME_PROTOCOL
 
 Prints how long after the last node's start a vector has come over every edge in both directions,
 and what the nodes say of their links. Needs root, iproute2 and nftables.

@@ -162,7 +162,7 @@ def test_a_discriminator_is_tried_as_in_lockstep(experiment: Experiment, tmp_pat
     assert found is not None
     assert (found.iterations, found.samples) == (2, 50)
     vectors = work.checkpoint().vectors
-    assert found.classes == asked.recognition(vectors["G"], vectors["D"], "1")
+    assert found.classes == asked.scoring.recognition(vectors["G"], vectors["D"], "1")
 
 
 def test_scores_and_checkpoint(work: CohortWork, experiment: Experiment) -> None:

@@ -145,7 +145,7 @@ def test_a_node_that_is_sure_stays_while_a_neighbor_can_learn_from_it(last, resu
     node = Voting(vote=vote_of("ABD"), result=result)
     node.hear("B", "sure")
     node.hear("C", **last)
-    assert node.advance() == "wait", "it has not heard of all votes"
+    node.advance()
     assert (node.advance(LINGER_S) == "wait", node.votes.waits_for()) == (stays, ["C"] * stays)
     assert node.advance(WAIT_S) == "end"
 

@@ -72,7 +72,7 @@ def test_many_missing_nodes_are_counted(tmp_path: Path) -> None:
 def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"No such file.* at virtual\.x: .*none\.csv"):
         read_table(str(tmp_path / "none.csv"), ("a",), NODES, "virtual.x")
-    (tmp_path / "bytes.csv").write_bytes(b"node,a\n\xff,1\n")
+    (tmp_path / "bytes.csv").write_bytes(b"node,a\n\x81,1\n")
     with pytest.raises(ConfigError, match=r"another encoding.* at virtual\.x: .*bytes\.csv"):
         read_table(str(tmp_path / "bytes.csv"), ("a",), NODES, "virtual.x")
 

@@ -192,7 +192,7 @@ def test_a_resumed_run_replaces_the_old_one_unless_it_is_interrupted_sooner(
         directory.run_toml.write_text("[run]\nname = 'first'\n")
         return SimpleNamespace(directory=directory, summary=summary)
 
-    def rerun(config, data_dir, out, on_progress, on_interrupt, name):
+    def rerun(config, data_dir, out, on_progress, on_interrupt, name, on_begun):
         assert name == "first"
         return played(out, "new", interrupted, reached_s)
 
