@@ -26,6 +26,8 @@ from p2pgan.node.saving import previous_of
 from p2pgan.record._earlier import EARLIER, earlier_runs
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.results._finished import is_result, stored_outcome
+from p2pgan.run.results.best_checkpoint import BEST
+from p2pgan.stored.groups import keeps_all_networks
 from p2pgan.stored.studies import RECORD
 
 _OF_A_RUN: Final = (
@@ -120,26 +122,27 @@ def _is_abandoned(part: Path) -> bool:
 def _thin_out(directory: RunDirectory) -> None:
     """Drops from all earlier runs what no command needs of them any more.
 
-    A next edition goes on from the latest result, so discriminators from before that are dropped.
+    A result outdoes the checkpoint `best` on the way to it. A next edition goes on from the latest
+    result, so discriminators from before that are dropped too.
     """
     with_result = set[str]()
     for run in earlier_runs(directory):
-        nodes = {folder.name for folder in run.path.glob("nodes/*/")}
+        nodes, keeps_all = {one.name for one in run.path.glob("nodes/*/")}, keeps_all_networks(run)
         for node in nodes:
-            last = run.checkpoint(node)
-            for path in last.parent.glob("[!.]*.safetensors"):
-                if path != previous_of(last):
-                    _drop_state(path, drops_discriminator=node in with_result)
-            if about_of(last) is not None:
-                previous_of(last).unlink(missing_ok=True)
-        with_result |= {node for node in nodes if is_result(stored_outcome(run, node))}
-        if any(run.checkpoint(node).is_file() for node in nodes):
+            last, has_result = run.checkpoint(node), is_result(stored_outcome(run, node))
+            if not _drop_state(last, drops_discriminator=node in with_result and not keeps_all):
+                continue  # the others may be all that is left
+            previous_of(last).unlink(missing_ok=True)
             run.start.unlink(missing_ok=True)
+            if has_result and not keeps_all:
+                last.with_name(BEST).unlink(missing_ok=True)
+            _drop_state(last.with_name(BEST), drops_discriminator=False)
+            with_result |= {node} if has_result else set()
 
 
-def _drop_state(path: Path, *, drops_discriminator: bool) -> None:
-    """Rewrites a checkpoint with only the networks that are sampled or trained further."""
-    with suppress(CheckpointError):  # a damaged file stays as it is
+def _drop_state(path: Path, *, drops_discriminator: bool) -> bool:
+    """Rewrites a checkpoint with only its networks. Returns `False` if it is missing or damaged."""
+    with suppress(CheckpointError):
         saved, header = load(path, None), about_of(path)
         vectors = {**saved.vectors}
         if "G" in vectors:
@@ -148,6 +151,8 @@ def _drop_state(path: Path, *, drops_discriminator: bool) -> None:
             bare = replace(saved, vectors=vectors, ema=None, kept={}, state=b"")
             content = encode(replace(bare, outcome=header.outcome or None), header)
             write_atomic(path, content, CheckpointError)
+        return True
+    return False
 
 
 def _copy_file(source: str | Path, target: str | Path) -> None:

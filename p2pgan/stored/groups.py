@@ -15,6 +15,7 @@ from p2pgan.overlay._editions import CODE, Slots, code_of, with_slots
 from p2pgan.overlay._group import as_group, caller_address
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph, RawNode, assemble
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.stored.settings import FORMAT, revision_of
 from p2pgan.stored.studies import SLOTS, Study, addresses_in, study_in
 from p2pgan.user_code import is_own
 
@@ -45,6 +46,11 @@ def is_unmarked_first(run: RunDirectory, group: Overlay, first_code: str) -> boo
     if run.run_toml.is_file() and run.read_run_toml().get("edition"):
         return False
     return code_of(group).rpartition("-")[0] == first_code.rpartition("-")[0]
+
+
+def keeps_all_networks(run: RunDirectory) -> bool:
+    """Returns whether the version that wrote a run kept earlier editions whole."""
+    return revision_of(run.read_run_toml()) < FORMAT
 
 
 def names_start(config: RunConfig, path: Path) -> bool:

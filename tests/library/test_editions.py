@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
+from msgspec import to_builtins
 from PIL import Image
 
 from p2pgan.config.run import RunConfig
@@ -16,6 +17,7 @@ from p2pgan.daemon._local import keep_local
 from p2pgan.daemon.network._site_lines import read_sites
 from p2pgan.daemon.startup import keyring_of
 from p2pgan.errors import P2PGanError
+from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.models import model
 from p2pgan.library._agreed_start import AgreedStart
 from p2pgan.library._edition_at_site import EditionAtSite
@@ -25,7 +27,9 @@ from p2pgan.library.sources import Sources
 from p2pgan.node.saving import ledger_of
 from p2pgan.overlay import files
 from p2pgan.overlay._editions import code_of, history_of
+from p2pgan.record._earlier import earlier_runs
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import RunOutcome
 from p2pgan.run._slots import size_table_of
 from tests.docs.terminal import done, p2pgan
 from tools.reliability.group_lives import live
@@ -307,6 +311,36 @@ def test_no_start_spends_a_sites_budget_twice(mishap, is_next):
     else:
         with pytest.raises(P2PGanError, match="is lost" if mishap == "deleted" else "--resume"):
             sent(far)
+
+
+def test_an_earlier_edition_keeps_its_result_and_log_and_little_else():
+    done(f"{FIRST} {DIGITS}")
+    nobody = {"confirmed": [], "sites": [], "missing": [], "problems": []}
+    outcome = to_builtins(RunOutcome(state="finished", status=0, iterations=1, **nobody))
+    results, last = [], RUN.checkpoint("a")
+    for number in range(4):
+        trained = begun()[1].model
+        vectors = {net: torch.rand(one.size) for net, one in trained.networks.items()}
+        results.insert(0, torch.rand_like(vectors["G"]))
+        state = {"state": b"resuming", "kept": {"moments": torch.rand(9)}, "ema": results[0]}
+        saved = Checkpoint(
+            vectors=vectors, run="", node="a", iterations=1, outcome=outcome, **state
+        )
+        for name in (last.name, "best.safetensors", "checkpoint.previous.safetensors"):
+            save(last.with_name(name), saved, trained)
+        for part in (last.with_name(f".{last.name}.0a.part"), RUN.path / ".run.toml.0a.part"):
+            part.write_text(str(number))
+        done(f"{NEXT} --fresh")
+    begun()
+    assert not [*RUN.path.rglob("*.part")]
+    for place, (run, result) in enumerate(zip(earlier_runs(RUN), results, strict=True)):
+        (path,) = run.path.rglob("*.safetensors")
+        kept = load(path, trained)
+        assert (kept.generator.equal(result), kept.state, kept.kept) == (True, b"", {})
+        assert ([*kept.vectors], run.node_events("a").exists()) == (
+            ["G", "D"][: 2 - bool(place)],
+            True,
+        )
 
 
 def test_a_folder_takes_only_a_file_that_was_made_from_its_own():
