@@ -19,8 +19,7 @@ def withdraw(
 ) -> None:
     """Erase a site from a run's result and checkpoints, as far as that is possible.
 
-    It first lists what it erases and what it cannot, and asks. It changes only this directory. In a
-    study, `p2pgan study remove` does the same at all sites.
+    It first lists what it erases and what it cannot, and asks. It changes only this directory.
 
     Example: p2pgan withdraw runs/demo north
     """
@@ -32,8 +31,7 @@ def withdraw(
     typer.echo("\n".join(withdrawal.lines()))
     if not yes:
         confirm("Erase this for good?", "withdraw")
-    for line in withdrawal.carry_out():
-        say(line)
+    withdrawal.carry_out()
     say("the site is withdrawn from this directory")
 
 

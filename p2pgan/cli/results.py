@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pgan._system.folders import entries_of
 from p2pgan.cli._paths import images_path
 from p2pgan.cli.completion import values_of
 from p2pgan.cli.options import ForceOption, JsonOption
@@ -77,6 +76,13 @@ InterpolateOption = Annotated[
         metavar="LATENTS",
         help="Interpolate in a loop through this many latents, into FILE.gif or FILE.npy (frames "
         "first).  [default: 4 for FILE.gif]",
+    ),
+]
+LeakOption = Annotated[
+    bool,
+    typer.Option(
+        "--accept-leak",
+        help="Use a generator that is known to copy training images, or has failed an audit.",
     ),
 ]
 UnitsOption = Annotated[
@@ -163,9 +169,14 @@ def sample(
     ] = None,
     model: ModelOption = None,
     seed: Annotated[int, typer.Option(help="Seed of the latents.")] = 0,
-    force: Annotated[bool, typer.Option("--force", help="Overwrite existing files.")] = False,
+    accept_leak: LeakOption = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Replace the file, or all samples in the folder.")
+    ] = False,
 ) -> None:
     """Save generated images, or an animation.
+
+    Where your training images are on this machine, copies of them are left out.
 
     Example: p2pgan sample runs/demo --count 10000 --out samples
     """
@@ -176,6 +187,7 @@ def sample(
     from p2pgan.inspect.pictures import image_grid
     from p2pgan.library import generators
     from p2pgan.library.generators import label_of
+    from p2pgan.library.releasing import sampler_for_release
     from p2pgan.run.results.sheets import side_by_side
 
     kind = "" if out.is_dir() else out.suffix
@@ -199,7 +211,8 @@ def sample(
     units = opened._source_units("--source-units") if source_units else None
     label = None if only is None else label_of(opened, only)
     choice = generators.choose(opened, node, everybody=everybody)
-    sampler, description = opened._user_sampler(choice.nodes, seed, truncation), f"{count} images"
+    sampler = sampler_for_release(opened, choice.nodes, seed, truncation, accept_leak=accept_leak)
+    description = f"{count} images"
     channels, meaning = sampler.model.image_shape[0], opened.config._mask_meaning
     shown = partial(side_by_side, channels=channels, _meaning=meaning)
     if opened.config.mask_labels and kind in (".gif", ".png"):
@@ -228,6 +241,7 @@ def sample(
 
 def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
     from p2pgan.library.generators import check_file
+    from p2pgan.run.results.export import check_folder
 
     if not is_folder:
         if out.suffix not in (".npz", ".npy", ".png", ".gif"):
@@ -238,14 +252,8 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
                 hint="other image formats are not supported; if you mean a folder, create it first",
             )
         check_file(out, out.suffix, "--out", force=force)
-    elif out.exists() and not out.is_dir():
-        raise ConfigError(message="`--out` should be a folder, but is a file", at=str(out))
-    elif out.is_dir() and entries_of(out) and not force:
-        raise ConfigError(
-            message="the folder is not empty",
-            at=str(out),
-            hint="choose another `--out`, or add `--force` to overwrite images of the same name",
-        )
+    else:
+        check_folder(out, force=force)
 
 
 def _wanted(sampler: "Sampler", count: int, label: int | None) -> "Shares":
@@ -397,20 +405,22 @@ def export(
         ),
     ] = None,
     model: ModelOption = None,
-    force: ForceOption = False,
+    accept_leak: LeakOption = False,
+    force: Annotated[bool, typer.Option("--force", help="Replace an earlier export.")] = False,
 ) -> None:
     """Export a generator to a file that can be used without p2pgan.
 
     Prints Python code that loads the file, and writes the class names and scores to a JSON file
-    beside it. Warns if the generator reproduces training images that are on this machine.
+    beside it. Refuses a generator that reproduces training images, or has failed an audit.
 
     Example: p2pgan export runs/demo --out generator.pt2
     """
-    from p2pgan.library.generators import check_export, write_export
+    from p2pgan.library.releasing import check_export, write_export
 
     check_export(out, is_own=is_own(model or ""), force=force)
     opened = open_run(run, model, checkpoint)
-    typer.echo(write_export(opened, node, out, data, opened.say), nl=False)
+    images = None if data is None else str(data)
+    typer.echo(write_export(opened, node, out, images, accept_leak=accept_leak), nl=False)
 
 
 def audit(
@@ -451,11 +461,15 @@ def audit(
     from p2pgan.library import audit as audits
     from p2pgan.library.evaluation import Evaluation
     from p2pgan.library.generators import check_file, choose
+    from p2pgan.run.results.outputs import is_audit
 
     if fail_on is not None and fail_on not in _FAILING:
         raise unknown_name(ConfigError, "an outcome", fail_on, _FAILING, "--fail-on")
     check_file(out, ".html", "--out", force=force)
-    check_file(out.with_suffix(".json"), ".json", "--out", force=force)
+    if (beside := out.with_suffix(".json")).exists() and not is_audit(beside):
+        message = f"the audit would replace `{beside.name}`, which no audit has written"
+        raise ConfigError(message=message, at=str(out), hint="choose another name with `--out`")
+    check_file(beside, ".json", "--out", force=force)
     opened = open_run(run, model, checkpoint)
     evaluation = Evaluation(opened, choose(opened, node, everybody=False), None, data)
     document = audits.audit(evaluation, out, shows_real=show_real)

@@ -4,7 +4,7 @@ Shape letters: K images, L latents on a path, Z latent, C H W image.
 """
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -23,6 +23,9 @@ from p2pgan.text.wording import names_text
 
 Shares = Mapping[int | None, int]
 """The number of images to sample, by class label. The key `None` stands for any class."""
+
+_ATTEMPTS, _SPARES_MIN = 60, 16
+"""How often, and at least how many, samples are drawn to take the places of copies."""
 
 
 def even_shares(count: int, among: int, first: int = 0) -> list[int]:
@@ -57,6 +60,8 @@ class Sampler:
     every comparison with those needs."""
     _with_masks: bool = False
     """Whether the images have further channels for any masks; see `_masked.py`."""
+    are_copies: Callable[[Floats], np.ndarray] | None = None
+    """Returns a mask of the images that are left out, since they may copy a training image."""
 
     def images(self, count: int, label: int | None = None) -> Floats:
         """Returns `count` images `(count, C, H, W)`, ordered by the node whose generator made them.
@@ -105,6 +110,7 @@ class Sampler:
         known = sorted({*range(classes)} - unknown) if label is None else [label]
         labels_K = torch.tensor(known or [0])[torch.arange(count) % max(len(known), 1)]
         counts = even_shares(count, len(self.generators))
+        shown: Floats | None = None  # an image stands still while its path passes a copy
         for frame in range(latents * frames):
             start, step = divmod(frame, frames)
             t = math.pi / 2 * step / frames
@@ -113,9 +119,12 @@ class Sampler:
             if self.model.sites:  # groups are discrete, so each image keeps its own
                 z_KZ[:, : JointGenerator.CHOOSERS] = z_KLZ[:, 0, : JointGenerator.CHOOSERS]
             dealt = zip(self.generators, torch.split(z_KZ, counts), strict=True)
-            yield np.concatenate(
+            made = np.concatenate(
                 [_finite(part, node) for node, z in dealt if len(z) for part in self._of(node, z)]
             )
+            are_copies_K = self._copies_in(made)
+            made[are_copies_K] = -1 if shown is None else shown[are_copies_K]
+            yield stretched(shown := made, self.aspect)
 
     def _check_learned(self, label: int | None) -> None:
         for node, vector_P in self.generators.items():
@@ -133,19 +142,45 @@ class Sampler:
         for node, share in zip(self.generators, counts, strict=True):
             name = self.stream or node
             name = name if label is None else f"{name}/{label}"  # no node's name has a slash
-            rng = stream(self.seed, name, "sample")
+            rng, spare_rng = (stream(self.seed, one, "sample") for one in (name, f"{name}//spare"))
             for z_KZ in latent_parts(self.model.latent, share, rng, len(self.class_names), label):
-                asked_KZ = unasked(self.model, z_KZ) if label is None else z_KZ
-                yield from ((node, part) for part in self._of(node, asked_KZ))
+                for part in self._of(node, z_KZ, is_any_class=label is None):
+                    if (are_copies_K := self._copies_in(part)).any():
+                        part[are_copies_K] = self._spares(node, are_copies_K, label, spare_rng)
+                    yield node, stretched(part, self.aspect)
 
-    def _of(self, node: str, z_KZ: Tensor) -> Iterator[Floats]:
+    def _copies_in(self, samples_KCHW: Floats) -> np.ndarray:
+        if self.are_copies is None or not np.isfinite(samples_KCHW).all():
+            return np.zeros(len(samples_KCHW), bool)
+        return self.are_copies(samples_KCHW[:, : self.model.image_shape[0]])
+
+    def _spares(
+        self, node: str, are_copies_K: np.ndarray, label: int | None, rng: np.random.Generator
+    ) -> Floats:
+        """Returns as many further samples that are no copies as the mask has copies."""
+        found, wanted = list[Floats](), int(are_copies_K.sum())
+        for _ in range(_ATTEMPTS):
+            count, classes = max(2 * (wanted - len(found)), _SPARES_MIN), len(self.class_names)
+            for z_KZ in latent_parts(self.model.latent, count, rng, classes, label):
+                for part in self._of(node, z_KZ, is_any_class=label is None):
+                    found.extend(part[~self._copies_in(part)])
+            if len(found) >= wanted:
+                return np.stack(found[:wanted])
+        raise CheckpointError(
+            message="nearly all images of this generator are copies of training images",
+            at=f"node `{node}`",
+            hint="train on more images or for less long, or try `--checkpoint best`",
+        )
+
+    def _of(self, node: str, z_KZ: Tensor, *, is_any_class: bool = False) -> Iterator[Floats]:
+        z_KZ = unasked(self.model, z_KZ) if is_any_class else z_KZ
         factors_Z = torch.ones(self.model.latent, dtype=z_KZ.dtype)
         factors_Z[: self.model.latent - len(self.class_names)] = self.truncation
         model = with_local(self.model, self.local_states.get(node, b""))
         for part in generated(
             model, self.generators[node], z_KZ * factors_Z, _with_masks=self._with_masks
         ):
-            yield stretched(part.numpy(), self.aspect)
+            yield part.numpy()
 
 
 def _finite(images: Floats, node: str) -> Floats:

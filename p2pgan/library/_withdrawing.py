@@ -97,8 +97,8 @@ class Withdrawal:
             if earlier.model.sites and self.node in _known_nodes(earlier):
                 yield Withdrawal.of(earlier, self.node)
 
-    def carry_out(self) -> list[str]:
-        """Erases the site, and returns a warning for each checkpoint that is unreadable.
+    def carry_out(self) -> None:
+        """Erases the site, here and in all earlier results.
 
         Raises:
             P2PGanError: if the run is still running, or a file cannot be replaced or deleted.
@@ -109,11 +109,10 @@ class Withdrawal:
             for folder in directory.path.glob("nodes/*/"):
                 locks.enter_context(node_lock(directory, folder.name))
             note_withdrawal(directory, self.node, is_finished=False)
-            warnings = self.erasure.carry_out()
+            self.erasure.carry_out()
             note_withdrawal(directory, self.node, is_finished=True)
         for earlier in self._of_earlier_results():
-            warnings += earlier.carry_out()
-        return warnings
+            earlier.carry_out()
 
     def erased(self) -> Iterator[str]:
         """Yields a line for each kind of thing that the withdrawal erases."""
@@ -128,27 +127,19 @@ class Withdrawal:
             yield f"{count_text(len(pictures), 'file')} with stored samples or previews"
         if earlier := earlier_runs(self.run.directory):
             yield f"the same in the earlier results in {earlier[0].path.parent}"
-        if not erasure.keeps_state:
-            yield "the state for resuming, so only a new run with `--from` can train further"
+        if outputs := erasure.outputs():
+            yield f"{count_text(len(outputs), 'file')} of exports, samples and audits here"
+        yield "any damaged checkpoint, and the weights that the run began with"
+        yield "the state for resuming, so only a new run with `--from` can train further"
 
     def remaining(self) -> Iterator[str]:
         """Yields a line for each kind of thing that the withdrawal cannot erase."""
-        directory = self.run.directory
         _, learned = self.run.model.family.erasure(has_rotated=self.has_rotated)
         if learned:
             yield learned
-        yield "earlier exports, samples and reports, and any other copy of the run"
-        if self.erasure.keeps_state:
-            yield (
-                f"the signed weights of all sites in {directory.path / 'study'}, which the study "
-                "needs to go on, so pass on only a new export"
-            )
-        for run in (directory, *earlier_runs(directory)):
-            if run.start.is_file():
-                whose = "this" if run is directory else "an earlier"
-                yield f"{run.start}, the weights that {whose} run began with"
+        yield "exports, samples and reports elsewhere, and any other copy of the run"
         if self.run.class_names:
-            yield "the names of its classes, which the settings and every new export still list"
+            yield "the names of its classes, which the settings still list"
         yield "the site's name and scores in the log, and any of its images on this machine"
 
     def lines(self) -> list[str]:

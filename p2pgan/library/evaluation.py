@@ -97,10 +97,10 @@ class Evaluation:
         if not labels:
             check_conditional(self.run, "--utility")
         # A site's own images may have only one of the run's classes.
-        if not labels or (self.run.class_names and len(np.unique(self._real.labels)) > 1):
-            document |= asdict(utility(self._sampler, self._real, samples, device))
+        if not labels or (self.run.class_names and len(np.unique(self.real.labels)) > 1):
+            document |= asdict(utility(self._sampler, self.real, samples, device))
         if labels:
-            document["dice"] = dice_document(self._sampler, self._real, labels, samples, device)
+            document["dice"] = dice_document(self._sampler, self.real, labels, samples, device)
         return document
 
     def copies(self, picture: Path | None = None) -> Document:
@@ -117,7 +117,7 @@ class Evaluation:
                 at="--data",
                 hint="give a worker's training images, such as `--data ./scans`",
             )
-        measured = memorisation(self._sampler, self._real, self.samples, self._device)
+        measured = memorisation(self._sampler, self.real, self.samples, self._device)
         if self.data is None:
             warn_if_changed(self.run, self.choice.nodes[0], self.run.say)
         if picture is not None:
@@ -134,7 +134,7 @@ class Evaluation:
 
     def subjects(self) -> tuple[Sampler, Dataset]:
         """Returns the sampler of the selected generators, and the real images."""
-        return self._sampler, self._real
+        return self._sampler, self.real
 
     @cached_property
     def _sampler(self) -> Sampler:
@@ -145,7 +145,7 @@ class Evaluation:
         return torch.device(device_of(self.run.config))
 
     @cached_property
-    def _real(self) -> Dataset:
+    def real(self) -> Dataset:
         path = None if self.data is None else Path(self.data)
         parts = [
             training_images(self.run, node, path, data_dir(), self.run.say, self.run.class_names)

@@ -1,40 +1,30 @@
-"""Using saved generators: choosing nodes and classes, animations, and exports."""
+"""Using saved generators: choosing nodes and classes, animations, and files of arrays."""
 
 import io
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 import numpy as np
-import torch
 
 from p2pgan.config._sample_form import sample_size
 from p2pgan.config._sites import node_of
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.config.values import check
 from p2pgan.data.sheets import gif
-from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
+from p2pgan.errors import ConfigError, RecordError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.gan._masked import array_values, pairs
-from p2pgan.gan.checkpoint import with_local
-from p2pgan.gan.exports import KINDS, TENSORS, endings
-from p2pgan.gan.modules._dependence import for_export
 from p2pgan.gan.sampler import Sampler, Shares
-from p2pgan.gan.scoring.quality import TOO_MANY, Copies
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.pictures import tiles
-from p2pgan.library._changed_images import warn_if_changed
 from p2pgan.library._unfinished import warn_if_unfinished
-from p2pgan.library.paths import check_free, data_dir
+from p2pgan.library.paths import check_free
 from p2pgan.pixels import Floats, to_uint8
-from p2pgan.run.images import Say
-from p2pgan.run.results._site_images import training_images
 from p2pgan.run.results.best_node import ensemble, taken
-from p2pgan.run.results.evaluation import memorisation
-from p2pgan.run.results.export import export
 from p2pgan.run.results.saved import Run
 from p2pgan.text.wording import count_text, printable
 
@@ -186,72 +176,3 @@ def label_of(run: Run, name: str) -> int:
     if name not in run.class_names:
         raise unknown_name(ConfigError, "a class of the run", name, run.class_names, "--class")
     return run.class_names.index(name)
-
-
-def check_export(out: Path, *, is_own: bool, force: bool) -> None:
-    """Rejects an export path with an unknown suffix, or whose files exist (unless `force`).
-
-    `is_own` says that the model is the user's own code, which affects the files that are written.
-    """
-    if out.suffix not in KINDS:
-        got = out.suffix or out.name
-        raise unknown_name(ConfigError, "a file that ends in", got, KINDS, "--out")
-    for ending in endings(out.suffix, is_own=is_own):
-        check_free(out.with_suffix(ending), ConfigError, force=force)
-
-
-def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: Say) -> str:
-    """Exports a generator, and returns the Python code that loads it.
-
-    Args:
-        run: the saved run.
-        node: the node to export; `None`: the one with the best score.
-        out: the file, whose ending names the format.
-        data: the node's own images; `None`: as in the run.
-        say: receives the paths written, and a warning if the generator copies training images.
-    """
-    chosen = taken(run, node)
-    copies = None if run.is_single else _compared(run, chosen.node, data, say)
-    warn_if_unfinished(run, [chosen.node], say)
-    noun = "network" if run.is_single else "generator"
-    if run.model.step == "own":
-        saved, noun = run.checkpoint(chosen.node), "task"
-        model, notes = for_export(
-            with_local(run.model, saved.local), saved.generator, is_state_dict=out.suffix == TENSORS
-        )
-        run = replace(run, networks=model)
-        for line in notes:
-            say(line)
-    exported = export(run, chosen, out, copies)
-    for ending, content in exported.files.items():
-        write_atomic(out.with_suffix(ending), content, RecordError)
-    written = ", ".join(str(out.with_suffix(ending)) for ending in exported.files)
-    say(f"{noun} of {chosen}: {written}")
-    return exported.usage
-
-
-def _compared(run: Run, node: str, data: Path | None, say: Say) -> Copies | None:
-    """Checks whether a node's generator copies training images, and tells the user the result.
-
-    Returns the counts, or `None` if the training images are not on this machine.
-    """
-    sampler = run.sampler([node], run.config.seed)
-    try:
-        images = training_images(run, node, data, data_dir(), say)
-    except DataError as error:
-        if data is not None:
-            raise
-        say(f"not compared with training images: {error}")
-        return None
-    if data is None:
-        warn_if_changed(run, node, say)
-    copies = memorisation(sampler, images, None, torch.device("cpu")).copies
-    say(
-        f"compared with {copies.training:,} training images: {copies.near} of {copies.images} "
-        "generated images are closer to a training image than 99 % of test images are"
-    )
-    if copies.are_many:
-        say(COPIES_WARNING)
-    elif copies.near > TOO_MANY * copies.images:
-        say(f"too few test images ({copies.tests}) to tell whether these are copies")
-    return copies

@@ -40,8 +40,9 @@ from p2pgan.library.argument_types import Images, ModelLike
 from p2pgan.library.arguments import plain
 from p2pgan.library.data import settings_of
 from p2pgan.library.evaluation import Evaluation, check_samples, quality_document, scores_document
-from p2pgan.library.generators import check_export, label_of, write_export
+from p2pgan.library.generators import label_of
 from p2pgan.library.paths import PathLike, absolute, data_dir
+from p2pgan.library.releasing import check_export, sampler_for_release, write_export
 from p2pgan.pixels import Floats
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import RunOutcome, Scores
@@ -73,6 +74,7 @@ class Sampling(TypedDict, total=False):
     label: str | int | None
     truncation: float
     seed: int
+    accept_leak: bool
 
 
 class Run:
@@ -285,8 +287,11 @@ class Run:
         label: str | int | None = None,
         truncation: float = 1.0,
         seed: int = 0,
+        accept_leak: bool = False,
     ) -> Tensor:
         """Returns generated images, `(count, C, H, W)` in [-1, 1].
+
+        Where your training images are on this machine, copies of them are left out.
 
         Args:
             count: the number of images.
@@ -295,6 +300,7 @@ class Run:
             label: the class of all images, as a name or an index into `classes`.
             truncation: scale of the latents, 0 to 1. Lower gives more typical, less varied images.
             seed: the seed of the latents; the same seed gives the same images.
+            accept_leak: use a generator that is known to copy, or has failed an audit.
         """
         generators.check_count("count", count := plain("count", count))
         model = self._saved.model if self._saved.is_single else None
@@ -312,7 +318,12 @@ class Run:
                 raise diverged(str(self.path))
             return samples
         sampler, place = self._sampler(
-            node=node, everybody=everybody, label=label, truncation=truncation, seed=seed
+            node=node,
+            everybody=everybody,
+            label=label,
+            truncation=truncation,
+            seed=seed,
+            accept_leak=accept_leak,
         )
         return torch.from_numpy(sampler.finite_images(count, place))
 
@@ -467,18 +478,27 @@ class Run:
         images = {node: self._saved.images(node, PLOTTED_SAMPLES, seed) for node in shown}
         return run_figure(summarise(self._saved.directory), images)
 
-    def export(self, out: PathLike, *, node: str | int | None = None, force: bool = False) -> Path:
+    def export(
+        self,
+        out: PathLike,
+        *,
+        node: str | int | None = None,
+        force: bool = False,
+        accept_leak: bool = False,
+    ) -> Path:
         """Exports a generator that runs without p2pgan, like `p2pgan export`; returns the path.
 
         Args:
             out: `FILE.pt2`, `FILE.onnx` or `FILE.safetensors`. `FILE.json` says how to load it.
             node: the node whose generator is exported; by default `best`.
-            force: overwrite existing files.
+            force: replace an earlier export.
+            accept_leak: export a generator that is known to copy, or has failed an audit.
         """
         path, config = absolute(out), self._saved.config
         check_export(path, is_own=is_own(config.model or ""), force=force)
         with self._real(None) as own:
-            write_export(self._saved, self._node(node), path, Path(own) if own else None, _say)
+            run = replace(self._saved, say=_say)
+            write_export(run, self._node(node), path, own, accept_leak=accept_leak)
         return path
 
     def withdraw(self, site: str | int, *, force: bool = False) -> dict[str, list[str]]:
@@ -499,7 +519,8 @@ class Run:
             message, hint = "a withdrawal cannot be undone", "confirm it with `force=True`"
             raise ConfigError(message=message, at="withdraw", hint=hint)
         erased, remaining = [*withdrawal.erased()], [*withdrawal.remaining()]
-        return {"erased": erased, "remaining": remaining + withdrawal.carry_out()}
+        withdrawal.carry_out()
+        return {"erased": erased, "remaining": remaining}
 
     def track(self, to: str | list[str], *, follow: bool = False) -> None:
         """Sends the run's scores and losses to experiment trackers, as `p2pgan logs track` does.
@@ -578,6 +599,7 @@ class Run:
         label: str | int | None = None,
         truncation: float = 1.0,
         seed: int = 0,
+        accept_leak: bool = False,
     ) -> tuple[Sampler, int | None]:
         """Returns an image sampler for the chosen nodes, and the class index of `label`, if any."""
         label, seed = plain("label", label), plain("seed", seed)
@@ -587,7 +609,12 @@ class Run:
             label = self.classes[label]
         place = None if label is None else label_of(self._saved, str(label))
         nodes = self._choice(node, everybody=everybody).nodes
-        return self._saved._user_sampler(nodes, seed, plain("truncation", truncation)), place
+        run, truncation = replace(self._saved, say=self._say_once), plain("truncation", truncation)
+        with self._real(None) as own:
+            sampler = sampler_for_release(
+                run, nodes, seed, truncation, data=own, accept_leak=accept_leak
+            )
+        return sampler, place
 
     def _frames(self, count: int, latents: int, frames: int, options: Sampling) -> Iterator[Floats]:
         sampler, label = self._sampler(**options)

@@ -122,8 +122,9 @@ def test_a_small_site_is_audited_by_its_own_part_and_a_script_can_gate_on_it(tmp
         "small": "leak",
         "large": "inconclusive",
     }
-    said = CliRunner().invoke(app, ["export", "run", "--out", "g.safetensors"]).output
-    assert "an audit has found a leak" in said
+    said = CliRunner().invoke(app, ["export", "run", "--out", "g.safetensors"]).exception
+    assert "an audit has found a leak" in str(said)
+    done("export run --out g.safetensors --accept-leak")
     assert "small" not in (tmp_path / "g.json").read_text()
 
 

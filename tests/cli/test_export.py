@@ -2,7 +2,6 @@
 
 import json
 from pathlib import Path
-from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -15,7 +14,6 @@ from p2pgan.cli.results import export, sample
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
 from p2pgan.gan.exports import KINDS
-from p2pgan.gan.scoring.quality import Copies
 from p2pgan.types import COORDINATOR, Net
 from tests.daemon.forked import Forked
 
@@ -94,13 +92,12 @@ def test_the_running_mean_is_taken_if_there_is_one() -> None:
     assert torch.equal(load_file("g.safetensors")["0.weight"].T.flatten(), mean[: 32 * 128])
 
 
-def test_files_that_are_there_stay_unless_forced() -> None:
+def test_a_file_of_the_user_stays_even_if_forced() -> None:
     one_node()
     Path("g.py").write_text("mine")
-    assert "`--force`" in complaint(ConfigError, "run", "--out", "g.safetensors")
+    assert "`g.py`" in complaint(ConfigError, "run", "--out", "g.safetensors", "--force")
     assert {path.name for path in Path().iterdir()} == {"run", "g.py"}
-    done("run", "--out", "g.safetensors", "--force")
-    assert "nn.Sequential" in Path("g.py").read_text()
+    assert Path("g.py").read_text() == "mine"
 
 
 @pytest.mark.parametrize("name", ["g.pt", "g", "pt2"])
@@ -150,22 +147,11 @@ def test_a_generator_that_makes_training_images_again(
         assert CliRunner().invoke(app, ask).exit_code == 0
     assert "not compared with training images" in done("run", "--out", "a.safetensors").stderr
     assert json.loads(Path("a.json").read_text())["copies"] is None
-    result = done("run", "--out", "b.safetensors", "--data", "same")
+    ask = ("run", "--out", "b.safetensors", "--data", "same")
+    assert "reproduces training images" in complaint(ConfigError, *ask)
+    result = done(*ask, "--accept-leak")
     assert "training images: " in result.stderr
-    assert "reproduces training images" in result.stderr
     assert json.loads(Path("b.json").read_text())["copies"]["many"]
     assert "same" not in Path("b.json").read_text()
-    result = done("run", "--out", "c.safetensors", "--data", "others")
-    assert "reproduces training images" not in result.stderr
+    done("run", "--out", "c.safetensors", "--data", "others")
     assert "at others" in complaint(P2PGanError, "run", "--out", "d.pt2", "--data", "others/no")
-
-
-@pytest.mark.parametrize(
-    ("near", "tests", "is_open"), [(591, 6, True), (20, 6, False), (591, 200, False)]
-)
-def test_it_says_when_too_few_test_images_leave_copies_open(monkeypatch, near, tests, is_open):
-    found = SimpleNamespace(copies=Copies(1000, near, 74, tests))
-    monkeypatch.setattr("p2pgan.library.generators.training_images", lambda *_: None)
-    monkeypatch.setattr("p2pgan.library.generators.memorisation", lambda *_: found)
-    said = done(one_node(), "--out", "g.safetensors").stderr
-    assert ("too few test images" in said) == is_open

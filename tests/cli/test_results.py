@@ -280,7 +280,8 @@ def library(monkeypatch):
         "cli._score_tables": ["print_document", "print_personal"],
         "library.audit": ["audit"],
         "library.evaluation": ["Evaluation", "quality_document"],
-        "library.generators": ["choose", "write_export", "interpolation", "write_gif"],
+        "library.generators": ["choose", "interpolation", "write_gif"],
+        "library.releasing": ["write_export", "sampler_for_release"],
         "run.results.personal": ["personalise"],
     }.items():
         for name in names:
@@ -297,7 +298,9 @@ def test_an_animation_gets_its_sizes_its_seed_and_its_truncation(library, tmp_pa
     results.sample(RUN, out=tmp_path / "a.gif", everybody=True, checkpoint="best", **sizes)
     library.open_run.assert_called_once_with(RUN, None, "best")
     library.choose.assert_called_once_with(ANY, None, everybody=True)
-    library.open_run()._user_sampler.assert_called_once_with(library.choose().nodes, 7, 0.5)
+    library.sampler_for_release.assert_called_once_with(
+        ANY, library.choose().nodes, 7, 0.5, accept_leak=False
+    )
     library.interpolation.assert_called_once_with(ANY, 2, 3, 5, None)
     assert capsys.readouterr().out.startswith("15 frames of 2 images")
 
@@ -334,7 +337,7 @@ def test_an_export_gets_its_node_its_checkpoint_and_its_images(library, tmp_path
     out = tmp_path / "a.safetensors"
     results.export(RUN, out=out, node="1", checkpoint="best", data=Path("scans"))
     library.open_run.assert_called_once_with(RUN, None, "best")
-    library.write_export.assert_called_once_with(ANY, "1", out, Path("scans"), ANY)
+    library.write_export.assert_called_once_with(ANY, "1", out, "scans", accept_leak=False)
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.inspect.pictures import tiles
-from p2pgan.library.generators import check_export, check_file
+from p2pgan.library.generators import check_file
 from p2pgan.record.schema import Scores
 from p2pgan.run.plan import model_of
 from tests.cli.results import complaint, output
@@ -126,10 +126,3 @@ def test_an_output_file_needs_its_suffix_a_folder_and_a_free_name(tmp_path, name
     check_file(tmp_path / "old.gif", ".gif", "out", force=True)
     with pytest.raises(ConfigError, match=told):
         check_file(tmp_path / name, ".gif", "out", force=False)
-
-
-def test_an_export_does_not_overwrite_the_description_of_another(tmp_path):
-    (tmp_path / "g.json").touch()
-    check_export(tmp_path / "g.pt2", is_own=False, force=True)
-    with pytest.raises(ConfigError, match=r"already exists.*g\.json"):
-        check_export(tmp_path / "g.pt2", is_own=False, force=False)

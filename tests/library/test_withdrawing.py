@@ -143,8 +143,8 @@ def test_an_interrupted_withdrawal_refuses_to_sample_until_it_is_finished(path, 
     with pytest.raises(RecordError, match="interrupted"):
         p2pgan.open(path).sample()
     (path / "nodes/0/best.safetensors").write_bytes(b"damaged")
-    assert "best.safetensors" in p2pgan.open(path).withdraw("south", force=True)["remaining"][-1]
-    (path / "nodes/0/best.safetensors").unlink()
+    p2pgan.open(path).withdraw("south", force=True)
+    assert not (path / "nodes/0/best.safetensors").exists()
     slots, north = slots_in(path)
     assert slots == north
 
@@ -223,3 +223,22 @@ def test_a_site_leaves_all_earlier_results_although_the_latest_run_has_none(stor
         p2pgan.open(path).withdraw("north", force=True)
     for edition in editions:
         assert Run.open(edition).checkpoint("1").withdrawn_slots
+
+
+@pytest.mark.slow
+def test_no_file_in_the_folder_keeps_a_site_that_has_withdrawn(path, tmp_path):
+    start = path / "nodes/0/checkpoint.safetensors"
+    later = trained(tmp_path / "later", f"--from {start} --set score.times=1")
+    shutil.copytree(later, tmp_path / "edition")
+    shutil.copytree(tmp_path / "edition", later / "earlier/edition-1")
+    done(f"export {later} --out {later / 'made.safetensors'}")
+    done(f"sample {later} --count 4 --out {later / 'made'}")
+    (later / "notes.txt").write_text("mine")
+    done(f"withdraw {later} south --yes")
+    slots, north = slots_in(later)
+    assert slots == north
+    assert {file.suffix for file in contents(later)}.isdisjoint((".png", ".py", ".zip"))
+    assert (later / "notes.txt").is_file()
+    shutil.rmtree(path)
+    done(f"export {later} --out {tmp_path / 'after.safetensors'}")
+    done(f"score {later}")

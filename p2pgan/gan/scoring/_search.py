@@ -56,9 +56,11 @@ distance between such images, as a share of their contrast."""
 _LEVEL: Final = 2 / 255
 """One gray level, in images from -1 to 1."""
 
-_LEVELS_MIN, _UNEXPLAINED_MIN = 12, 0.05
-"""The fewest gray levels of an image that is not simple, and the least share of a query's detail
-that other patients' images must leave unexplained; see `Matches.are_telling_K`."""
+_LEVELS_MIN, _CORNERS_MIN = 12, 64
+"""The gray levels, or else the corners, from which an image is not simple."""
+
+_UNEXPLAINED_MIN: Final = 0.05
+"""The share of a query's detail that other patients must leave unexplained for it to be special."""
 
 _DOT_SHARE: Final = 0.01
 """The share of an image's pixels that are clipped at each end of its gray levels."""
@@ -116,10 +118,15 @@ def are_blank(images_KD: Tensor) -> Tensor:
     return (offsets_KD > clear_K1).float().mean(1) < 0.03
 
 
-def _are_simple(images_KD: Tensor) -> Tensor:
-    """Returns a mask of the images with so few gray levels that another can equal them."""
-    levels_KD = (images_KD / _LEVEL + 0.5).round().sort(1).values
-    return (levels_KD.diff(dim=1) != 0).sum(1) + 1 < _LEVELS_MIN
+def _are_simple(images_KHW: Tensor) -> Tensor:
+    """Returns a mask of the images that another can equal by chance.
+
+    They have few gray levels, and few clear corners between those.
+    """
+    levels_KHW = (images_KHW / _LEVEL + 0.5).round()
+    levels_K = 1 + (levels_KHW.flatten(1).sort(1).values.diff(dim=1) != 0).sum(1)
+    corners_K = (levels_KHW.diff(dim=1).diff(dim=2).abs() > _LEVELS_MIN).sum((1, 2))
+    return (levels_K < _LEVELS_MIN) & (corners_K < _CORNERS_MIN)
 
 
 def are_duplicates(ratios_N: Tensor) -> Tensor:
@@ -284,8 +291,8 @@ class Search:
             described.append(self._along_axes(poses.unmoved(part.float())))
             sketches.append(_sketches(part.float()))
             blank.append(are_blank(centers(part.float()).flatten(1)))
-            simple.append(blank[-1] | _are_simple(part.float().flatten(1)))
-        self._are_simple_M = torch.cat(simple)
+            simple.append(blank[-1] | _are_simple(part.float()))
+        self.are_simple_M = torch.cat(simple)
         self._described_MA, self._sketches_MS = torch.cat(described), torch.cat(sketches)
         self.are_blank_M = torch.cat(blank)
         """A mask of the training images of which only unaltered copies count."""
@@ -323,7 +330,7 @@ class Search:
         distances_K = distances_K.where(are_others_KJ.any(1), math.inf)
         ratios_K[self.are_blank_M[places_K] & are_changed_K] = 1
         are_special_K = ~are_changed_K | (nearest_KJ[:, -1] >= _UNEXPLAINED_MIN)
-        are_telling_K = are_special_K & ~self._are_simple_M[places_K]
+        are_telling_K = are_special_K & ~self.are_simple_M[places_K]
         return distances_K.double(), places_K, ratios_K.double(), are_telling_K
 
     def _candidates(

@@ -69,7 +69,7 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     if not is_own_site and (path is not None or config.dataset == OWN):
         given = None if path is None else Path(path)
         images = images_of(run, node, given, data_dir, run.say, run.class_names)
-        site = Site(given.stem if given else node, images.dataset, _parts(whole, _all_slots(whole)))
+        site = Site(given.stem if given else node, images.dataset, all_parts(whole))
         return Subject(data=images.dataset, sites=[site], classes=images.classes)
     plan = run.prepared(data_dir, config.score, None)(node)
     data, table = plan.dataset, plan.size_table
@@ -138,12 +138,12 @@ def _images_at(plan: Experiment, node: str) -> Dataset:
     )
 
 
-def _all_slots(whole: Sampler) -> SizeTable | None:
-    """Returns a table that names every slot of the generator by its number."""
-    shape = whole.model.sites
-    if not shape:
-        return None
-    return SizeTable(shape, {str(slot): slot for slot in range(shape[1])}, is_trusting=True)
+def all_parts(whole: Sampler) -> Sampler:
+    """Returns a sampler of every site's part of one generator, in equal shares."""
+    if not (shape := whole.model.sites):
+        return whole
+    slots = {str(slot): slot for slot in range(shape[1])}
+    return _parts(whole, SizeTable(shape, slots, is_trusting=True))
 
 
 def _parts(whole: Sampler, table: SizeTable | None, node: str | None = None) -> Sampler:

@@ -20,6 +20,7 @@ from p2pgan.run.results._gaps import gaps_of
 from p2pgan.run.results._mask_check import unlike_masks
 from p2pgan.run.results._nearing import examined, inherited_nearing, may_near, nearing
 from p2pgan.run.results.collapse import failure
+from p2pgan.run.results.ruin import ruined
 
 _CUT = (
     "the nodes hold different generators, because `virtual.duration_s` has cut off the last step",
@@ -56,6 +57,8 @@ def conclude(
         if some := examined(plan, {node: facts.fingerprints[node] for node in results}):
             vectors = {n: load(directory.checkpoint(some[n]), plan.model).generator for n in some}
             facts.problems += nearing(plan, vectors) or inherited_nearing(plan)
+    if isinstance(plan, Experiment) and not facts.is_interrupted:
+        facts.problems += ruined(plan, directory, saved)
     if plan.config.final != "none" and not facts.is_interrupted:
         apart = nodes_apart(plan, directory, [node for node in saved if node in ended])
         text, remedy = _CUT if facts.is_cut else ("", "")

@@ -10,11 +10,15 @@ from p2pgan.files import remove_parts
 from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.model import Model
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.results.outputs import is_audit, is_export, is_sample
 
 _PICTURES: Final = (
     *("nodes/*/samples/*.png", "pictures/samples*"),
-    *("preview.png", "real-and-generated.png", "report.html"),
+    *("preview.png", "real-and-generated.png", "report.html", "contact-sheet.png"),
 )
+
+_WEIGHTS: Final = ("state.zip", "start.safetensors", "study/o*.msgpack", "nodes/*/*.tape")
+"""Other files that hold whole generators, and only serve to resume or to replay the training."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,12 +33,19 @@ class Erasure:
     slots: Collection[int]
     nodes: Collection[str] = ()
     """The nodes whose checkpoints are deleted, since only the erased sites need them."""
-    keeps_state: bool = False
-    """Whether the state for resuming stays. In a study, it holds no other site's part or row of
-    the site table. In other runs, it holds copies of the whole generator."""
 
     def checkpoints(self) -> list[Path]:
-        return sorted(self.directory.path.glob("nodes/*/[!.]*.safetensors"))
+        found = self.directory.path.glob("nodes/*/[!.]*.safetensors")
+        return sorted(path for path in found if not is_export(path))
+
+    def outputs(self) -> list[Path]:
+        """Returns the exports, the samples and the pages of audits that lie in the directory."""
+        files = sorted(self.directory.path.rglob("*"))
+        pages = (path.with_suffix(".html") for path in files if is_audit(path))
+        return [
+            *(path for path in files if is_sample(path) or is_export(path)),
+            *filter(Path.is_file, pages),
+        ]
 
     def pictures(self) -> list[Path]:
         return sorted(path for one in _PICTURES for path in self.directory.path.glob(one))
@@ -46,15 +57,14 @@ class Erasure:
         except CheckpointError:
             return set()
 
-    def carry_out(self) -> list[str]:
-        """Erases the sites, and returns a warning for each checkpoint that is unreadable.
+    def carry_out(self) -> None:
+        """Erases the sites. A damaged checkpoint may still hold them, so it is deleted.
 
         Raises:
             P2PGanError: if a file cannot be replaced or deleted.
         """
-        warnings, doomed = [], self.pictures()
-        if not self.keeps_state:
-            doomed.append(self.directory.state)
+        doomed = [path for one in _WEIGHTS for path in self.directory.path.glob(one)]
+        doomed += [*self.pictures(), *self.outputs()]
         for folder in (self.directory.path, *self.directory.path.glob("nodes/*")):
             remove_parts(folder)
         for path in self.checkpoints():
@@ -64,7 +74,7 @@ class Erasure:
             try:
                 checkpoint = load(path, self.model)
             except CheckpointError:
-                warnings.append(f"warning: cannot read {path}, so it stays as it is; delete it")
+                doomed.append(path)
                 continue
             if (erased := self._erased(checkpoint)) is None:
                 doomed.append(path)
@@ -76,7 +86,6 @@ class Erasure:
             except OSError as error:
                 message = f"cannot delete this file: {error.strerror}"
                 raise RecordError(message=message, at=str(path)) from None
-        return warnings
 
     def _erased(self, checkpoint: Checkpoint) -> Checkpoint | None:
         """Returns a checkpoint without the sites, or `None` if it has made only their images."""
@@ -84,8 +93,7 @@ class Erasure:
         ema = None if checkpoint.ema is None else checkpoint.ema.clone()
         slots = tuple(sorted({*checkpoint.withdrawn_slots, *self.slots}))
         erased = replace(checkpoint, vectors=vectors, ema=ema, withdrawn_slots=slots)
-        if not self.keeps_state:
-            erased = replace(erased, kept={}, state=b"")
+        erased = replace(erased, kept={}, state=b"")
         if "G" not in vectors:
             return erased
         for slot in self.slots:

@@ -227,8 +227,8 @@ class Auditor(CopyCheck):
         return MembershipPower.of(members, controls, FALSE_ALARM / self._sites)
 
     def _telling(self, count: int) -> ImagesU8:
-        """Draws `count` of the training images, without the nearly blank ones if possible."""
-        among = np.flatnonzero(~self._search.are_blank_M)
+        """Draws `count` of the training images, without the simple ones if possible."""
+        among = np.flatnonzero(~self._search.are_simple_M)
         places = self._rng.choice(among if len(among) else len(self._patients), count)
         images: ImagesU8 = self._data.images[places]
         return images

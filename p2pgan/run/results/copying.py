@@ -7,7 +7,7 @@ Shape letters: K generated images, M real ones, C H W image, D pixels.
 """
 
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import chain
 from typing import Final
 
@@ -37,6 +37,9 @@ _COPIED_MIN: Final = 3
 _MANY, _LIKELY = 0.2, 0.1
 """So large a share of near samples counts as copying even if there are too few held-out images for
 a proof: it suffices that chance would seldom spare those images."""
+
+_NOISE_MIN, _NOISE_MAX = 0.15, 2
+"""The usual difference, in gray levels, between images that differ only by their noise."""
 
 _LEFT_OUT_MAX: Final = 1 / 3
 """The largest share of the held-out images that may pass for copies."""
@@ -138,8 +141,15 @@ class CopyCheck:
         return are_distinct[: len(self._firsts)], are_distinct[len(self._firsts) :]
 
     def _judged(self, ratios_K: Tensor) -> FoundCopies:
-        real_M, alarm = self._real[torch.cat(self._are_distinct)], FALSE_ALARM / self._sites
-        return FoundCopies.among(ratios_K, real_M, len(self._training), alarm, has_exact=True)
+        """Only matches that are telling can be near-exact, so only those set that threshold."""
+        are_distinct, alarm = torch.cat(self._are_distinct), FALSE_ALARM / self._sites
+        are_telling = torch.cat([self._matches[one].are_telling_K for one in ("training", "tests")])
+        judge = partial(FoundCopies.among, ratios_K, training=len(self._training), alarm=alarm)
+        found = judge(self._real[are_distinct], has_exact=False)
+        if self._search.are_simple_M.all():
+            return found
+        exact = judge(self._real[are_distinct & are_telling], has_exact=True)
+        return replace(found, exact=exact.exact, exact_threshold=exact.exact_threshold)
 
     def _in_pixels(self) -> FoundCopies:
         """Judges the samples. A near-exact one that chance explains counts only as near."""
@@ -153,23 +163,23 @@ class CopyCheck:
         return bool(ratios_K[ratios_K < threshold].median() > _COPY_MAX)
 
     def _are_telling(self, are_asked_K: Tensor) -> Tensor:
-        """Narrows a mask of samples to those whose training image is one of a kind.
-
-        It is not if a held-out image is about as near to the sample.
-        """
+        """Narrows a mask of samples to those whose training image is one of a kind."""
         found = self._matches["samples"]
         are_telling_K = are_asked_K & found.are_telling_K
-        if are_telling_K.any() and len(self._tests):
-            samples_KD = thumbnails(self.samples[are_telling_K.numpy()]).flatten(1)
-            tests_MD = thumbnails(self._data.test_images[self._tests]).flatten(1)
-            own_K = (samples_KD - self._training[found.places_K[are_telling_K]].flatten(1)).norm(
-                dim=1
-            )
-            level = samples_KD.shape[1] ** 0.5 / 127.5
-            held_out_K = torch.cdist(samples_KD, tests_MD).amin(1)
-            are_common_K = (own_K < 2 * level) & (held_out_K < 2 * level)
-            are_telling_K[are_telling_K.clone()] = ~are_common_K
-        return are_telling_K
+        shared = self._shared(found.places_K[are_telling_K].unique())
+        return are_telling_K & ~torch.isin(found.places_K, shared)
+
+    def _shared(self, places_M: Tensor) -> Tensor:
+        """Returns those of some training images that other patients have too, up to noise.
+
+        An identical one is another file of the same image, and does not count.
+        """
+        asked_MD, tests = self._training[places_M].flatten(1), self._data.test_images[self._tests]
+        distances = torch.cdist(asked_MD, self._training.flatten(1))
+        distances[self._patients[places_M, None] == self._patients] = torch.inf
+        distances = torch.cat([distances, torch.cdist(asked_MD, thumbnails(tests).flatten(1))], 1)
+        levels = distances * 127.5 / asked_MD.shape[1] ** 0.5
+        return places_M[((levels > _NOISE_MIN) & (levels < _NOISE_MAX)).any(1)]
 
     def _has_clear_copies(self, threshold: float) -> bool:
         """Whether the samples below the ratio `threshold` of near-exact ones prove a leak.
@@ -213,7 +223,8 @@ class CopyCheck:
         images = self._data.images[places_M.numpy()]
         twins = self._search.matches(in_parts(images), self._patients[places_M])
         by_chance = places_M[(twins.ratios_K < DUPLICATE_MAX) & ~twins.are_telling_K]
-        return torch.cat([by_chance, self._matches["tests"].places_K[~self._are_distinct[1]]])
+        held_out = self._matches["tests"].places_K[~self._are_distinct[1]]
+        return torch.cat([by_chance, held_out, self._shared(places_M)])
 
 
 def is_doubtful(check: CopyCheck, space: str, found: FoundCopies) -> bool:

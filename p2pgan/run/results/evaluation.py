@@ -111,22 +111,15 @@ class NearestImages:
     distances: torch.Tensor
     places: Labels
     """Indices into the training images."""
-    _aligned: Matches | None = None
-    """What the search for copies has found. Without it, the plain distances stand in."""
-
-    @property
-    def _ranked(self) -> tuple[torch.Tensor, Labels]:
-        """How far each image is from being a copy, and of which training image."""
-        if self._aligned is None:
-            return self.distances, self.places
-        return self._aligned.ratios_K, self._aligned.places_K.numpy()
+    aligned: Matches
+    """What the search for copies has found."""
 
     def closest(self, training: ImagesU8) -> tuple[Floats, Floats]:
         """Returns the images that are nearest to a training image, and those training images.
 
         There are at most `SHOWN` pairs, closest first, and no training image appears twice.
         """
-        values, places = self._ranked
+        values, places = self.aligned.ratios_K, self.aligned.places_K.numpy()
         order = values.argsort(stable=True).numpy()
         firsts = np.unique(places[order], return_index=True)[1]
         shown = order[np.sort(firsts)[:SHOWN]]
@@ -143,23 +136,21 @@ class Memorisation:
 
     @property
     def _judged(self) -> Copies:
-        judge = Copies.of if self.tests._aligned is None else Copies._by_ratios
-        return judge(self.generated._ranked[0], self.tests._ranked[0], len(self.training))
+        generated, tests = self.generated.aligned, self.tests.aligned
+        return Copies._by_ratios(generated.ratios_K, tests.ratios_K, len(self.training))
 
     @property
     def copies(self) -> Copies:
         """The counts. Their `threshold` is a plain distance, which compares with `distances`."""
-        if self.tests._aligned is None:
-            return self._judged
-        distances = self.tests.distances[~are_duplicates(self.tests._aligned.ratios_K)]
+        distances = self.tests.distances[~are_duplicates(self.tests.aligned.ratios_K)]
         threshold = float(distances.quantile(NEAR)) if len(distances) else 0.0
         return replace(self._judged, threshold=threshold)
 
     @property
     def copied(self) -> int:
         """The number of training images that have a near copy among the samples."""
-        values, places = self.generated._ranked
-        return len(np.unique(places[(values < self._judged.threshold).numpy()]))
+        found = self.generated.aligned
+        return len(found.places_K[found.ratios_K < self._judged.threshold].unique())
 
 
 def memorisation(

@@ -1,5 +1,6 @@
 """Exports of a run: a generator with its metadata, or a folder of generated images."""
 
+import shutil
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -26,22 +27,27 @@ from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan._masked import array_values, pairs
+from p2pgan.gan.checkpoint import Checkpoint, about_of
 from p2pgan.gan.exports import encode, plain_generator, usage
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
-from p2pgan.gan.scoring.quality import Copies
+from p2pgan.record._earlier import earlier_runs
 from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
 from p2pgan.run._fingerprint import digest_of
 from p2pgan.run._guarantee import Guarantee
 from p2pgan.run._slots import follow_names
+from p2pgan.run.defaults import is_built_in
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results.best_node import ChosenNode
+from p2pgan.run.results.outputs import is_sample, marked
 from p2pgan.run.results.saved import Run
 from p2pgan.types import COORDINATOR
 
 NAME_BYTES_MAX: Final = 200
 """Maximum length of a folder name in bytes; file systems allow 255."""
+
+_OF_FILE_MANAGERS: Final = (".DS_Store", "Thumbs.db")
 
 
 def shares(names: tuple[str, ...], count: int, label: int | None) -> Shares:
@@ -86,8 +92,8 @@ def write_folder(
     """Writes generated images as PNG files into the folder `out`, with a subfolder per class.
 
     `wanted` gives the number of images per class, and `made` is called with the size of each
-    finished batch. A new folder appears only once it is complete. In a non-empty folder, files of
-    the same names are replaced and others are kept. With `units`, the files have 16 bits or more.
+    finished batch. The files appear only once they are complete, and replace all earlier samples.
+    With `units`, the files have 16 bits or more.
     With the `mask_labels` of a run, they lie in `images`, and their masks likewise in `masks`.
 
     Raises:
@@ -119,36 +125,56 @@ def write_folder(
 
 def _write(units: Units | None, path: Path, image_CHW: np.ndarray) -> None:
     if units is None:
-        path.write_bytes(png_sheet(image_CHW[None], 1))
+        path.write_bytes(marked(png_sheet(image_CHW[None], 1)))
     else:
         suffix, content = encoded(in_units(image_CHW, units))
-        path.with_suffix(suffix).write_bytes(content)
+        path.with_suffix(suffix).write_bytes(marked(content))
 
 
 def _write_mask(path: Path, mask: np.ndarray) -> None:
     suffix, content = mask_file(mask)
-    path.with_suffix(suffix).write_bytes(content)
+    path.with_suffix(suffix).write_bytes(marked(content))
+
+
+def check_folder(out: Path, *, force: bool) -> list[Path]:
+    """Returns the entries of the folder `out`, which new samples would replace.
+
+    Raises:
+        ConfigError: if there are any without `force`, or if one of them is no earlier sample.
+    """
+    if out.exists() and not out.is_dir():
+        raise ConfigError(message="`--out` should be a folder, but is a file", at=str(out))
+    entries = entries_of(out) if out.is_dir() else []
+    if other := next(_other_files(entries), None):
+        raise ConfigError(
+            message=f"the folder is not empty, and `{other.relative_to(out)}` is no earlier sample",
+            at=str(out),
+            hint="choose another `--out`, or empty the folder; `--force` replaces only samples",
+        )
+    if entries and not force:
+        hint = "choose another `--out`, or add `--force` to replace all samples in it"
+        raise ConfigError(message="the folder is not empty", at=str(out), hint=hint)
+    return entries
+
+
+def _other_files(entries: list[Path]) -> Iterator[Path]:
+    for path in entries:
+        if path.is_dir() and not path.is_symlink():
+            yield from _other_files(entries_of(path))
+        elif not (is_sample(path) or path.name in _OF_FILE_MANAGERS):
+            yield path
 
 
 @contextmanager
 def _place(out: Path) -> Iterator[Path]:
-    """Yields the folder into which to write the files meant for `out`.
-
-    If `out` is missing or empty, that is a temporary folder, whose files go to `out` on success.
-    Otherwise it is `out` itself.
-    """
-    if not out.exists() or not entries_of(out):
-        with made_whole(out, RecordError, outlasts_power_cut=False) as folder:
-            yield folder
-        return
-    try:
-        yield out
-    except OSError as refusal:
-        raise RecordError(
-            message=f"cannot write the images: {refusal.strerror or refusal}",
-            got=refusal.strerror or str(refusal),
-            at=str(out),
-        ) from None
+    """Yields a temporary folder, whose files take the place of all in `out` on success."""
+    with made_whole(out, RecordError, outlasts_power_cut=False) as folder:
+        yield folder
+        for path in check_folder(out, force=True):
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
 
 
 @dataclass(frozen=True)
@@ -161,7 +187,7 @@ class Export:
     """Three lines of Python that load the file from its output path."""
 
 
-def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Export:
+def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None) -> Export:
     """Encodes the generator of the node `taken` in the format of `out`'s suffix, in memory.
 
     `found` says how many generated images nearly copy training images; it goes into the metadata.
@@ -184,7 +210,9 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         aspect=config.site.aspect,
         mask_values=array_values(config._mask_meaning),
     )
-    names, label = run.class_names, generator.first_label
+    # A folder that was left out as too small may be named after a patient.
+    unknown, label = unknown_classes(run.model, checkpoint.generator), generator.first_label
+    names = [f"not learned ({k})" if k in unknown else one for k, one in enumerate(run.class_names)]
     note = f"all of class {names[label]!r}" if names else ""
     scores = {"fid": taken.fid, "ms": taken.ms, "samples": taken.samples, "scorer": taken.scorer}
     if taken.fid_all is not None:
@@ -194,14 +222,14 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         "run": run.directory.path.resolve().name,
         "node": taken.node,
         "checkpoint": run.kept,
-        "iterations": checkpoint.iterations,
+        "iterations": _all_iterations(run, checkpoint),
         "latent": generator.latent,
         "image_shape": run.model.image_shape,
         "range": [-1, 1],
         "classes": names,
-        "missing_classes": [names[k] for k in unknown_classes(run.model, checkpoint.generator)],
+        "missing_classes": [names[k] for k in unknown],
         "scores": None if taken.fid is None else scores,
-        "copies": found and {"images": found.images, "near": found.near, "many": found.are_many},
+        "copies": found,
         "usage": usage(generator, Path(out.name), label, note).splitlines(),
         "p2pgan": __version__,
     }
@@ -215,12 +243,12 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         about["source_range"] = [units.black, units.white]
     about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run)}
     about["audit"] = audit_of(run, taken.node, about["digest"])
-    if about["audit"] and about["audit"].get("outcome") == "leak":
-        run.say("warning: an audit has found a leak in this generator; do not release it")
     # Scores and copies are measured on real images, without noise.
     if config.privacy.is_on or about["privacy"]:
         about |= {"scores": None, "copies": None}
-    if run.study is not None or _has_named_nodes(run):  # folders are often named after their site
+    if not is_built_in(config):  # a run's folder is often named after a site or its images
+        about["run"] = None
+    if run.study is not None or _has_named_nodes(run):
         about |= {"run": None, "node": None}
     if run.study is not None:
         is_result = run.kept == "last" and run.directory.summary.is_file()
@@ -238,6 +266,24 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
             del about["input_shape"]
         about = worded(about, config.scorer)
     return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, label, note))
+
+
+def _all_iterations(run: Run, checkpoint: Checkpoint) -> int:
+    """Returns for how long a generator has trained, with the runs that it has started from."""
+    if run.model.kind.is_joint:
+        return max(checkpoint.iterations, round(run.model.family.youngest(checkpoint.generator)[1]))
+    total = checkpoint.iterations
+    earlier = {
+        (header.run, header.sha256): one
+        for one in earlier_runs(run.directory)
+        for header in filter(None, map(about_of, one.path.glob("nodes/*/checkpoint.safetensors")))
+    }
+    start = about_of(Path(run.config.start_from)) if run.config.start_from else None
+    while start is not None:
+        total += start.iterations
+        before = earlier.pop((start.run, start.sha256), None)
+        start = before and about_of(before.start)
+    return total
 
 
 def _has_named_nodes(run: Run) -> bool:

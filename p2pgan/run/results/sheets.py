@@ -10,11 +10,14 @@ from torch import Tensor
 
 from p2pgan.config._mask_labels import VOID, Meaning
 from p2pgan.data._mask_pictures import overlaid
+from p2pgan.data.images.cache import private
+from p2pgan.errors import RecordError
+from p2pgan.files import made_whole, write_atomic
 from p2pgan.gan._masked import separated, with_masks
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.sampler import Sampler, unknown_classes
-from p2pgan.inspect.pictures import image_rows
+from p2pgan.inspect.pictures import png, rows_figure
 from p2pgan.pixels import Floats, to_float
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
@@ -50,7 +53,7 @@ def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor)
     if not rows:
         samples_KCHW = _generated(plan, _Kind(generator_P, EVERYONE), 4 * _columns(plan))
         rows = {str(n): row for n, row in enumerate(np.split(samples_KCHW, 4), 1)}
-    _draw(plan, rows, directory.path / _PREVIEW)
+    write_atomic(directory.path / _PREVIEW, _draw(plan, rows), RecordError)
     return directory.path / _PREVIEW
 
 
@@ -72,15 +75,15 @@ def _real(plan: Experiment, places: np.ndarray) -> Floats:
     return np.concatenate([images_KCHW, one_hot.transpose(0, 3, 1, 2)], 1)
 
 
-def _draw(plan: Experiment, rows: Mapping[str, Floats], path: Path) -> None:
-    """Writes labeled rows of samples. Below a row with masks, these are drawn over its images."""
+def _draw(plan: Experiment, rows: Mapping[str, Floats]) -> bytes:
+    """Draws labeled rows of samples. Below a row with masks, these are drawn over its images."""
     shown = {}
     for name, row in rows.items():
         samples_KCHW = stretched(row, plan.config.site.aspect)
         shown[name], masks_KHW = separated(samples_KCHW, plan.model.image_shape[0])
         if masks_KHW is not None:
             shown[f"{name}, masks"] = overlaid(shown[name], masks_KHW, plan.config._mask_meaning)
-    image_rows(shown, path)
+    return png(rows_figure(shown, ""))
 
 
 def side_by_side(samples_KCHW: Floats, channels: int, *, _meaning: Meaning | None = None) -> Floats:
@@ -132,7 +135,7 @@ def _by_class(plan: Experiment, whole: _Kind) -> dict[str, _Kind]:
 def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
     """Writes a picture with two rows per site: its real images, and generated ones like them.
 
-    The generated images come from the node with the best score.
+    The generated images come from the node with the best score. Only the owner can read the file.
     """
     best = directory.read_summary()["best"]
     node = best["node"] if best else Run.open(directory.path).saved_nodes[0]
@@ -146,4 +149,5 @@ def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
         rows[f"{names[site]}: real"] = _real(plan, chosen)
         kind = _Kind(plan.for_site(generator_P, site), site)
         rows[f"{names[site]}: generated"] = _generated(plan, kind, _columns(plan))
-    _draw(plan, rows, directory.path / COMPARISON)
+    with made_whole(directory.path / COMPARISON, RecordError) as part, private(part) as file:
+        file.write(_draw(plan, rows))
