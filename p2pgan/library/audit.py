@@ -26,7 +26,7 @@ from p2pgan.gan.scoring._copies import FoundCopies
 from p2pgan.gan.scoring.leaks import CONTROLS_MIN, Attack, Estimate
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.inspect.report.page import filled
-from p2pgan.library._changed_images import CHANGED, have_changed
+from p2pgan.library._changed_images import split_doubt
 from p2pgan.library.evaluation import Evaluation
 from p2pgan.library.paths import data_dir
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
@@ -115,11 +115,10 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
             sites[place] = _with_statistics(sites[place], auditor)
             if judge_P is not None:
                 of_heads.append(_row(_DISCRIMINATOR, *auditor.attack_on_heads(judge_P)))
-    if subject.plan is not None and have_changed(run, subject.plan):
-        run.say(f"warning: {CHANGED}")
+    if doubt := split_doubt(run, node, subject.data, is_given=evaluation.data is not None):
         for site in sites:
             if site["outcome"] != "leak":
-                site |= {"outcome": "inconclusive", "reason": CHANGED}
+                site |= {"outcome": "inconclusive", "reason": doubt}
     worst, of_weights = min(sites, key=_severity), sorted(of_heads, key=_severity)[:1]
     if has_sent and not of_weights:
         of_weights.append(_of_discriminator(evaluation, node))

@@ -195,7 +195,10 @@ def write_export(
     if run.model.step == "own":
         saved, noun = run.checkpoint(chosen.node), "task"
         model, notes = for_export(
-            with_local(run.model, saved.local), saved.generator, is_state_dict=out.suffix == TENSORS
+            with_local(run.model, saved.local),
+            saved.generator,
+            is_state_dict=out.suffix == TENSORS,
+            accept_leak=accept_leak,
         )
         run = replace(run, networks=model)
         for line in notes:

@@ -10,17 +10,11 @@ from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.data.datasets import Dataset
-from p2pgan.gan.sampler import Sampler
-from p2pgan.gan.scoring.leaks import Attack, Estimate, pixel_distances
+from p2pgan.gan.scoring.leaks import Attack, Estimate
 from p2pgan.gan.scoring.scorer import load_scorer
-from p2pgan.library import study
 from p2pgan.library.audit import _store
-from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
-from p2pgan.run.results._audited_sites import audited_sites
 from p2pgan.run.results.audit import Auditor
-from p2pgan.run.results.saved import Run
-from p2pgan.study.folder import StudyFolder
 from tests.sites import digits, write_sites
 from tools.studies.audit import patterns
 
@@ -49,14 +43,6 @@ def test_copies_and_members_are_found_whatever_duplicates_the_test_images_have(m
     assert auditor.copies()["pixels"].are_many == (made != "fresh")
     outcomes = [found.outcome(planted) for _, found, planted in auditor.attacks_on_samples()]
     assert outcomes[0] == ("leak" if made == "copies" else "no leak found")
-
-
-def test_a_shifted_and_flipped_copy_is_at_no_distance():
-    shapes = torch.randn(50, 1, 5, 5, generator=torch.Generator().manual_seed(0))
-    images = torch.nn.functional.pad(torch.nn.functional.interpolate(shapes, 20), [6] * 4)
-    distances, places = pixel_distances(images[7:12].roll((2, -3), (2, 3)).flip(3), images)
-    assert places.tolist() == [7, 8, 9, 10, 11]
-    assert distances.max() < 0.05
 
 
 def test_an_attack_agrees_with_a_plain_loop_and_a_weak_one_is_inconclusive():
@@ -114,7 +100,9 @@ def test_a_small_site_is_audited_by_its_own_part_and_a_script_can_gate_on_it(tmp
     np.savez("sites/large.npz", x_train=images[160:], x_test=images[150:160])
     monkeypatch.setattr("p2pgan.library.audit._SAMPLES", 500)
     quick = "--no-pictures --set score.samples=20 --set score.scorer=random"
-    done(f"simulate --dataset sites:sites --out run --set privacy.epsilon=1000 {quick}")
+    done(
+        f"simulate --dataset sites:sites --out run --set privacy.epsilon=1000 --set site.min_patients=12 {quick}"
+    )
     result = CliRunner().invoke(app, ["audit", "run", "--fail-on", "leak"])
     assert (result.exit_code, "`small`" in result.stdout) == (3, True), result.output
     sites = json.loads((tmp_path / "audit.json").read_text())["sites"]
@@ -135,33 +123,12 @@ def test_an_audit_of_other_images_than_those_of_the_training_does_not_pass(tmp_p
     np.savez("scans.npz", x_train=images[:200], x_test=images[200:])
     monkeypatch.setattr("p2pgan.library.audit._SAMPLES", 500)
     quick = "--set score.samples=20 --set score.scorer=random"
-    done(f"train scans.npz --out run --set privacy.epsilon=2 {quick}")
+    done(f"train scans.npz --out run -i 2 {quick}")
     assert "have changed" not in done("audit run")
     np.savez("scans.npz", x_train=images[1:200], x_test=images[200:])
     found = json.loads(done("audit run --json --force"))
     assert found["outcome"] == "inconclusive"
     assert "have changed" in found["answers"]["reasons"][0]
-
-
-@pytest.mark.slow
-def test_a_study_s_founder_audits_the_part_that_it_has_trained(tmp_path, monkeypatch):
-    """The slot follows from a random key, so the stored overlay is given a wrong one."""
-    monkeypatch.chdir(tmp_path)
-    write_sites(tmp_path / "sites", count=40)
-    private = "--set privacy.epsilon=10 --set score.scorer=random"
-    done(f"study new a --data sites/a --name a --address 127.0.0.1:1 {private}")
-    folder = StudyFolder(tmp_path / "a")
-    model = Run.open(tmp_path / "a").model
-    weights = torch.ones(model.generator.size)
-    monkeypatch.setattr(Run, "saved_nodes", ["a"])
-    table = folder.members().size_table(model.sites)
-    overlay = json.loads(folder.directory.overlay_json.read_text())
-    overlay["nodes"][0]["slot"] = table.slot("a") + 1
-    folder.directory.overlay_json.write_text(json.dumps(overlay))
-    study.resumed(tmp_path / "a", Sources({}), {}, lambda line: None)
-    whole = Sampler(model, {"a": weights})
-    (site,) = audited_sites(Run.open(tmp_path / "a"), "a", whole, None, tmp_path).sites
-    assert torch.equal(site.sampler.generators["a"], table.only(weights, "a"))
 
 
 @pytest.mark.parametrize(

@@ -138,15 +138,8 @@ def test_a_folder_with_something_in_it(run: Path, tmp_path: Path) -> None:
     (tmp_path / "1.png").write_text("mine")
     (tmp_path / "notes.txt").write_text("mine")
     ask = ("sample", run, "--node", 0, "--count", 3, "--out", tmp_path)
-    assert "`--force`" in complaint(ConfigError, *ask)
-    assert (tmp_path / "1.png").read_text() == "mine"
-    output(*ask, "--force")
-    assert {path.name for path in tmp_path.iterdir()} == {
-        *map("{}.png".format, range(3)),
-        "notes.txt",
-    }
-    assert pixels_of(tmp_path / "1.png").shape == (8, 8)
-    assert (tmp_path / "notes.txt").read_text() == "mine"
+    assert "no earlier sample" in complaint(ConfigError, *ask, "--force")
+    assert [path.read_text() for path in tmp_path.iterdir()] == ["mine"] * 2
 
 
 def test_a_file_holds_no_more_than_before(run: Path, tmp_path: Path) -> None:

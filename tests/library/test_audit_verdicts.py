@@ -2,7 +2,6 @@
 
 import json
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -196,11 +195,9 @@ def audited(run, monkeypatch, tmp_path):
         pictures = {audit._GENERATED: IMAGES, audit._REAL: IMAGES}
         rows = [findings(**one) for one in sites]
         given = {
-            "audited_sites": Subject(
-                data=DATA, sites=[], classes=(), is_complete=is_complete, plan=Mock()
-            ),
+            "audited_sites": Subject(data=DATA, sites=[], classes=(), is_complete=is_complete),
             "_checked": (rows, pictures),
-            "have_changed": have_changed,
+            "split_doubt": "changed" * have_changed,
             "_what_left": [{"to": "1", "what": audit._IN_WORDS[sent]}],
             "_of_discriminator": {"outcome": weights},
             "_worth": (None, []),
@@ -208,7 +205,7 @@ def audited(run, monkeypatch, tmp_path):
             "privacy_of": None,
         }
         for name, value in given.items():
-            monkeypatch.setattr(audit, name, lambda *_, value=value: value)
+            monkeypatch.setattr(audit, name, lambda *_, value=value, **__: value)
         monkeypatch.setattr(audit, "filled", lambda _, **page: json.dumps([*page["pictures"]]))
         evaluation = SimpleNamespace(run=run, choice=SimpleNamespace(nodes=["0"]), data=None)
         return audit.audit(evaluation, tmp_path / "page.html")

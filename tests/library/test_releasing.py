@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 import torch
 from PIL import Image
+from safetensors.torch import load_file
 
 import p2pgan
 from p2pgan.errors import CheckpointError, ConfigError
@@ -142,3 +143,14 @@ def test_an_export_counts_the_iterations_of_all_its_runs(stored):
 
 def test_only_its_owner_can_read_the_picture_of_real_images(stored):
     assert not (stored / "secret_run/real-and-generated.png").stat().st_mode & 0o077
+
+
+def test_an_export_does_not_keep_a_site_in_the_slot_of_its_name(monkeypatch):
+    monkeypatch.setattr("p2pgan.run.results.export.follow_names", lambda *_: True)
+    run = Run.open(Path("run"))
+    before = run.model.family.sizes(vector := run.checkpoint("0").generator)
+    assert "whoever knows" not in terminal.p2pgan("export run --out made.safetensors").output
+    (after,) = (one for one in load_file("made.safetensors").values() if one.shape == before.shape)
+    assert after.sum(1).equal(before.sum(1))
+    assert not (after * before).any()
+    assert digest_of(vector)[:8] not in Path("made.json").read_text()

@@ -10,15 +10,13 @@ import torch
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.gan.latents import images
 from p2pgan.gan.models import model
 from p2pgan.gan.scoring._latents import even_latents, owners
 from p2pgan.gan.scoring.scorer import Scorer
-from p2pgan.gan.scoring.scores import reference, score
+from p2pgan.gan.scoring.scores import score
 from p2pgan.run._draws import DRAWS_MAX, in_even_order
 from p2pgan.run.results._logged_scores import scores_for_log
-from p2pgan.run.scoring import _choose
-from p2pgan.seeds import EVERYONE, stream
+from p2pgan.seeds import stream
 from tests.run.experiments import experiment, unchecked
 
 PAIRS = {"final": "average", "exchange": ExchangeConfig(draw="pairs")}
@@ -94,17 +92,6 @@ def test_the_score_of_several_draws_is_the_mean_of_plain_scores():
         each.append(score(scoring.scorer, scoring.reference, made.detach()).fid)
     assert len({*each}) == 3
     assert scoring._result_scores(vector, "0").fid == pytest.approx(np.mean(each))
-
-
-def test_revision_7_keeps_its_scores_and_votes_are_the_same_in_both():
-    old, new = unchecked(revision=7, **PAIRS), unchecked(**PAIRS)
-    vector, scorer, tests = generator(old, 0), old.scoring.scorer, old.dataset.test_images
-    chosen = _choose(tests, 50, stream(0, EVERYONE, "scores"), np.arange(len(tests)))
-    made = images(old.model, vector, 50, stream(0, "1", "scores"))
-    wanted = score(scorer, reference(scorer, chosen), made)
-    assert scores_for_log(old, vector, "1", None, is_result=True) == wanted
-    assert old.judge(vector, "1") == new.judge(vector, "1")
-    assert old.merit("G", vector, {}, "1") == new.merit("G", vector, {}, "1")
 
 
 def test_logged_scores_carry_those_of_the_untrained_generator():

@@ -73,10 +73,15 @@ def needed(
     return [name for name in names if results([name]) != whole] or [*names]
 
 
-def for_export(model: Model, vector_P: Tensor, *, is_state_dict: bool) -> tuple[Model, list[str]]:
+def for_export(
+    model: Model, vector_P: Tensor, *, is_state_dict: bool, accept_leak: bool = False
+) -> tuple[Model, list[str]]:
     """Returns the model to export for a task with a node's state, and notes for the user.
 
     An export is meant to leave the node, so of `local` it holds only what `sample` needs.
+
+    Raises:
+        ConfigError: if it would hold a buffer of this node alone, unless `accept_leak` is set.
     """
     layer, notes = layer_of(model), []
     values = [view[0] for view in model.generator.views(vector_P[None])]
@@ -89,10 +94,12 @@ def for_export(model: Model, vector_P: Tensor, *, is_state_dict: bool) -> tuple[
         model = with_state(model, without(layer, withheld).state) if layer.state else model
     if is_state_dict:
         keys = layer_of(model).loaded(values).state_dict()
-        if own := _changed_local_buffers(layer, keys):
-            notes.append(
-                f"warning: the export holds {names_text(own)}, which nodes do not share; name it "
-                "in `local` to keep it here"
+        if not accept_leak and (own := _changed_local_buffers(layer, keys)):
+            raise ConfigError(
+                message=f"the export would hold {names_text(own)}, which nodes do not share, and "
+                "which may hold real examples",
+                at=layer.place,
+                hint="name it in `local` to keep it here, or add `--accept-leak`",
             )
         shared = (entry.names[0].partition(".")[0] for entry in layer.entries)
         missing = [one for one in {*used, *shared} if not any(is_below(k, [one]) for k in keys)]

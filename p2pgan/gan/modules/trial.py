@@ -162,10 +162,10 @@ def _generator(model: Model, place: str) -> tuple[GeneratorForm, Shape]:
     )
     is_positive = _ends_with(output, *_POSITIVE) and bool(output.min() >= 0)
     if is_positive and not (form.is_unit or model.range):
-        warnings.warn(
-            f"the generator at {place} makes no values below 0, but gets real images in [-1, 1]; "
-            "state its range, as in `p2pgan.Model(G, D, range=(0, 1))`",
-            stacklevel=1,
+        raise ConfigError(
+            message="the generator makes no values below 0, but would get real images in [-1, 1]",
+            at=place,
+            hint="state its range, as in `p2pgan.Model(G, D, range=(0, 1))`",
         )
     return form, own
 

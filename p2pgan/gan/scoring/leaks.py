@@ -9,7 +9,6 @@ from typing import Final, Literal, NamedTuple
 import torch
 from torch import Tensor
 
-from p2pgan.gan.scoring._alignment import centers
 from p2pgan.gan.scoring._copies import FALSE_ALARM, chance_of
 from p2pgan.gan.scoring._power import auc_deviation
 from p2pgan.gan.scoring._search import in_parts, shrunk
@@ -44,23 +43,6 @@ class Estimate(NamedTuple):
 def thumbnails(images: ImagesU8) -> Tensor:
     """Converts uint8 images to floats in [-1, 1], downscaled to at most 32 pixels per side."""
     return torch.cat([*map(shrunk, in_parts(images))])
-
-
-def pixel_distances(images_KCHW: Tensor, among_MCHW: Tensor) -> tuple[Tensor, Tensor]:
-    """Finds the nearest image in `among_MCHW` for each of `images_KCHW`, allowing flips and shifts.
-
-    Returns the Euclidean distances, without the borders that a shift may change, and the indices.
-    """
-    among_MD, (height, width) = centers(among_MCHW).flatten(1), centers(among_MCHW).shape[2:]
-    distances_K, places_K = [], []
-    for image_CHW in images_KCHW:
-        flips = torch.stack([image_CHW.flip(axes) for axes in ((), (1,), (2,), (1, 2))])
-        shown_VD = flips.unfold(2, height, 1).unfold(3, width, 1).movedim(1, 3).flatten(3)
-        shown_VD = shown_VD.flatten(0, 2)
-        place = torch.cdist(shown_VD, among_MD).amin(0).argmin()
-        distances_K.append(float((shown_VD - among_MD[place]).norm(dim=1).min()))
-        places_K.append(int(place))
-    return torch.tensor(distances_K, dtype=torch.float64), torch.tensor(places_K, dtype=torch.long)
 
 
 class Attack(NamedTuple):

@@ -42,19 +42,6 @@ TOO_MANY: Final = 0.05
 `docs/results/attacks.md` for the fractions of small and large training sets."""
 
 
-_DUPLICATE: Final = 0.15
-"""Share of the usual distance below which a test image is a near-duplicate."""
-
-
-def are_held_out(tests_M: Tensor) -> Tensor:
-    """Returns a mask of the test images that are not near-duplicates of training images.
-
-    `tests_M` holds their distances to the nearest training image. A few duplicates would lower the
-    threshold so far that no copy is found.
-    """
-    return tests_M >= _DUPLICATE * tests_M.quantile(0.9)
-
-
 @dataclass(frozen=True)
 class Copies:
     """The result of searching generated images for copies of training images."""
@@ -62,34 +49,17 @@ class Copies:
     images: int
     """Number of generated images."""
     near: int
-    """The number of generated images closer to a training image than 99 % of test images are.
-
-    Except in `of`, that is judged by the ratios of the search for copies."""
+    """The number of generated images closer to a training image than 99 % of test images are."""
     training: int
     """The number of training images that were searched."""
     tests: int
     """The number of test images that set the threshold."""
     threshold: float = 0.0
-    """The distance below which 1 % of those test images lie. Only in `of` does it decide `near`."""
-
-    @classmethod
-    def of(cls, generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
-        """Counts the generated images that are suspiciously close to a training image.
-
-        `generated_K` and `tests_M` hold each generated and test image's distance to its nearest
-        training image. The test images set the threshold. `training` is the number of training
-        images.
-
-        Test images that are near-duplicates of training images are left out.
-        """
-        held_out = tests_M[are_held_out(tests_M)]
-        threshold = float(held_out.quantile(NEAR))
-        near = int((generated_K < threshold).sum())
-        return cls(len(generated_K), near, training, len(held_out), threshold)
+    """The ratio below which 1 % of those test images lie."""
 
     @staticmethod
     def _by_ratios(generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
-        """Counts like `of`, but by the ratios of a `Search`, which are also its threshold."""
+        """Counts the near ones by the ratios of a `Search`. Duplicate test images do not count."""
         held_out = tests_M[~are_duplicates(tests_M)]
         threshold = DUPLICATE_MAX
         if len(held_out):

@@ -7,6 +7,7 @@ from torch import Tensor
 
 from p2pgan.gan.checkpoint import load
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._merging import has_exact_mean
 from p2pgan.run.plan import RunPlan
 
 _EXACT: Final = 1e-6
@@ -20,7 +21,7 @@ def nodes_apart(plan: RunPlan, directory: RunDirectory, nodes: Collection[str]) 
     The result is empty for a run that need not end with one generator.
     """
     config = plan.config
-    is_exact = plan.is_paired and config.final == "average"
+    is_exact = has_exact_mean(plan) and config.final == "average"
     is_contested = bool(plan.attackers) or not config.robust.is_trusting
     if config.allow_disconnected or (is_contested and not is_exact):
         return []

@@ -51,8 +51,6 @@ class Subject:
     """Whether these are the images of all sites of the run."""
     has_own_images: bool = True
     """Whether the sites have images of their own, and not shards of one data set."""
-    plan: Experiment | None = None
-    """The simulation with the images as they are now, if these are all of its images."""
 
 
 def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_dir: Path) -> Subject:
@@ -74,8 +72,10 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     plan = run.prepared(data_dir, config.score, None)(node)
     data, table = plan.dataset, plan.size_table
     classes = plan.own_classes or plan.class_names or LABELS.get(data.name, ())
-    if is_own_site:
-        site = _site(node, data, _of_node(run, plan, whole, node))
+    if is_own_site:  # the overlay of a stored study may list a wrong slot
+        site = _site(
+            node, data, all_parts(whole) if run.study else _of_node(run, plan, whole, node)
+        )
         return Subject(data=data, sites=[site], classes=classes)
     names = site_names(config, plan.nodes)
     if not plan.tests:  # the nodes have shards of one data set, and no names but their ids
@@ -95,7 +95,6 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
         owners=owners,
         is_complete=True,
         has_own_images=bool(plan.tests),
-        plan=plan,
     )
 
 

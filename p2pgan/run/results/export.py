@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 import msgspec
 import numpy as np
+from torch import Tensor
 
 from p2pgan import __version__
 from p2pgan._system.folders import entries_of
@@ -29,8 +30,10 @@ from p2pgan.files import made_whole
 from p2pgan.gan._masked import array_values, pairs
 from p2pgan.gan.checkpoint import Checkpoint, about_of
 from p2pgan.gan.exports import encode, plain_generator, usage
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
+from p2pgan.gan.sites._joint.moving import move_sites
 from p2pgan.record._earlier import earlier_runs
 from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
@@ -42,10 +45,14 @@ from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results.best_node import ChosenNode
 from p2pgan.run.results.outputs import is_sample, marked
 from p2pgan.run.results.saved import Run
+from p2pgan.seeds import stream
 from p2pgan.types import COORDINATOR
 
 NAME_BYTES_MAX: Final = 200
 """Maximum length of a folder name in bytes; file systems allow 255."""
+
+_MOVED_MAX: Final = 15
+"""The most sites that can move to other slots without a change of their images."""
 
 _OF_FILE_MANAGERS: Final = (".DS_Store", "Thumbs.db")
 
@@ -202,6 +209,8 @@ def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None)
         message = "a `Task` without a `sample` method cannot be exported in this format"
         raise ConfigError(message=message, at=str(out), hint="export it as a `.safetensors` file")
     vector_P = checkpoint.generator.clone()
+    follows_names = _slots_follow_names(run)
+    has_secret_slots = follows_names and _hide_slots(run.model, vector_P)
     run.model.family.anonymize(vector_P, digest_of)
     generator = plain_generator(
         run.model,
@@ -253,12 +262,11 @@ def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None)
     if run.study is not None:
         is_result = run.kept == "last" and run.directory.summary.is_file()
         about["study"] = run.study.about(is_result=is_result)
-    if _slots_follow_names(run):
-        about["slots_follow_names"] = True
-        run.say(
-            "warning: whoever knows a site's name can find its part of this generator; a group "
-            "file from `p2pgan overlay new --sites`, or its next edition, prevents that"
-        )
+    if follows_names:
+        about = _without_digests(about)
+        if not has_secret_slots:
+            about["slots_follow_names"] = True
+            run.say("warning: whoever knows a site's name can find its part of this generator")
     if run.is_single:
         about = {key: about[key] for key in about if key not in ("latent", "range", "copies")}
         about |= {"input_shape": about.pop("image_shape"), "classes": config.classes}
@@ -292,15 +300,31 @@ def _has_named_nodes(run: Run) -> bool:
 
 
 def _slots_follow_names(run: Run) -> bool:
-    """Whether the generator keeps each site's part in a slot that was hashed from its name.
-
-    Sorting the slots does not undo that, because the digest confirms a guessed order.
-    """
+    """Whether the generator keeps each site's part in a slot that was hashed from its name."""
     if not run.model.sites:
         return False
     if run.study is not None:
         return not run.study.has_keyed_slots
     return follow_names(run.overlay, {*run.overlay.nodes, *run.saved_nodes})
+
+
+def _hide_slots(model: Model, vector_P: Tensor) -> bool:
+    """Moves the sites to slots that only the weights determine, and returns whether it could."""
+    if not model.kind.is_joint:
+        return bool(model.kind.slots)  # `anonymize` sorts these
+    held = sorted(model.family.slots_with_images(vector_P))
+    if len(held) > _MOVED_MAX:
+        return False
+    rng = stream(0, digest_of(vector_P), "audit")
+    free = rng.permutation(sorted({*range(model.sites[1])} - {*held})).tolist()
+    move_sites(model, vector_P, dict(zip(held, free, strict=False)))
+    return model.family.slots_with_images(vector_P).isdisjoint(held)
+
+
+def _without_digests(about: dict[str, Any]) -> dict[str, Any]:
+    """A digest of the stored generator would tell its slots, or confirm a guess of them."""
+    inner = {key: about[key] | {"digest": None} for key in ("audit", "study") if about.get(key)}
+    return about | inner | {"digest": None}
 
 
 def privacy_of(run: Run) -> dict[str, Any] | None:

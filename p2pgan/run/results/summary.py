@@ -165,7 +165,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         RunHistory.of(directory) if directory.event_files() else RunHistory()
     )
     verdict = history.verdict(real_fid=real.fid if real.samples else None)
-    metrics, unsure = history._task_metrics(), mean_uncertainty(history.counted().values())
+    metrics, unsure = history.task_metrics(), mean_uncertainty(history.counted().values())
     return {
         "run": directory.path.name,
         "algorithm": config.algorithm,

@@ -337,11 +337,11 @@ class Shifted(p2pgan.Task):
         return self.scale * torch.randn(count, 1) + self.shift
 
 
-def exported(*, is_state_dict):
+def exported(**options):
     model = model_of(lambda _: Shifted(), "", "here", "")
     (trained := copy_of(layer_of(model).task)).step(torch.ones(2))
     model = with_state(model, packed(local_state_of(layer_of(model), trained)))
-    model, notes = _dependence.for_export(model, torch.zeros(1), is_state_dict=is_state_dict)
+    model, notes = _dependence.for_export(model, torch.zeros(1), **options)
     return model.generator.task_of(torch.zeros(1)), notes
 
 
@@ -352,9 +352,10 @@ def test_an_export_holds_only_the_local_state_that_sampling_needs():
     assert "`critic` of `local` stays here" in withheld
 
 
-def test_an_exported_state_dict_warns_of_what_it_reveals_and_what_it_lacks():
-    _, (*_, revealed, lacking) = exported(is_state_dict=True)
-    assert "holds `seen`, which nodes do not share" in revealed
+def test_a_state_dict_that_reveals_a_buffer_is_refused_and_names_what_it_lacks():
+    with pytest.raises(ConfigError, match="hold `seen`, which nodes do not share"):
+        exported(is_state_dict=True)
+    _, (*_, lacking) = exported(is_state_dict=True, accept_leak=True)
     assert "lacks `scale`;" in lacking
 
 

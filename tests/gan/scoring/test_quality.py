@@ -14,6 +14,7 @@ from torch import Tensor
 from p2pgan.data.datasets import Dataset, load, to_float
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring import quality as module
+from p2pgan.gan.scoring._search import Search
 from p2pgan.gan.scoring.quality import (
     FIGURES,
     Copies,
@@ -22,7 +23,6 @@ from p2pgan.gan.scoring.quality import (
     class_divergence,
     class_histogram,
     classes_seen,
-    nearest_distances,
 )
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import reference, score
@@ -236,13 +236,13 @@ CPU = torch.device("cpu")
 
 
 def images(count: int, seed: int) -> Tensor:
-    values = np.random.default_rng(seed).uniform(-1, 1, (count, 1, 4, 4))
+    values = np.random.default_rng(seed).uniform(-1, 1, (count, 1, 12, 12))
     return torch.from_numpy(values).float()
 
 
 def copies(generated: Tensor, tests: Tensor, training: Tensor) -> Copies:
-    distances = [nearest_distances(each, [training], CPU) for each in (generated, tests)]
-    return Copies.of(distances[0], distances[1], len(training))
+    ratios = [Search([training]).matches([each]).ratios_K for each in (generated, tests)]
+    return Copies._by_ratios(*ratios, len(training))
 
 
 def test_training_images_among_the_tests_hide_no_copies() -> None:

@@ -16,7 +16,7 @@ from p2pgan.gan.scoring.leaks import Attack, Estimate
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.pixels import to_float
 from p2pgan.run.results import _audited_sites, _worth, audit
-from p2pgan.run.results._audited_sites import _all_slots, _images_at, _parts, audited_sites
+from p2pgan.run.results._audited_sites import _images_at, _parts, all_parts, audited_sites
 from p2pgan.run.results._site_images import held_out_of
 from p2pgan.run.results.audit import Auditor, attack_on_discriminator
 from tools.studies.audit import patterns
@@ -110,7 +110,9 @@ def test_near_samples_confirm_a_leak_only_if_they_single_out_many_training_patie
     ("near", "expected"), [([0.1, 0.72, 0.74], True), ([0.66, 0.68, 0.79], False)]
 )
 def test_near_samples_are_too_far_for_copies_if_most_of_them_are(near, expected):
-    checked = SimpleNamespace(_matches={"samples": Matches(0, 0, torch.tensor(near + [1.0] * 9))})
+    checked = SimpleNamespace(
+        _matches={"samples": Matches(0, 0, torch.tensor(near + [1.0] * 9), 0)}
+    )
     assert Auditor._are_barely_near(checked, 0.8) == expected
 
 
@@ -248,11 +250,11 @@ def slots_of(sampler, table):
 
 def test_every_used_part_of_a_generator_is_sampled_alone_with_latents_of_its_own(whole):
     sampler, table = whole
-    parts = _parts(sampler, _all_slots(sampler))
+    parts = all_parts(sampler)
     assert (slots_of(parts, table), parts.stream) == ([[0], [1]], "")
     assert slots_of(_parts(sampler, table, "0"), table) == [[1]]
     assert _parts(sampler, table, "2") is sampler
-    assert _all_slots(Sampler(model("mlp-digits"), {})) is None
+    assert all_parts(plain := Sampler(model("mlp-digits"), {})) is plain
 
 
 @pytest.fixture
@@ -273,6 +275,7 @@ def subject_of(whole, monkeypatch, tmp_path):
             prepared=lambda *_: lambda node: plan,
             say=print,
             class_names=(),
+            study=None,
         )
         return audited_sites(run, "0", whole[0], path, tmp_path)
 
