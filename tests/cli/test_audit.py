@@ -100,9 +100,8 @@ def test_a_small_site_is_audited_by_its_own_part_and_a_script_can_gate_on_it(tmp
     np.savez("sites/large.npz", x_train=images[160:], x_test=images[150:160])
     monkeypatch.setattr("p2pgan.library.audit._SAMPLES", 500)
     quick = "--no-pictures --set score.samples=20 --set score.scorer=random"
-    done(
-        f"simulate --dataset sites:sites --out run --set privacy.epsilon=1000 --set site.min_patients=12 {quick}"
-    )
+    private = "--set privacy.epsilon=1000 --set site.min_patients=12"
+    done(f"simulate --dataset sites:sites --out run {private} {quick}")
     result = CliRunner().invoke(app, ["audit", "run", "--fail-on", "leak"])
     assert (result.exit_code, "`small`" in result.stdout) == (3, True), result.output
     sites = json.loads((tmp_path / "audit.json").read_text())["sites"]

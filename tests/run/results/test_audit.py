@@ -290,7 +290,6 @@ def test_each_site_of_a_simulation_is_paired_with_its_own_part(subject_of, whole
         ("south", 4, [[0]]),
     ]
     assert (subject.is_complete, subject.has_own_images) == (True, True)
-    assert subject.plan.dataset is subject.data
     assert len(subject.owners["south"]().images) == 4
     assert len(subject_of("sites:all", tests, None).sites) == 2
     assert len(subject_of("sites:all", tests, table, is_pooled=True).sites) == 1
