@@ -3,8 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from p2pgan.overlay._cuts import cuts
-from p2pgan.overlay.analysis import stats
+from p2pgan.overlay.analysis import cuts, stats
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.schedules import consensus, schedule_of
 from p2pgan.run._gossip_forecast import forecast, scheduled_forecast

@@ -1,11 +1,19 @@
-"""Turns the map of a real network, which may have parallel links, into an overlay's edges."""
+"""Turns the map of a real network into edges: parallel links, and routes to a coordinator."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
+from itertools import pairwise
 from typing import Any
 
-from p2pgan.overlay._properties import property_of
-from p2pgan.overlay.graph import RawEdge, RawGraph
+import networkx as nx
+
+from p2pgan.errors import OverlayError
+from p2pgan.overlay._properties import link_values, property_of
+from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph
+
+_HOP_S = 1e-9
+"""Among equally quick routes, this prefers the one with fewest hops."""
 
 
 def without_parallel_links(parts: RawGraph) -> RawGraph:
@@ -31,3 +39,28 @@ def _together(links: Sequence[RawEdge]) -> dict[str, Any]:
         else:
             merged[name] = min(values) if meaning else values[0]
     return merged
+
+
+def routes_from_hub(overlay: Overlay) -> dict[str, dict[str, float]]:
+    """Returns the delay and bandwidth between each node and the one that has most neighbors.
+
+    They are those of the quickest route: the sum of its delays, and its least bandwidth. A property
+    that the overlay does not state is left out.
+    """
+    with suppress(OverlayError):  # a simulation of the links reports a bad value
+        delays, bandwidths = (
+            link_values(overlay, name) for name in ("latency_s", "bandwidth_mbps")
+        )
+        if not (delays or bandwidths):
+            return {}
+        hub = max(overlay.nodes, key=overlay.graph.degree)
+        paths = nx.single_source_dijkstra_path(
+            overlay.graph, hub, weight=lambda a, b, _: delays.get((a, b), 0.0) + _HOP_S
+        )
+        routes: dict[str, dict[str, float]] = {}
+        for node, path in paths.items():
+            routes[node] = {"latency_s": sum(delays.get(edge, 0.0) for edge in pairwise(path))}
+            if limits := [bandwidths[edge] for edge in pairwise(path) if edge in bandwidths]:
+                routes[node]["bandwidth_mbps"] = min(limits)
+        return routes
+    return {}

@@ -15,6 +15,7 @@ from p2pgan.config.toml import common_settings
 from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
 from p2pgan.overlay._editions import with_terms_of
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.maps import routes_from_hub
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.record.schema import Tally
 from p2pgan.record.traffic import vectors_of
@@ -195,11 +196,11 @@ class Star(System):
         """Returns a star of the workers in `overlay` around the coordinator.
 
         The coordinator's address, public key and links come from the overlay file, if it lists
-        them.
+        them. Otherwise it stands beside the node with most neighbors, and uses that node's routes.
         """
         listed = self._resolved(None, allow_disconnected=True)
         if COORDINATOR not in listed.nodes:
-            return overlay.with_hub(COORDINATOR)
+            return overlay.with_hub(COORDINATOR, edges=routes_from_hub(listed))
         graph = listed.graph
         star = overlay.with_hub(COORDINATOR, graph.nodes[COORDINATOR], graph.adj[COORDINATOR])
         return with_terms_of(star, listed) if self.config.edition else star

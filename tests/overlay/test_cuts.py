@@ -3,7 +3,7 @@
 import networkx as nx
 import pytest
 
-from p2pgan.overlay._cuts import cuts
+from p2pgan.overlay.analysis import cuts
 from p2pgan.overlay.graph import Overlay
 
 

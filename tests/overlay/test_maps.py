@@ -8,11 +8,13 @@ from pathlib import Path
 import networkx as nx
 import pytest
 
+from p2pgan.config.run import RunConfig
 from p2pgan.errors import OverlayError
 from p2pgan.overlay._properties import link_values, unread_attributes
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import overlay_of_graph
+from p2pgan.run.systems import system_of
 
 WRITERS = {
     ".graphml": nx.write_graphml,
@@ -93,3 +95,19 @@ def test_all_maps_of_the_topology_zoo_have_the_nodes_and_links_of_networkx(tmp_p
         links = {frozenset(ends) for ends in theirs.edges() if len({*ends}) == 2}
         for ours in (read(path).graph, read(tmp_path / "gml" / f"{path.stem}.gml").graph):
             assert ([*ours], {*map(frozenset, ours.edges)}) == ([*theirs], links), path.name
+
+
+def test_a_coordinator_reaches_its_workers_by_the_routes_of_the_best_connected_node(tmp_path):
+    graph = nx.Graph()
+    for a, b, latency_ms, mbps in [
+        (0, 1, 10, 100),
+        (1, 2, 20, 10),
+        (1, 3, 90, 1000),
+        (2, 3, 5, 50),
+    ]:
+        graph.add_edge(a, b, latency_ms=latency_ms, bandwidth_mbps=mbps)
+    nx.write_graphml(graph, tmp_path / "map.graphml")
+    system = system_of(RunConfig(algorithm="fl-gan", overlay=str(tmp_path / "map.graphml")))
+    star = system.with_hubs(system.overlay()).graph["coordinator"]
+    assert [star[node]["latency_s"] for node in "0123"] == pytest.approx([0.01, 0, 0.02, 0.025])
+    assert [star[node].get("bandwidth_mbps") for node in "0123"] == [100, None, 10, 10]
