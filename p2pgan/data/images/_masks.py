@@ -193,8 +193,8 @@ class _Search:
         if 2 * len(paired) < len(sample):
             return self._named_masks(kind)
         if all(self._is_shaded(file) for file in paired[:: max(1, len(paired) // 3)]):
-            images = [_is_named(file) and self._unnamed_namesake(file) for file in paired]
-            if all(images):
+            images = [self._unnamed_namesake(file) for file in paired if _is_named(file)]
+            if len(images) == len(paired) and all(images):
                 both = zip(paired, filter(None, images), strict=True)
                 doubts = [_Pair(mask, image, is_only=False) for mask, image in both]
                 ask(self._choice("some files are named as masks, but have many shades", doubts))

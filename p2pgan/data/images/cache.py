@@ -155,8 +155,8 @@ class _Source(msgspec.Struct):
         if (archive := archive_of(path)) is None:
             for inside in files:
                 names[os.fsencode(os.path.join("", *inside[:-1]))].append(os.fsencode(inside[-1]))
-        stat = archive and archive.stat()
-        return cls(os.fsencode(path.resolve()), stat and (stat.st_size, stat.st_mtime_ns), names)
+        stamp = None if archive is None else (archive.stat().st_size, archive.stat().st_mtime_ns)
+        return cls(os.fsencode(path.resolve()), stamp, names)
 
     def is_whole(self) -> bool:
         """Returns whether all of its files are still there."""
