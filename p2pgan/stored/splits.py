@@ -11,8 +11,10 @@ from zipfile import BadZipFile, ZipFile
 
 import numpy as np
 
+from p2pgan.config.toml import read_tables
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
+from p2pgan.stored.settings import FORMAT, revision_of
 
 
 def has_proof(directory: RunDirectory) -> bool:
@@ -28,3 +30,10 @@ def trains_on_the_same(directory: RunDirectory, plan: Experiment) -> bool:
     with suppress(OSError, BadZipFile, KeyError, ValueError), ZipFile(directory.state) as archive:
         return bool(json.loads(archive.read("head"))["data"] == digest.hexdigest())
     return False
+
+
+def other_cause(directory: RunDirectory) -> str:
+    """Returns a further reason why a run's images may differ from those that it resumes with."""
+    if revision_of(read_tables(directory.run_toml)) == FORMAT:
+        return ""
+    return ", or the earlier version that began the run held out or grouped its images differently"

@@ -1,0 +1,41 @@
+"""Runs of released versions stored no test split, so a score knows it only if it can be proven."""
+
+from pathlib import Path
+
+import pytest
+
+from p2pgan.library._changed_images import UNKNOWN, split_doubt
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.images import unheard
+from p2pgan.run.results._site_images import training_images
+from p2pgan.run.results.saved import Run
+from p2pgan.stored.splits import other_cause
+from tests.released.archives import unpack
+
+pytestmark = pytest.mark.slow
+
+
+def doubt(folder, node="0", images=None):
+    run = Run.open(Path(folder))
+    data = training_images(run, node, images, Path(), unheard)
+    return split_doubt(run, node, data, is_given=bool(images))
+
+
+@pytest.mark.parametrize("version", ["0.4.0", "0.7.0"])
+def test_only_a_simulation_with_its_state_proves_its_split(tmp_path, monkeypatch, version):
+    unpack(f"{version}-sites", tmp_path)
+    monkeypatch.chdir(tmp_path)
+    settings = Path("run/run.toml")
+    settings.write_text(settings.read_text().replace("/stored/", ""))
+    assert doubt("run") == ""
+    assert doubt("a", "a", Path("images/a")) == UNKNOWN
+    next(Path("images/a").rglob("*.png")).unlink()
+    assert doubt("run") == UNKNOWN
+    assert "earlier version" in other_cause(RunDirectory(Path("run")))
+
+
+def test_a_run_that_overlooked_the_marked_split_has_an_unknown_one(tmp_path, monkeypatch):
+    """Each class of `scans` has its own `train` and `test`, which the run did not see."""
+    unpack("2bead5ad-layout", tmp_path)
+    monkeypatch.chdir(tmp_path)
+    assert doubt("run") == UNKNOWN
