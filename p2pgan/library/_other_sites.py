@@ -51,12 +51,14 @@ from p2pgan.run._reading import patient_limit
 from p2pgan.run._resolver import resolve
 from p2pgan.run._situation import Situation, surveys_of
 from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import Say, own_images, unheard
+from p2pgan.run.images import Say, held_images, own_images, unheard
+from p2pgan.run.plan import classes_of
 from p2pgan.run.prepare import check_images, with_model
 from p2pgan.run.systems import system_of
 from p2pgan.text.escaping import shell_word
 from p2pgan.text.wording import names_text, printable
 from p2pgan.types import COORDINATOR
+from p2pgan.user_code import is_own
 
 _PLENTY: Final = 1_000
 """The images that a class of a running run is taken to have, since it is in use already."""
@@ -98,7 +100,7 @@ def other_sites(
         yield Others([], {})
         return
     address = options.address or overlay.address(node)
-    keys = _keys(config, options, overlay, arrival, say)
+    keys = keyring_for(config, options, overlay, arrival.node, say, arrival.old_keys)
     own = surveys_of(config, data_dir()) if compares else []
     is_unfit = compares and not own and node != COORDINATOR
     needs_room = waits and not (options.resume or arrival.replaces_run)
@@ -112,7 +114,8 @@ def other_sites(
         start=(start and start.offer) or UNSET,
         is_resumed=options.resume or UNSET,
     )
-    first = READING if compares else NO_IMAGES
+    unites = is_new and not (compares or arrival.continues) and names_own_classes(config)
+    first = READING if compares or unites else NO_IMAGES
     meeting = Meeting(node, overlay.nodes, first, (), terms_of(config), proposal)
     address = prepared_address(address, say, is_open=keys is None and options.insecure)
     transport = partial(Transport, address, neighbors, say=say, keys=keys)
@@ -124,6 +127,8 @@ def other_sites(
             marks = shortened(own[0].mask_marks) if own else []
             attendance.compare(images, classes, _units(config, own, images), marks)
             others = _learned(config, given, own, meeting, _begun(meeting, neighbors, keys), say)
+        elif unites:
+            attendance.compare(NO_IMAGES, _classes_alone(config, given, say), ())
         elif arrival.continues:
             attendance.gather(config.classes if config.privacy.is_on else ())
         if start is not None and (compares or arrival.continues):
@@ -250,6 +255,29 @@ def _has_open_aspect(config: RunConfig) -> bool:
     return config.site.aspect is None
 
 
+def names_own_classes(config: RunConfig) -> bool:
+    """Returns whether a node would take the run's class names from its own images."""
+    if config.classes or config.start_from or classes_of(config.overlay):
+        return False
+    is_built_in = not is_own(config.model or "")
+    has_files = config.data is not None and held_images(config) is None
+    return is_built_in and has_files and config.train.conditional
+
+
+def trained_own_classes(config: RunConfig) -> tuple[str, ...]:
+    """Returns the classes of a node's images, without those that have too few patients."""
+    names = {name for survey in surveys_of(config, data_dir()) for name in survey.labels}
+    return _trained_classes(config, sorted(names)) if 0 < len(names) <= CLASSES_MAX else ()
+
+
+def _classes_alone(config: RunConfig, given: Collection[str], say: Say) -> tuple[str, ...]:
+    """Returns the classes that a node would train on with the defaults for its images alone."""
+    own = surveys_of(config, data_dir())
+    run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
+    with reading_progress(say):
+        return trained_own_classes(resolve(run, resnet.fetched).config)
+
+
 def _classes_to_tell(alone: RunConfig, own: Survey) -> tuple[str, ...]:
     """Returns the names of a node's classes, without those that it would not train on.
 
@@ -336,20 +364,21 @@ def _overlay_to_meet(config: RunConfig) -> Overlay | None:
     return None
 
 
-def _keys(
-    config: RunConfig, options: NodeOptions, overlay: Overlay, arrival: Arrival, say: Say
+def keyring_for(
+    config: RunConfig,
+    options: NodeOptions,
+    overlay: Overlay,
+    node: str,
+    say: Say = unheard,
+    old_keys: Mapping[str, int] | None = None,
 ) -> Keyring | None:
-    folder = key_folder(
-        config,
-        options.out,
-        overlay,
-        arrival.node,
-        address=options.address,
-        is_insecure=options.insecure,
-    )
-    if folder is None:
+    """Returns the keys of a node whose run directory may not exist yet; `None` if it has none."""
+    if node not in overlay.nodes:
         return None
-    return Keyring(folder, arrival.node, overlay.public_keys, say, _old=arrival.old_keys)
+    folder = key_folder(
+        config, options.out, overlay, node, address=options.address, is_insecure=options.insecure
+    )
+    return folder and Keyring(folder, node, overlay.public_keys, say, _old=old_keys)
 
 
 def _surveys(findings: Findings, named: Collection[str]) -> list[Survey]:

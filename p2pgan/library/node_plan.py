@@ -33,7 +33,14 @@ from p2pgan.gan.models import model, task_of
 from p2pgan.library._arrival import Arrival
 from p2pgan.library._edition_at_site import EditionAtSite
 from p2pgan.library._group import with_group
-from p2pgan.library._other_sites import Others, check_classes, other_sites
+from p2pgan.library._other_sites import (
+    Others,
+    check_classes,
+    keyring_for,
+    names_own_classes,
+    other_sites,
+    trained_own_classes,
+)
 from p2pgan.library._protection import TUNED_PROTECTIONS, check_agreed, check_not_weaker
 from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
@@ -412,11 +419,17 @@ def _with_agreed_classes(
         return config
     if not (with_model(config).uses_labels or _may_read_labels(config)):
         return config
-    if waiting is not None and (classes := waiting.earlier_classes()):
-        return replace(config, classes=classes)
-    overlay = listed_in(config.overlay)
-    keys = _keys_to_join(config, options, overlay.public_keys if overlay else None)
-    return replace(config, classes=classes_of_neighbors(config.overlay, options.id, keys))
+    classes = waiting.earlier_classes() if waiting is not None else ()
+    if not classes:
+        overlay = listed_in(config.overlay)
+        keys = overlay and keyring_for(config, options, overlay, options.id)
+        classes = classes_of_neighbors(config.overlay, options.id, keys)
+    if not classes and names_own_classes(config):  # the name of a class that is left out stays here
+        classes = trained_own_classes(config)
+    values: dict[str, Any] = {"classes": [*classes]}
+    if classes and config.privacy.is_on:
+        values["privacy.from_images"] = [*dict.fromkeys([*config.privacy.from_images, "classes"])]
+    return with_settings(config, values)
 
 
 def _may_read_labels(config: RunConfig) -> bool:
@@ -533,12 +546,10 @@ def _joining(
     return plan, experiment
 
 
-def _keys_to_join(
-    config: RunConfig, options: NodeOptions, listed: Mapping[str, str] | None = None
-) -> Keyring | None:
+def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:
     """Returns the encryption keys with which a node contacts a run, or `None` if it has none.
 
-    It works before the node's run directory exists. `listed` has the overlay's public keys.
+    It works before the node's run directory exists.
 
     Raises:
         ConfigError: if there is a key folder but the node's id is unknown.
@@ -555,7 +566,7 @@ def _keys_to_join(
             hint="give the node's `--id`; if it has no key pair yet, create one with "
             f"`p2pgan keys new --out {shell_word(folder)}`",
         )
-    return Keyring(folder, options.id, listed)
+    return Keyring(folder, options.id)
 
 
 def _warn_of_own_settings(given: Mapping[str, Any], say: Say) -> None:
