@@ -7,11 +7,10 @@ from typing import Annotated
 
 import typer
 
-from p2pgan.cli._node_control import checkpoint, pause, resume, stop
-from p2pgan.cli._node_queries import peers, scores, status
 from p2pgan.cli.completion import values, values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import ended_by_interrupt
+from p2pgan.cli.node_control import checkpoint, pause, peers, resume, scores, status, stop
 from p2pgan.cli.options import Sources, TrackOption, with_sources
 from p2pgan.cli.terminal import say
 from p2pgan.library.node_options import NodeOptions, Role

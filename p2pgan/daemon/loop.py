@@ -9,7 +9,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -42,17 +42,27 @@ HEALTH_S: Final = 0.5
 """Minimum interval between health snapshots, unless the node's state changes."""
 
 
+class Services(NamedTuple):
+    """What a loop uses besides its machine, its sockets and its training thread."""
+
+    record: Recorder
+    chunk_bytes: int
+    settle: Callable[[], None] = lambda: None
+    """Flushes the log; it is called before messages are sent."""
+    records_lost: Callable[[], int] = lambda: 0
+    """Returns how many log records could not be written, for the status."""
+    scorer: str = ""
+    """The scorer's name, which labels the scores in control answers and metrics."""
+    log_server: LogServer | None = None
+    """Lets other machines fetch the log. Without one, they get no answer."""
+    giver: Giver | None = None
+    """Answers the nodes that start late."""
+
+
 class NodeLoop:
     """A daemon's event loop, which runs the node's protocol state machine until the node ends.
 
     It feeds the state machine with network messages, timer events and training results.
-
-    Args:
-        settle: flushes the log; it is called before messages are sent.
-        records_lost: returns how many log records could not be written, for the status.
-        scorer: the scorer's name, which labels the scores in control answers and metrics.
-        log_server: lets other machines fetch the log. Without one, they get no answer.
-        giver: answers the nodes that start late.
     """
 
     def __init__(
@@ -60,19 +70,12 @@ class NodeLoop:
         machine: Machine,
         transport: Transport,
         trainer: Trainer,
-        record: Recorder,
-        *,
-        chunk_bytes: int,
+        services: Services,
         clock: Callable[[], float] = time.monotonic,
-        settle: Callable[[], None] = lambda: None,
-        records_lost: Callable[[], int] = lambda: 0,
-        scorer: str = "",
-        log_server: LogServer | None = None,
-        giver: Giver | None = None,
     ) -> None:
         self._transport, self._trainer, self._clock = transport, trainer, clock
-        self._records_lost, self._scorer = records_lost, scorer
-        self._log_server, self._giver = log_server, giver
+        self._services = services
+        self._log_server, self._giver = services.log_server, services.giver
         self._timers: dict[str, float] = {}
         around = Surroundings(
             network=transport,
@@ -80,10 +83,10 @@ class NodeLoop:
             timers=self._timers,
             record=self._write,
             clock=clock,
-            chunk_bytes=chunk_bytes,
-            settle=settle,
+            chunk_bytes=services.chunk_bytes,
+            settle=services.settle,
         )
-        self._record, self._observed = record, Observed()
+        self._observed = Observed()
         self._watchers: list[Watcher] = []
         self._health: Health | None = None
         self._is_stalled = False
@@ -197,7 +200,10 @@ class NodeLoop:
         entrance = self._transport.entrance
         health = self._observed.health(statistics, entrance, now=now, begun_s=self._begun_s)
         self._health = replace(
-            health, gaps=tuple(self._reach.gaps), scorer=self._scorer, waits=self._meter.waits(now)
+            health,
+            gaps=tuple(self._reach.gaps),
+            scorer=self._services.scorer,
+            waits=self._meter.waits(now),
         )
         for watcher in self._watchers:
             watcher(self._health)
@@ -206,7 +212,7 @@ class NodeLoop:
         if self._is_of_former_process(record):
             return
         self._observed.note(record, self._clock())
-        self._record(record)
+        self._services.record(record)
 
     def _is_of_former_process(self, record: Record) -> bool:
         """Returns whether a record is a false "node id already in use" refusal, not worth logging.
@@ -259,7 +265,7 @@ class NodeLoop:
             case control.ScoresRequest():
                 if question.now and (reason := self._take(ev.ScoresRequested())):
                     return control.encode(control.Declined(node=statistics.node, reason=reason))
-                return control.encode(control.scores_answer(statistics, self._scorer))
+                return control.encode(control.scores_answer(statistics, self._services.scorer))
             case control.Refused():
                 return control.encode(question)
             case _:
@@ -274,7 +280,7 @@ class NodeLoop:
             pid=self._pid,
             address=self._transport.address,
             uptime_s=self._clock() - self._begun_s,
-            records_lost=self._records_lost(),
+            records_lost=self._services.records_lost(),
             entrance=self._transport.entrance,
         )
         gaps = tuple(gap.text for gap in self._reach.gaps[: control.GAPS_TOLD])

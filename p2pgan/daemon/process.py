@@ -25,7 +25,7 @@ from p2pgan.daemon.console import unblocked
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
 from p2pgan.daemon.log import Log
-from p2pgan.daemon.loop import NodeLoop
+from p2pgan.daemon.loop import NodeLoop, Services
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.startup import (
@@ -158,11 +158,8 @@ def _run_locked(
             log = Log(writer, directory, say, callers)
             log.expect(parts.neighbors, plan, experiment)
             log.begin(plan, experiment, place.resumption)
-            loop = NodeLoop(
-                parts.machine,
-                transport,
-                trainer,
-                log,
+            services = Services(
+                record=log,
                 chunk_bytes=settings.chunk_bytes,
                 settle=log.settle,
                 records_lost=lambda: writer.lost,
@@ -170,6 +167,7 @@ def _run_locked(
                 log_server=log_server,
                 giver=_giver(plan.config, overlay.nodes),
             )
+            loop = NodeLoop(parts.machine, transport, trainer, services)
             loop.host.provide(
                 parts.snapshot, parts.seal, parts.attacker, parts.write, parts.differences
             )

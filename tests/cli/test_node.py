@@ -18,8 +18,8 @@ import typer
 from typer.testing import CliRunner
 
 from p2pgan.cli import node as commands
-from p2pgan.cli._node_queries import _tell_faults
 from p2pgan.cli.app import app
+from p2pgan.cli.node_control import _tell_faults
 from p2pgan.daemon import control
 from p2pgan.daemon._waits import Waits
 from p2pgan.daemon.network.keys import create

@@ -16,7 +16,7 @@ from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, ScoreConfig
-from p2pgan.daemon.loop import NodeLoop
+from p2pgan.daemon.loop import NodeLoop, Services
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.up import children, processes, supervisor
@@ -398,7 +398,7 @@ class Node:
         self.records: list[Record] = []
         self.ended: Ended | None = None
         self.loop = NodeLoop(
-            part.machine, self.transport, self.trainer, self.records.append, chunk_bytes=65_536
+            part.machine, self.transport, self.trainer, Services(self.records.append, 65_536)
         )
         self.loop.host.provide(part.snapshot, part.seal)
         self.thread = threading.Thread(target=self._run, name=node, daemon=True)

@@ -16,7 +16,7 @@ import zmq
 from p2pgan.daemon import control
 from p2pgan.daemon.control_socket import ask
 from p2pgan.daemon.health import NO_WAY_S, OPEN, Health
-from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop
+from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop, Services
 from p2pgan.daemon.network.intake import RUBBISH_MAX
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.daemon.trainer import Trainer
@@ -71,7 +71,7 @@ class Node:
             **{**fields, **changes},
         )
         self.loop = NodeLoop(
-            PeerMachine(settings), self.transport, self.trainer, self.log.append, chunk_bytes=4096
+            PeerMachine(settings), self.transport, self.trainer, Services(self.log.append, 4096)
         )
         if watcher is not None:
             self.loop.watch(watcher)
@@ -427,8 +427,8 @@ class Bench:
             poll=self.poll, ways=dict, entrance=OPEN, relayed=(0, 0), tallies=Tallies(), address=""
         )
         self.trainer = Mock(outcomes=list, is_stalled=lambda: False)
-        parts = self.machine, self.transport, self.trainer, self.log.append
-        self.loop = NodeLoop(*parts, chunk_bytes=4, clock=lambda: self.now, **more)
+        parts = self.machine, self.transport, self.trainer, Services(self.log.append, 4, **more)
+        self.loop = NodeLoop(*parts, clock=lambda: self.now)
         self.loop.watch(self.told.append)
 
     def handle(self, event, now):

@@ -110,6 +110,7 @@ class Intruder:
                 "node": self.node,
                 "architecture": self._run.family.experiment.architecture,
                 "boot": self.boot,
+                "settings": self._run.family.experiment.listed_settings,
                 **changes,
             },
         )

@@ -1,8 +1,8 @@
-"""The commands of `p2pgan node` that show what running daemons do."""
+"""The commands of `p2pgan node` that query and control running daemons."""
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Any, cast
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
@@ -12,6 +12,9 @@ from p2pgan.cli.runs import latest_run
 from p2pgan.cli.terminal import say
 from p2pgan.errors import TransportError
 from p2pgan.text.escaping import printable
+
+if TYPE_CHECKING:
+    from p2pgan.daemon.control import Request
 
 
 def status(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
@@ -170,3 +173,58 @@ def _rounded(score: float | None, form: str) -> str | None:
 def _queried(run: Path | None, control: str | None) -> Path | None:
     """Returns the run that a read-only command queries: the latest, unless an option is given."""
     return latest_run(of_daemons=True) if run is None and control is None else run
+
+
+def pause(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
+    """Pause training; nodes stay online and still receive weights.
+
+    Example: p2pgan node pause --run runs/demo
+    """
+    from p2pgan.daemon.control import PauseRequest
+
+    _command(run, control, PauseRequest(), "pauses", as_json=json)
+
+
+def resume(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
+    """Continue training after a pause.
+
+    Example: p2pgan node resume --run runs/demo
+    """
+    from p2pgan.daemon.control import ResumeRequest
+
+    _command(run, control, ResumeRequest(), "goes on", as_json=json)
+
+
+def checkpoint(
+    run: RunOption = None, control: ControlOption = None, json: JsonOption = False
+) -> None:
+    """Ask running nodes to save a checkpoint and keep training.
+
+    Example: p2pgan node checkpoint --run runs/demo
+    """
+    from p2pgan.daemon.control import CheckpointRequest
+
+    _command(run, control, CheckpointRequest(), "saves soon", as_json=json)
+
+
+def stop(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
+    """Ask running nodes to save a checkpoint and exit.
+
+    Example: p2pgan node stop --run runs/demo
+    """
+    from p2pgan.daemon.control import StopRequest
+
+    _command(run, control, StopRequest(), "stops", as_json=json)
+
+
+def _command(
+    run: Path | None, control: str | None, request: "Request", granted: str, *, as_json: bool
+) -> None:
+    """Sends a request, such as to pause, to running nodes, and prints their replies.
+
+    `granted` is the text shown for a node that agrees.
+    """
+    answers = answers_to(run, control, request, as_json=as_json)
+    for answer in answers:
+        answer.setdefault("answer", granted)
+    print_answers(answers, ("node", "answer"), as_json=as_json)
