@@ -359,7 +359,8 @@ def shell(pair, tmp_path, monkeypatch):
     """Runs a node that has met its neighbor, with stand-ins for its loop, sockets and training."""
     loop, transport, trainer, said = Mock(), Mock(), Mock(), []
 
-    def loop_of(machine, transport, trainer, log, chunk_bytes):
+    def loop_of(machine, transport, trainer, services):
+        log = services.record
         loop.log = log
         log(Record.of(NodeStarted(), 1))
         log(Record.of(PeerJoined(peer="1"), 1))
