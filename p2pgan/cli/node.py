@@ -1,6 +1,5 @@
 """`p2pgan node start`, which runs a daemon, and the list of the other `node` commands."""
 
-import os
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -156,18 +155,10 @@ def start(
         from p2pgan.library.tracking import Tracking
 
         tracking = Tracking(track, "--track")
-        plan, experiment = plan_node(sources, options, join, _say)
+        plan, experiment = plan_node(sources, options, join, say)
         with tracking.of_node(plan.directory, plan.node):
             exit_status = process.run_node(plan, say, experiment)
     process.leave_process(exit_status)
-
-
-def _say(line: str) -> None:
-    """Prints a line on stderr, and tells systemd that the node is still starting up."""
-    from p2pgan.daemon.watchers import Notifier
-
-    say(line)
-    Notifier(os.environ).starting()
 
 
 for _command in (status, peers, scores, pause, resume, checkpoint, stop):

@@ -18,9 +18,6 @@ from p2pgan.daemon.health import Health, Watcher
 ABSTRACT: Final = "@"
 """Prefix of an abstract socket's name."""
 
-STARTING_US: Final = 120_000_000
-"""Extension of systemd's start timeout at each sign of progress."""
-
 
 class Notifier:
     """Reports a node's state to systemd, through the `sd_notify` protocol.
@@ -45,11 +42,6 @@ class Notifier:
         self._is_ready = False
         self._status = ""
 
-    @property
-    def is_heard(self) -> bool:
-        """Whether systemd has given the process a socket."""
-        return bool(self._address)
-
     def tell(self, health: Health) -> None:
         """Sends systemd the node's state changes, and watchdog pings while it is healthy."""
         if not self._address:
@@ -63,11 +55,6 @@ class Notifier:
             lines.append(f"STATUS={status}")
         if lines:
             self._send("\n".join(lines))
-
-    def starting(self) -> None:
-        """Asks systemd to extend its startup timeout, since loading many images can exceed it."""
-        if self._address:
-            self._send(f"EXTEND_TIMEOUT_USEC={STARTING_US}")
 
     def _alive(self, health: Health) -> list[str]:
         is_due = (
@@ -113,8 +100,7 @@ def watchers(
     Args:
         http: the address of the HTTP server; if it is empty, no server is started.
     """
-    notifier = Notifier(environment)
-    systemd: list[Watcher] = [notifier.tell] if notifier.is_heard else []
+    systemd: list[Watcher] = [Notifier(environment).tell] if "NOTIFY_SOCKET" in environment else []
     if not http:
         yield systemd
         return

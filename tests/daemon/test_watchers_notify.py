@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.cli import node
 from p2pgan.daemon.watchers import Notifier
 from tests.daemon.statistics import health_of
 
@@ -98,11 +97,3 @@ def test_without_systemd_nobody_is_told(systemd: Systemd) -> None:
     gone = Notifier({"NOTIFY_SOCKET": "/nowhere/at/all"})
     gone.tell(health_of())
     assert systemd.heard() == []
-
-
-def test_a_start_that_gets_on_asks_for_time(
-    systemd: Systemd, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("NOTIFY_SOCKET", systemd.variables["NOTIFY_SOCKET"])
-    node._say("read 400 of 10,000 images, about 4 min left")
-    assert systemd.heard() == [["EXTEND_TIMEOUT_USEC=120000000"]]
