@@ -62,7 +62,7 @@ Purpose = Literal[
     "sheet",
     "audit",
 ]
-"""The purposes of streams. A new purpose gets a new name, so that old runs stay reproducible."""
+"""The purposes of streams. A new purpose gets a new name, so that the others keep their draws."""
 
 EVERYONE = ""
 """The node of a stream that belongs to the run as a whole."""

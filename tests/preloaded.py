@@ -3,11 +3,11 @@
 from contextlib import suppress
 from importlib import import_module
 
-from p2pgan import optional
 from tests.sites import digits
 
 MODULES = (
-    *optional.MODULES.values(),
+    "p2pgan.daemon.process",
+    "p2pgan.sim.lockstep.run",
     "p2pgan.cli.app",
     "p2pgan.inspect.terminal.result",
     "p2pgan.run.results.saved",

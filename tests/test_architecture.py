@@ -14,13 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan import optional
-
 ROOT = Path(__file__).parents[1]
 PACKAGE = "p2pgan"
 
 GROUND = {
-    *("__init__", "optional", "paper"),
+    *("__init__", "paper"),
     *("errors", "types", "seeds", "pixels", "files", "text", "user_code", "_devices"),
     *("_temporary", "_system", "stored"),
 }
@@ -108,8 +106,6 @@ class Import:
     line: int
     is_at_head: bool
     """Executed when the importing module is: neither in a function nor for type checkers only."""
-    is_on_demand: bool = False
-    """Reached through `p2pgan.optional`."""
     is_for_types: bool = False
 
 
@@ -156,11 +152,7 @@ class Source:
             else:
                 continue
             line, is_for_types = node.lineno, node.lineno in for_types
-            found += [Import(one, line, line not in later, False, is_for_types) for one in names]
-        for name, line in self.names:
-            feature = name.removeprefix("optional.")
-            if feature != name and feature in optional.MODULES:
-                found.append(Import(optional.MODULES[feature], line, False, is_on_demand=True))
+            found += [Import(one, line, line not in later, is_for_types) for one in names]
         if self.inside == "__init__.py":  # its exports are loaded at their first use, from above
             return [imported for imported in found if imported.is_at_head]
         return found
@@ -303,7 +295,7 @@ def functions_take_few_parameters(source: Source) -> Breaches:
 
 def private_names_stay_in_their_module(source: Source) -> Breaches:
     """A helper that modules share has a plain name, and its module has the underscore."""
-    modules = {f"optional.{feature}" for feature in optional.MODULES}
+    modules = set[str]()
     for node in source.nodes:
         if isinstance(node, ast.Import):
             modules |= {one.asname or one.name for one in node.names if part_of(one.name)}
@@ -391,7 +383,6 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
         ("run/plan.py", "from p2pgan.gan import models\nmodels._hidden()"),
         ("run/plan.py", "from p2pgan.run import _resolver as other\nother._hidden()"),
         ("run/plan.py", "import p2pgan.gan.models\np2pgan.gan.models._hidden()"),
-        ("run/plan.py", "from p2pgan import optional\noptional.robust._hidden()"),
     ],
 }
 """Every rule, with breaches that it has to see: a path inside the package and a text."""
@@ -498,13 +489,23 @@ def test_the_layers_themselves_have_no_cycle() -> None:
     assert order.index("protocol") < order.index("daemon") < order.index("cli")
 
 
+CALLED_BACK = {
+    "p2pgan.run.device_check",  # a run checks its GPU by preparing a small run
+    "p2pgan.gan.sites._joint.family",  # a model's name finds its family, which trains models
+    "p2pgan.gan.mixture._family",
+}
+"""Modules that a lower one may import inside a function."""
+
+
 def circle(modules: Sequence[Source]) -> list[str]:
     """Modules that import each other in a circle; empty if there is none."""
     graph = {
         source.module: {
             i.module
             for i in source.imports
-            if part_of(i.module) and not (i.is_on_demand or i.is_for_types)
+            if part_of(i.module)
+            and not i.is_for_types
+            and (i.is_at_head or i.module not in CALLED_BACK)
         }
         for source in modules
     }
@@ -542,29 +543,11 @@ def test_help_waits_for_nothing_slow() -> None:
     assert seen >= {"p2pgan.cli.app", "p2pgan.errors"}
 
 
-def core() -> list[Source]:
-    by_module = {source.module: source for source in sources()}
-    waiting, seen = ["p2pgan.sim.lockstep.run", "p2pgan.daemon.process"], set[str]()
-    while waiting:
-        if (name := waiting.pop()) in by_module and name not in seen:
-            seen.add(name)
-            waiting += [one.module for one in by_module[name].imports if not one.is_on_demand]
-    return [by_module[name] for name in sorted(seen)]
-
-
-def test_every_optional_feature_loads() -> None:
-    assert {name: getattr(optional, name).__name__ for name in optional.MODULES} == optional.MODULES
-    assert not hasattr(optional, "os")
-
-
-def test_the_reading_path_is_short_and_needs_no_optional_feature() -> None:
+def test_the_reading_path_is_short() -> None:
     page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
     path = re.findall(r"(?m)^\| \d+ \| `(.*?)`", page)
     assert 0 < len(path) <= 20
-    commands = {one.inside for one in sources() if one.part in ("cli", "library")}
-    commands.add("run/defaults.py")  # only they import it
-    default_model = {one.inside for one in sources() if one.inside.startswith(FAMILIES["joint"])}
-    assert set(path) <= {source.inside for source in core()} | commands | default_model
+    assert set(path) <= {source.inside for source in sources()}
 
 
 def test_no_test_file_imports_another() -> None:

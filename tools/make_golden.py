@@ -18,10 +18,11 @@ import torch
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.training import TrainConfig
-from p2pgan.gan.cohort import Cohort, Inputs, Losses
+from p2pgan.gan.cohort import Cohort, Inputs
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.models import model
+from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Batch
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.averaging import consensus_distance, mix, mixing_rows

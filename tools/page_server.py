@@ -29,11 +29,12 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 import p2pgan
 from p2pgan.dashboard.access import Access
 from p2pgan.dashboard.answers import Json
-from p2pgan.dashboard.cards.glance import Glance, Ranked
+from p2pgan.dashboard.cards.glance import Glance
 from p2pgan.dashboard.catalog import Catalog
 from p2pgan.dashboard.middleware import HEADERS
 from p2pgan.dashboard.server import Dashboard, listen
 from p2pgan.dashboard.state.watched import drawing_of
+from p2pgan.record.verdict import Ranked
 
 PACKAGE = Path(p2pgan.__file__).parent
 STATIC = PACKAGE / "dashboard" / "static"

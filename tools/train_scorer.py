@@ -22,8 +22,9 @@ import torch
 from safetensors.torch import save
 from torch import Tensor, nn
 
-from p2pgan.data.datasets import Dataset, load, to_float
+from p2pgan.data.datasets import Dataset, load
 from p2pgan.gan.scoring.scorer import ARCHITECTURES, Card, Classifier, load_scorer, stored_state
+from p2pgan.pixels import to_float
 from p2pgan.seeds import EVERYONE, stream
 
 SCORERS = Path(__file__).resolve().parent.parent / "p2pgan" / "gan" / "scorers"

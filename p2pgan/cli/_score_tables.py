@@ -21,7 +21,8 @@ from p2pgan.inspect.terminal.tables import quality_head
 from p2pgan.library.generators import COPIES_WARNING
 from p2pgan.record._comparable import mean_margin
 from p2pgan.record.scores import QUALITY_FIGURES
-from p2pgan.text.wording import count_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text
 
 
 def print_document(document: Mapping[str, Any], whose: str, *, as_json: bool) -> None:

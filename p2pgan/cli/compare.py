@@ -14,14 +14,16 @@ import typer
 
 from p2pgan.cli.completion import assignments, values_of
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
-from p2pgan.cli.options import DataOption, JsonOption, Sources, TrackOption, data_dir, with_sources
-from p2pgan.cli.recipes import RecipeArgument, recipe_named
+from p2pgan.cli.options import DataOption, JsonOption, TrackOption, with_sources
+from p2pgan.cli.recipes import RecipeArgument
 from p2pgan.cli.terminal import say
 from p2pgan.comparison.cluster.options import Cluster, cluster_from
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value
 from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from
+from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from, recipe_named
+from p2pgan.library.paths import data_dir
+from p2pgan.library.sources import Sources
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.numbers import GROUPED, ambiguous, readings
 from p2pgan.text.wording import count_text, names_text

@@ -12,12 +12,13 @@ import typer
 from msgspec.structs import replace
 
 from p2pgan.cli.completion import built_in, values
-from p2pgan.cli.options import DataOption, JsonOption, Sources
+from p2pgan.cli.options import DataOption, JsonOption
 from p2pgan.cli.terminal import print_columns, print_json, say
 from p2pgan.config.reference import Setting, settings, table_meanings
 from p2pgan.config.toml import keys, unknown_key
 from p2pgan.errors import ConfigError
 from p2pgan.library.paths import PathLike
+from p2pgan.library.sources import Sources
 
 
 class _Command(StrEnum):

@@ -10,18 +10,11 @@ import typer
 from p2pgan.cli._paths import images_path
 from p2pgan.cli.completion import values_of
 from p2pgan.cli.group import group
-from p2pgan.cli.options import (
-    PARTITION_HELP,
-    RUN_OPTIONS,
-    ForceOption,
-    JsonOption,
-    Sources,
-    check_free,
-    data_dir,
-    with_sources,
-)
+from p2pgan.cli.options import PARTITION_HELP, RUN_OPTIONS, ForceOption, JsonOption, with_sources
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import DataError
+from p2pgan.library.paths import check_free, data_dir
+from p2pgan.library.sources import Sources
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:

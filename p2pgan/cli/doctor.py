@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pgan.cli.options import JsonOption, data_dir
+from p2pgan.cli.options import JsonOption
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import ConfigError
+from p2pgan.library.paths import data_dir
 
 if TYPE_CHECKING:
     from p2pgan.daemon.doctor import Finding, Place

@@ -12,12 +12,14 @@ from p2pgan.cli.completion import record_kinds, values_of
 from p2pgan.cli.dashboard import KeysOption, mirror_of
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
-from p2pgan.cli.options import TRACKERS_HELP, ForceOption, JsonOption, Sources, check_free
+from p2pgan.cli.options import TRACKERS_HELP, ForceOption, JsonOption
 from p2pgan.cli.results import ModelOption, RunArgument
 from p2pgan.cli.runs import RunAndId, latest_run, run_argument
 from p2pgan.cli.terminal import RecordPrinter, print_json, print_lines, print_text, say
 from p2pgan.config.toml import keys_without_code
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
+from p2pgan.library.paths import check_free
+from p2pgan.library.sources import Sources
 from p2pgan.types import Net
 
 if TYPE_CHECKING:
@@ -63,13 +65,13 @@ def summary(
 
     Example: p2pgan logs summary runs/demo
     """
-    from p2pgan import optional
     from p2pgan.inspect.summary import result_of, summarise
     from p2pgan.inspect.terminal.overview import summary_text
     from p2pgan.protocol.vectors.gate import MEANINGS
     from p2pgan.record._earlier import earlier_runs
     from p2pgan.record._recency import is_summed_up
     from p2pgan.record.rundir import RunDirectory
+    from p2pgan.run.results._finished import to_sample
 
     summed = summarise(log := _opened(run, is_raw=as_json))
     if as_json:
@@ -78,7 +80,7 @@ def summary(
         result = result_of(log) if is_summed_up(log) else None
         print_text(summary_text(summed, every_node=every_node, reasons=MEANINGS, result=result))
         if earlier_runs(RunDirectory(run)):
-            optional.last_result.to_sample(run, "last", say)
+            to_sample(run, "last", say)
 
 
 @app.command(rich_help_panel=OVERVIEW)

@@ -10,9 +10,10 @@ from p2pgan.cli.completion import values, values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.node_control import checkpoint, pause, peers, resume, scores, status, stop
-from p2pgan.cli.options import Sources, TrackOption, with_sources
+from p2pgan.cli.options import TrackOption, with_sources
 from p2pgan.cli.terminal import say
 from p2pgan.library.node_options import NodeOptions, Role
+from p2pgan.library.sources import Sources
 
 app = group("Start one daemon, or query and control running ones.")
 

@@ -18,13 +18,7 @@ import typer
 from p2pgan.cli._paths import images_path
 from p2pgan.cli.completion import assignments, values, values_of
 from p2pgan.library.paths import absolute
-from p2pgan.library.paths import check_free as check_free
-from p2pgan.library.paths import data_dir as data_dir
-from p2pgan.library.sources import ENVIRONMENT_PREFIX as ENVIRONMENT_PREFIX
-from p2pgan.library.sources import NOT_CONFIGURATION as NOT_CONFIGURATION
-from p2pgan.library.sources import Layer as Layer
-from p2pgan.library.sources import Sources as Sources
-from p2pgan.library.sources import toml_value as toml_value
+from p2pgan.library.sources import Sources
 
 _NODES, _IMAGES, _TRAINING, _ANY = "Nodes and exchange", "Images", "Training", "Any other setting"
 """The headings under which `--help` lists the shared options."""

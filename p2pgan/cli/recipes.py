@@ -7,10 +7,7 @@ import typer
 from p2pgan.cli.completion import built_in, recipe_names
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.terminal import print_json
-from p2pgan.library.grids import described
-from p2pgan.library.grids import recipe_layers as recipe_layers
-from p2pgan.library.grids import recipe_named as recipe_named
-from p2pgan.library.grids import usual_nodes as usual_nodes
+from p2pgan.library.grids import described, recipe_named
 
 RecipeArgument = Annotated[
     str | None,

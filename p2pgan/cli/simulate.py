@@ -15,16 +15,17 @@ from p2pgan.cli.options import (
     JsonOption,
     NewRunOption,
     PicturesOption,
-    Sources,
     TrackOption,
     with_sources,
 )
-from p2pgan.cli.recipes import RecipeArgument, print_recipes, recipe_layers
+from p2pgan.cli.recipes import RecipeArgument, print_recipes
 from p2pgan.cli.runs import run_option
 from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, keys_without_code, merge, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
+from p2pgan.library.grids import recipe_layers
+from p2pgan.library.sources import Sources
 
 if TYPE_CHECKING:
     from p2pgan.library.resuming import Resumed

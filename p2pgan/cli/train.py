@@ -8,15 +8,9 @@ import typer
 
 from p2pgan.cli._paths import images_path
 from p2pgan.cli.ending import exit_unless_well, print_ending, second_interrupt_exits
-from p2pgan.cli.options import (
-    RUN_OPTIONS,
-    JsonOption,
-    NewRunOption,
-    Sources,
-    TrackOption,
-    with_sources,
-)
+from p2pgan.cli.options import RUN_OPTIONS, JsonOption, NewRunOption, TrackOption, with_sources
 from p2pgan.cli.runs import run_option
+from p2pgan.library.sources import Sources
 
 _OFFERED = {"algorithm", "seed", "device", "start_from", "model", "labels", "masks"}
 """The shared options that `train` offers. `--set` reaches all other settings."""

@@ -15,13 +15,13 @@ from p2pgan.cli.options import (
     JsonOption,
     NewRunOption,
     PicturesOption,
-    Sources,
     TrackOption,
-    data_dir,
     with_sources,
 )
 from p2pgan.cli.runs import run_option
 from p2pgan.errors import ConfigError
+from p2pgan.library.paths import data_dir
+from p2pgan.library.sources import Sources
 
 if TYPE_CHECKING:
     from p2pgan.config.run import RunConfig

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from p2pgan.config.scorers import LOSS, OF_SINGLE, Metric, metrics_of
-from p2pgan.text.wording import printable
+from p2pgan.text.escaping import printable
 
 
 def main_metric(metrics: Mapping[str, object] | None) -> str:

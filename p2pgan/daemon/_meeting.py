@@ -18,7 +18,8 @@ from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links._handover import Giver, Taker
 from p2pgan.protocol.links._meeting import NO_IMAGES, Meeting
 from p2pgan.protocol.messages import SiteImages
-from p2pgan.text.wording import names_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import names_text
 
 _POLL_S: Final = 0.05
 

@@ -7,7 +7,8 @@ from typing import Any, Final
 from p2pgan.config.run import RunConfig
 from p2pgan.inspect.progress import left_text, time_left_s
 from p2pgan.run.experiment import Experiment
-from p2pgan.text.wording import count_text, names_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text, names_text
 
 OF_PROGRESS: Final = ("round_finished", "scores", "evaluated")
 """The kinds of record that say how far a node is."""

@@ -22,8 +22,8 @@ from p2pgan.daemon.network.sockets import allow_descriptors
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import Reached, remove_parts
+from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.node.members import KnownMembers
-from p2pgan.node.roles import neighbors_of
 from p2pgan.node.saving import NodePlace, Resumption, write_checkpoint
 from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.graph import Overlay

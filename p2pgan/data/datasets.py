@@ -15,7 +15,6 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.config._mask_labels import VOID
-from p2pgan.data._places import folder_at as folder_at
 from p2pgan.data.benchmarks.read import (
     MissingDataError,
     elsewhere,
@@ -27,8 +26,6 @@ from p2pgan.data.benchmarks.read import (
 from p2pgan.data.split import Split
 from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError, unknown_name
-from p2pgan.pixels import scaled as scaled
-from p2pgan.pixels import to_float as to_float
 
 FOLDER = "folder"
 """Kind of a data set that is any folder of images."""

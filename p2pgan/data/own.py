@@ -14,7 +14,7 @@ import numpy as np
 
 from p2pgan.data._held_out import ImageOrigin, ImageSpec, chosen_for_tests, held_out
 from p2pgan.data._own_pixels import NAMED_MAX, fitted_parts, read_fitted, too_few
-from p2pgan.data._site_places import site_places as site_places
+from p2pgan.data._site_places import site_places
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.data.images import _patients

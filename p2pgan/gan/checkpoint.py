@@ -20,10 +20,10 @@ import torch
 from safetensors import SafetensorError
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.errors import CheckpointError
 from p2pgan.files import write_atomic
 from p2pgan.gan.model import Model
+from p2pgan.gan.modules._local_state import with_state
 from p2pgan.stored import checkpoints as stored
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import one_line
@@ -91,7 +91,7 @@ class Checkpoint:
 
 def with_local(model: Model, local: bytes) -> Model:
     """Returns the model that samples and is scored with a task's `local` state, if there is any."""
-    return optional.local_state.with_state(model, local) if local else model
+    return with_state(model, local) if local else model
 
 
 def diverged(at: str) -> CheckpointError:

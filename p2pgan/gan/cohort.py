@@ -20,7 +20,6 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.checkpoint import Memory, ResumableSampler, to_bytes, to_tensor
@@ -32,15 +31,15 @@ from p2pgan.gan.hardware import (
     products_in,
     threads_of_calls,
 )
+from p2pgan.gan.judges import Asking, AskingBlock
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.losses import loss, relative
 from p2pgan.gan.model import Model
+from p2pgan.gan.modules import state as module_state
 from p2pgan.gan.players import Adam, Player, Sgd, StepCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.stores import Stores
-from p2pgan.gan.tasks import GanTask, SingleTask, Task
-from p2pgan.gan.tasks import Losses as Losses
-from p2pgan.gan.tasks import mean_losses as mean_losses
+from p2pgan.gan.tasks import GanTask, Losses, SingleTask, Task
 from p2pgan.gan.training_step import Batch, Block, Feed, Game
 from p2pgan.seeds import go_to, position
 from p2pgan.types import NETS, Net
@@ -57,7 +56,7 @@ class Inputs:
     """B: images per step."""
     samplers: Sequence[ResumableSampler] = ()
     """Each node's sampler, to save and restore its position."""
-    asking: "optional.judges.Asking | None" = None
+    asking: "Asking | None" = None
     """How the nodes judge each other's images; `None`: each trains alone."""
     stores: Stores | None = None
     """The stores of generated images that replace some real ones; `None` if there are none."""
@@ -237,9 +236,7 @@ class Cohort:
                 proximal=config.proximal,
             )
 
-        make = (
-            Block if inputs.asking is None else partial(optional.judges.AskingBlock, inputs.asking)
-        )
+        make = Block if inputs.asking is None else partial(AskingBlock, inputs.asking)
         self.blocks = {
             nodes: make(self._game, player("G", nodes), player("D", nodes))
             for nodes in blocks(model, len(rows["G"]), machine)
@@ -403,7 +400,7 @@ class Cohort:
         device, seeding = self.scored.device, ExitStack()
         if self._draws and device.type != "cpu":  # seeding each pass would wait for the GPU
             where = position(self._inputs.latents.streams_of(chosen[0])[0])
-            seeding.enter_context(optional.module_state.seeded(zlib.crc32(where.encode()), device))
+            seeding.enter_context(module_state.seeded(zlib.crc32(where.encode()), device))
         with seeding, block.loaded(places), arithmetic(self._arithmetic, device):
             return self.task.train(block, feed, chosen, iterations)
 

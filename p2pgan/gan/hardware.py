@@ -24,10 +24,10 @@ from typing import Literal
 
 import torch
 
-from p2pgan import optional
 from p2pgan._system.limits import CGROUPS, cpu_quota
 from p2pgan.errors import ConfigError
 from p2pgan.gan.model import Model
+from p2pgan.gan.modules.state import EXCLUSIVE
 
 # --------------------------------------------------------------------------------------------------
 # Precision and cores.
@@ -52,7 +52,7 @@ def products_in(precision: Precision) -> Iterator[None]:
     """
     before = None
     if torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
-        with optional.module_state.EXCLUSIVE, suppress(RuntimeError):
+        with EXCLUSIVE, suppress(RuntimeError):
             before = torch.get_float32_matmul_precision(), torch.backends.cudnn.allow_tf32
             _entered.append(before)
             _switch("high" if precision == "tf32" else "highest", precision == "tf32")
@@ -67,7 +67,7 @@ def products_in(precision: Precision) -> Iterator[None]:
         raise ConfigError(message=message, at="--device", hint=hint) from None
     finally:
         if before is not None:
-            with optional.module_state.EXCLUSIVE:
+            with EXCLUSIVE:
                 _switch(*_entered.pop())
 
 

@@ -16,13 +16,13 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan import optional
 from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.layers import widened
 from p2pgan.gan.losses import Curve, Loss, zero_centred_penalty
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.players import Player, Tape
+from p2pgan.gan.privacy import PrivacyTerms
 from p2pgan.gan.zero_centred import Trace, is_piecewise_linear
 from p2pgan.types import NETS, Net
 
@@ -33,7 +33,7 @@ class Batch:
 
     images: Tensor
     labels_NB: Tensor
-    terms: "optional.privacy.PrivacyTerms | None" = None
+    terms: "PrivacyTerms | None" = None
     """The DP-SGD terms, for private images."""
 
     def part(self, rows: slice) -> "Batch":
@@ -163,7 +163,7 @@ class Critics:
         return DiscriminatorStep(*judged, penalty_N)
 
     def _learn_privately(
-        self, real: Batch, terms: "optional.privacy.PrivacyTerms", fake: Tensor, labels_NB: Tensor
+        self, real: Batch, terms: "PrivacyTerms", fake: Tensor, labels_NB: Tensor
     ) -> DiscriminatorStep:
         """Takes the step of `learn` with DP-SGD: per-image gradients are clipped and noised."""
         loss, conditional = self.game.loss, self.game.conditional

@@ -7,6 +7,7 @@ from typing import Any
 
 import numpy.typing as npt
 
+from p2pgan.files import natural
 from p2pgan.inspect._named import site_names, with_site_names
 from p2pgan.inspect.algorithms import as_used
 from p2pgan.inspect.pictures import recognition_figure, samples_figure, scores_figure
@@ -16,7 +17,6 @@ from p2pgan.overlay.picture import overlay_figure
 from p2pgan.paper import publish
 from p2pgan.record.recognition import Recognitions
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR
 
 

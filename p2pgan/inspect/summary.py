@@ -11,6 +11,7 @@ import msgspec
 from p2pgan.config._metrics import own_title
 from p2pgan.config.scorers import metrics_of, scorer_of
 from p2pgan.errors import P2PGanError
+from p2pgan.files import natural
 from p2pgan.inspect._diagnosis.diagnosis import diagnose
 from p2pgan.inspect._diagnosis.evidence import Evidence
 from p2pgan.inspect._diagnosis.findings import Diagnosis
@@ -52,7 +53,8 @@ from p2pgan.record.scores import (
 from p2pgan.record.traffic import count_sent
 from p2pgan.record.verdict import RunVerdict
 from p2pgan.stored.summaries import unlogged_warnings
-from p2pgan.text.wording import count_text, names_text, natural, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text, names_text
 from p2pgan.types import COORDINATOR
 
 SILENT_AFTER_S = 120.0

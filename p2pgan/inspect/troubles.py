@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from p2pgan.files import natural
 from p2pgan.inspect.terminal.sentences import refusal_text
 from p2pgan.record.history import RunHistory
 from p2pgan.record.schema import (
@@ -29,7 +30,8 @@ from p2pgan.record.schema import (
     UpdateClipped,
     kind_of,
 )
-from p2pgan.text.wording import count_text, names_text, natural, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text, names_text
 
 FAILURES: Final = frozenset({"failed", "refused"})
 """Stop reasons that count as failures."""

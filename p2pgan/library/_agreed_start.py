@@ -9,6 +9,7 @@ from typing import Any, Final
 from p2pgan._temporary import temporary_folder
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.data.types import Say
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, TransportError
 from p2pgan.files import write_atomic
 from p2pgan.library._edition_at_site import EditionAtSite, PastRun
@@ -17,9 +18,9 @@ from p2pgan.protocol.links._handover import Giver
 from p2pgan.protocol.messages import Start
 from p2pgan.record._withdrawn import check_erased
 from p2pgan.run._start_file import StartFile
-from p2pgan.run.images import Say
 from p2pgan.run.results._finished import is_result, stored_outcome
-from p2pgan.text.wording import names_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 
 _UNUSABLE: Final = {"diverged", "collapsed", "out_of_line"}

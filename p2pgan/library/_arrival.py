@@ -12,6 +12,7 @@ from p2pgan.daemon._lock import is_locked
 from p2pgan.daemon.network._identity import earlier_key_files, overridden
 from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.data.images.sources import Survey
+from p2pgan.data.types import Say
 from p2pgan.errors import TransportError
 from p2pgan.library._agreed_start import AgreedStart
 from p2pgan.library._edition_at_site import EditionAtSite
@@ -22,10 +23,10 @@ from p2pgan.record._earlier import earlier_name
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._inheritance import earlier_config
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say
 from p2pgan.run.results._finished import is_result, stored_outcome
 from p2pgan.run.resume import stored_config
-from p2pgan.text.wording import names_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import names_text
 
 
 @dataclass(kw_only=True)

@@ -21,6 +21,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import RANDOM
 from p2pgan.config.toml import config_from, flat, keys, value_of
 from p2pgan.config.values import check
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.library._comparing_time import checked_minutes, length_line, shortness_lines, timed
 from p2pgan.library._resolving import is_stored, resolved
@@ -30,7 +31,7 @@ from p2pgan.run import compatibility
 from p2pgan.run._known_failures import foreseen_failure
 from p2pgan.run._overlay_defaults import with_overlay_properties
 from p2pgan.run.defaults import KEYS, with_settings
-from p2pgan.run.images import Say, unheard
+from p2pgan.run.images import unheard
 from p2pgan.run.prepare import prepare_all, with_model
 
 _SCORING: Final = {

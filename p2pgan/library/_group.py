@@ -11,6 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, RUN_TABLE, config_from, flat, read_tables
 from p2pgan.daemon.network._identity import KEYS_FOLDER
 from p2pgan.data.datasets import DATASETS, OWN
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import model
@@ -19,8 +20,8 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay._group import is_group, listed_in, settings_in, settings_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
-from p2pgan.run.images import Say
-from p2pgan.text.wording import names_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import names_text
 from p2pgan.user_code import is_own
 
 _OF_ONE_SITE: Final = (

@@ -8,6 +8,7 @@ from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, to_tables
 from p2pgan.daemon.up._one_machine import among_neighbors
+from p2pgan.data.types import Say
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.library._group import with_group
@@ -19,7 +20,6 @@ from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run._resolver import Resolved
 from p2pgan.run._situation import has_own_images, surveys_of
-from p2pgan.run.images import Say
 from p2pgan.run.prepare import prepare, with_model
 
 Command = Literal["simulate", "train", "compare", "up", "node"]

@@ -29,6 +29,7 @@ from p2pgan.data.images._mask_agreement import shortened
 from p2pgan.data.images._plan import CLASSES_MAX
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.images.sources import Survey
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.gan.models import BUILT_IN, fitting_site_model, model
 from p2pgan.gan.scoring import resnet
@@ -47,16 +48,16 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run._mask_settings import wants_masks
 from p2pgan.run._min_patients import small_sites, trained_classes
-from p2pgan.run._reading import patient_limit
+from p2pgan.run._reading import held_images, patient_limit
 from p2pgan.run._resolver import resolve
 from p2pgan.run._situation import Situation, surveys_of
 from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import Say, held_images, own_images, unheard
+from p2pgan.run.images import own_images, unheard
 from p2pgan.run.plan import classes_of
 from p2pgan.run.prepare import check_images, with_model
 from p2pgan.run.systems import system_of
-from p2pgan.text.escaping import shell_word
-from p2pgan.text.wording import names_text, printable
+from p2pgan.text.escaping import printable, shell_word
+from p2pgan.text.wording import names_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 

@@ -7,6 +7,7 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, flat, read_tables
 from p2pgan.data.images.fitting import reading_progress
+from p2pgan.data.types import Say
 from p2pgan.gan.scoring import resnet
 from p2pgan.library.paths import data_dir
 from p2pgan.library.remarks import warn
@@ -17,8 +18,7 @@ from p2pgan.run import compatibility
 from p2pgan.run._resolver import Resolved, resolve
 from p2pgan.run._situation import Situation, Way
 from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import Say
-from p2pgan.text.wording import printable
+from p2pgan.text.escaping import printable
 
 
 def resolved(config: RunConfig, sources: Sources, way: Way, say: Say, **facts: Any) -> Resolved:

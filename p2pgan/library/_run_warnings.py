@@ -2,10 +2,11 @@
 
 from typing import Final
 
+from p2pgan.data.types import Say
 from p2pgan.library.remarks import warn
 from p2pgan.library.run import Run
 from p2pgan.record._problems import warnings_of
-from p2pgan.run.images import Say, unheard
+from p2pgan.run.images import unheard
 
 _REMARKS: Final = ("young", "lagging", "unknown_classes", "small_share")
 """The problems of many a short trial run. Sampling from such a run warns of what it lacks."""

@@ -8,16 +8,17 @@ from dataclasses import replace
 from typing import Any
 
 from p2pgan.config.run import RunConfig
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.library._batch_in_time import smaller_batch
 from p2pgan.library.briefing import Forecast, survey_run
 from p2pgan.run._scoring_time import sample_s, scores_in_time
 from p2pgan.run.defaults import is_built_in, with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say, unheard
+from p2pgan.run.images import unheard
 from p2pgan.sim.lockstep._time_limit import WallLimit
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.text.wording import printable
+from p2pgan.text.escaping import printable
 
 
 def without_minutes(config: RunConfig) -> tuple[RunConfig, float | None]:

@@ -2,12 +2,12 @@
 
 from typing import Final
 
+from p2pgan.data.types import Say
 from p2pgan.inspect._named import site_names
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record._problems import warnings_of
 from p2pgan.record._withdrawn import withdrawn
 from p2pgan.run._slots import size_table_of
-from p2pgan.run.images import Say
 from p2pgan.run.results._finished import stored_outcome
 from p2pgan.run.results._gaps import gaps_of
 from p2pgan.run.results.saved import Run

@@ -20,7 +20,7 @@ from p2pgan.library.sources import Sources
 from p2pgan.library.streams import is_streamed, streamed
 from p2pgan.overlay import files
 from p2pgan.overlay.resolve import keep, overlay_of_graph
-from p2pgan.run.images import picture_shape
+from p2pgan.run._reading import picture_shape
 from p2pgan.run.own_code.loading import admit
 from p2pgan.user_code import is_own as is_users
 

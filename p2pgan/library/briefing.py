@@ -10,19 +10,21 @@ from typing import Final, NamedTuple
 
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
+from p2pgan.data.types import Say
 from p2pgan.inspect.progress import left_text
 from p2pgan.library.paths import data_dir
 from p2pgan.record._young import too_short
+from p2pgan.run._reading import has_own
 from p2pgan.run._scoring_time import CLOSING_SCORINGS, sample_s
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say, has_own
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.privacy_notice import notice
 from p2pgan.run.results._gaps import shortness
 from p2pgan.run.results._mask_check import route_lines
 from p2pgan.run.traffic_formulas import communication
-from p2pgan.text.wording import bytes_text, count_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, count_text
 
 _TRIAL_S: Final = 0.4
 """CPU seconds for which a node trains to measure its speed."""

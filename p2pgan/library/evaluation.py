@@ -29,7 +29,7 @@ from p2pgan.run.results._segmenting import dice_document
 from p2pgan.run.results._site_images import training_images
 from p2pgan.run.results.evaluation import Memorisation, memorisation, utility
 from p2pgan.run.results.saved import Run
-from p2pgan.text.wording import printable
+from p2pgan.text.escaping import printable
 from p2pgan.types import COORDINATOR
 
 Document = dict[str, Any]

@@ -55,8 +55,8 @@ def usual_nodes(config: RunConfig) -> int:
     """
     kind, _, path = config.dataset.partition(":")
     if kind == "sites" and config.nodes is None:
+        from p2pgan.data._site_places import site_places
         from p2pgan.data.memory import held, is_held
-        from p2pgan.data.own import site_places
 
         return len(held(path).sites if is_held(path) else site_places(Path(path)))
     from p2pgan.comparison.grid import overlay_nodes

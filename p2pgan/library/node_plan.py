@@ -28,6 +28,7 @@ from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import DATASETS, FOLDER, kind_of
 from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.gan.models import model, task_of
 from p2pgan.library._arrival import Arrival
@@ -56,11 +57,11 @@ from p2pgan.overlay.graph import composed
 from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._known_failures import failure_warning
+from p2pgan.run._reading import held_images
 from p2pgan.run._scoring_time import fewer_scorings
 from p2pgan.run._situation import has_own_images
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say, held_images
 from p2pgan.run.prepare import prepare, with_model, with_worker
 from p2pgan.run.start import start_of
 from p2pgan.text.escaping import shell_word

@@ -27,7 +27,7 @@ from p2pgan.record import schema
 from p2pgan.record.scores import mean_fid
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.text._advice import reworded
-from p2pgan.text.wording import printable
+from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     from p2pgan.daemon.up.processes import Progress as UpProgress

@@ -22,8 +22,8 @@ from p2pgan.library.settings import Settings
 from p2pgan.library.starting import new_config, run_lockstep, run_virtual
 from p2pgan.library.tracking import Track, Tracking
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._reading import has_own
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import has_own
 from p2pgan.run.prepare import prepare_all, with_model
 from p2pgan.run.results import saved
 from p2pgan.sim.interrupt import deferred_sigterm

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.spelling import toml_value as toml_value
 from p2pgan.config.spelling import typed_value, variable_value
 from p2pgan.config.toml import config_from, flat, merge, nested, read_settings
 from p2pgan.config.virtual import VirtualConfig

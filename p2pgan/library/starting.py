@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
+from p2pgan.data.types import Say
 from p2pgan.library._resolving import is_stored, only_warnings, resolved
 from p2pgan.library._where import device_lines
 from p2pgan.library.paths import data_dir
@@ -19,7 +20,6 @@ from p2pgan.run._overlay_defaults import with_overlay_properties
 from p2pgan.run.compatibility import check
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say
 from p2pgan.run.prepare import with_model
 
 if TYPE_CHECKING:

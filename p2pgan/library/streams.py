@@ -17,9 +17,9 @@ from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.memory import MemoryImages, Site, hold, place_of
 from p2pgan.data.streams import Stream
 from p2pgan.errors import DataError
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
+from p2pgan.gan.modules._randomness import own_randomness
 from p2pgan.gan.modules.state import CPU
-from p2pgan.gan.modules.stepping import own_randomness
 from p2pgan.gan.modules.task_network import TaskNetwork
 from p2pgan.library._torch_classes import class_names
 from p2pgan.pixels import to_uint8

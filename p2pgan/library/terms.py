@@ -5,12 +5,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from p2pgan.config.run import RunConfig
+from p2pgan.data.types import Say
 from p2pgan.errors import RecordError
 from p2pgan.library.site_notes import Note
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run._situation import has_own_images
-from p2pgan.run.images import Say
-from p2pgan.text.wording import names_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import names_text
 from p2pgan.user_code import is_own
 
 

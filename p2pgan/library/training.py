@@ -10,6 +10,7 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat
 from p2pgan.config.values import check
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
 from p2pgan.library._resolving import only_warnings
@@ -28,7 +29,6 @@ from p2pgan.library.starting import new_config, run_lockstep
 from p2pgan.library.tracking import Tracking
 from p2pgan.protocol._time_limit import Chore
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.images import Say
 from p2pgan.run.results import saved, sheets
 from p2pgan.sim.interrupt import deferred_sigterm
 from p2pgan.sim.lockstep._time_limit import WallLimit

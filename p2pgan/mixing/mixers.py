@@ -13,9 +13,9 @@ from typing import ClassVar, Final, Protocol
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan._devices import beside_float64
 from p2pgan.config.robust import RobustConfig, rule_text
+from p2pgan.mixing import robust
 from p2pgan.mixing.averaging import Incoming, merge, shares
 from p2pgan.types import Net
 
@@ -147,7 +147,7 @@ class Choosing(Forgetful):
     If too few networks have arrived to detect a forged one, the node keeps its own unchanged.
     """
 
-    def __init__(self, rule: "optional.robust.Aggregator") -> None:
+    def __init__(self, rule: "robust.Aggregator") -> None:
         self._rule = rule
 
     def __call__(
@@ -162,9 +162,7 @@ class Choosing(Forgetful):
             return [0.0] * len(incoming)
         weights_K = shares(own_weight, [arrival.weight for arrival in incoming])
         vectors_KP = torch.stack([own_P, *(arrival.vector_P for arrival in incoming)])
-        own_P.copy_(
-            optional.robust.aggregate(self._rule, vectors_KP, torch.from_numpy(weights_K), own_P)
-        )
+        own_P.copy_(robust.aggregate(self._rule, vectors_KP, torch.from_numpy(weights_K), own_P))
         given: list[float] = weights_K[1:].tolist()
         return given
 
@@ -202,11 +200,9 @@ class ScoreGate:
         return [next(shares_of) if is_heard else 0.0 for is_heard in passes]
 
 
-def rows_min(rule: "optional.robust.Aggregator") -> int:
+def rows_min(rule: "robust.Aggregator") -> int:
     """Returns the fewest networks, including its own, that a node needs to apply a robust rule."""
-    return (
-        rule.rows_min if isinstance(rule, optional.robust.OwnRule) else max(rule.rows_min, ROWS_MIN)
-    )
+    return rule.rows_min if isinstance(rule, robust.OwnRule) else max(rule.rows_min, ROWS_MIN)
 
 
 def distance(one_P: Tensor, other_P: Tensor) -> float:
@@ -238,6 +234,6 @@ def mixer(config: RobustConfig, net: Net, start_P: Tensor, merit: MeritFunction)
     if rule.name == "clipped-gossip":
         mixes = ClippedGossip(start_P, *rule.numbers)
     else:
-        chosen = optional.robust.aggregator(text, key)
+        chosen = robust.aggregator(text, key)
         mixes = Trusting() if chosen is None else Choosing(chosen)
     return ScoreGate(mixes, merit, config.score_gate) if config.score_gate else mixes

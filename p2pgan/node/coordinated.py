@@ -5,22 +5,21 @@ from functools import partial
 
 import numpy as np
 
-from p2pgan import optional
 from p2pgan.mixing.fl_gan import asked, count, select
 from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.secure_sum import least_of, most_bytes
 from p2pgan.node.jobs import NodeWork
-from p2pgan.node.members import (
-    KnownMembers,
-    arrivals_of,
-)
-from p2pgan.node.roles import (
+from p2pgan.node.machine_inputs import (
     MachineInputs,
     Snapshot,
     identity_of,
     neighbors_of,
     sealed_with,
     sum_settings,
+)
+from p2pgan.node.members import (
+    KnownMembers,
+    arrivals_of,
 )
 from p2pgan.node.saving import NodePlace, set_positions
 from p2pgan.node.vectors import (
@@ -29,6 +28,7 @@ from p2pgan.node.vectors import (
     of_networks,
     of_updates,
 )
+from p2pgan.node.work import _md_joint as md_joint
 from p2pgan.node.work.fl_gan import (
     AsyncModelWork,
     MaskedModelWork,
@@ -51,6 +51,7 @@ from p2pgan.protocol.settings import (
     Inspection,
 )
 from p2pgan.protocol.timers import DeadlineSettings
+from p2pgan.run._md_joint import JointPayloads
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.run.updates import most_update_bytes
@@ -178,20 +179,20 @@ class _JointMdGan(_MdGan):
         self.is_plain = self.is_plain_at_workers
 
     def _payload_bytes(self) -> tuple[int, int]:
-        payloads = optional.md_joint.JointPayloads.of(self._parties)
+        payloads = JointPayloads.of(self._parties)
         return payloads.batches_bytes, payloads.feedback_bytes
 
     def coordinator_gate(self) -> Inspection:
-        return optional.md_joint_work.coordinator_gate(self._parties)
+        return md_joint.coordinator_gate(self._parties)
 
     def worker_gate(self) -> Inspection:
-        return optional.md_joint_work.worker_gate(self._parties)
+        return md_joint.worker_gate(self._parties)
 
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
-        return partial(optional.md_joint_work.JointGeneratorWork, self._parties, self.place), {}
+        return partial(md_joint.JointGeneratorWork, self._parties, self.place), {}
 
     def worker_work(self) -> NodeWork:
-        return optional.md_joint_work.JointCriticWork(self._parties, self.place)
+        return md_joint.JointCriticWork(self._parties, self.place)
 
 
 _System = _FlGan | _MdGan

@@ -11,8 +11,8 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
-from p2pgan import optional
 from p2pgan.errors import P2PGanError
+from p2pgan.node.differences import Differences
 from p2pgan.node.jobs import Job, JobDone
 from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev
@@ -166,7 +166,7 @@ class Host:
         self._seal: Callable[[bytes], bytes] = lambda state: state
         self._attacker: Forger | None = None
         self._encode: Callable[[Net, bytes], bytes] = lambda net, data: data
-        self._differences: optional.differences.Differences | None = None
+        self._differences: Differences | None = None
         self._events: deque[ev.Event] = deque()
         self._snapshot: Mapping[Net, bytes] = {}
         self._joined: dict[Nets, bytes] = {}
@@ -199,7 +199,7 @@ class Host:
         seal: Callable[[bytes], bytes],
         voice: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
-        differences: "optional.differences.Differences | None" = None,
+        differences: "Differences | None" = None,
     ) -> None:
         """Sets the initial weights, and the functions used for sending and saving.
 

@@ -8,13 +8,13 @@ from typing import Final, Literal
 import msgspec
 import numpy as np
 
-from p2pgan import optional
 from p2pgan.config.daemon import MembershipConfig
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay.analysis import metropolis_hastings_of, spectral_gap
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.mending import adjacency_now
+from p2pgan.protocol.coordinator.settings import JoinSettings
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
 from p2pgan.protocol.settings import (
@@ -148,7 +148,7 @@ def around_of(
 
 def arrivals_of(
     design: RunPlan, seat: NodePlace, company: KnownMembers | None
-) -> "optional.coordinator_settings.JoinSettings | str":
+) -> "JoinSettings | str":
     """Returns a coordinator's settings for admitting workers that join during the run.
 
     If it admits none, the result is a string instead, which gives the reason or is empty.
@@ -161,7 +161,7 @@ def arrivals_of(
     if reason := design.system.closed_because:
         return reason
     workers = (Member(node=n, address=company.base.address(n) or "") for n in design.nodes)
-    return optional.coordinator_settings.JoinSettings(
+    return JoinSettings(
         workers=tuple(workers),
         charter=_charter_of(seat, company),
         knows=known_to(seat),

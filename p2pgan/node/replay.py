@@ -15,6 +15,7 @@ import numpy as np
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckFailed, P2PGanError, RecordError
+from p2pgan.files import natural
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.sums import images_min
 from p2pgan.mixing.algorithms import algorithm
@@ -49,7 +50,6 @@ from p2pgan.run.scheduled import with_schedule
 from p2pgan.run.start import versions
 from p2pgan.run.systems import system_of
 from p2pgan.stored.recordings import check_tape
-from p2pgan.text.wording import natural
 
 STORY_EVENTS: Final = 12
 """Number of events shown before the one at which a replay differs."""

@@ -12,7 +12,8 @@ from p2pgan.gan.scoring.quality import Quality
 from p2pgan.inspect.summary import gate_warnings, read_summary
 from p2pgan.mixing.averaging import consensus_distance
 from p2pgan.node._facts import new_facts
-from p2pgan.node.roles import neighbors_of, whole_overlay
+from p2pgan.node.machine_inputs import neighbors_of
+from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import ledger_beside
 from p2pgan.record._outcome import Facts
 from p2pgan.record.rundir import RunDirectory, records_of, skimmed

@@ -5,24 +5,34 @@ machine, which imports neither. Daemons and virtual-time simulations both call `
 """
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, Literal, NamedTuple
 
 import numpy as np
 
-from p2pgan import optional
+from p2pgan.mixing.last_step import Schedule, Voter, judges_of
 from p2pgan.mixing.peer_selection import push_targets, stops
+from p2pgan.node import coordinated
+from p2pgan.node.differences import Differences
 from p2pgan.node.jobs import NodeWork
+from p2pgan.node.machine_inputs import (
+    MachineInputs,
+    Snapshot,
+    identity_of,
+    neighbors_of,
+    sealed_with,
+    sum_settings,
+)
 from p2pgan.node.members import (
     KnownMembers,
     Views,
     around_of,
-    links_workers,
     timing_of,
 )
-from p2pgan.node.saving import NodePlace, Resumption, SealedState, positions, set_positions
+from p2pgan.node.partial_views import has_partial_views, with_partial_views
+from p2pgan.node.saving import NodePlace, Resumption, set_positions
 from p2pgan.node.vectors import (
     Attacker,
     VectorEncoder,
@@ -32,14 +42,12 @@ from p2pgan.node.vectors import (
 from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.build import machine_of
-from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import (
     LastStepSettings,
     NodeSettings,
     OwnSettings,
     PeerSettings,
-    SumSettings,
     SwapSettings,
 )
 from p2pgan.run import compatibility
@@ -48,9 +56,6 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import stream
-from p2pgan.types import COORDINATOR, Net
-
-Snapshot = Mapping[Net, bytes]
 
 _SLOW_TRANSFER_S: Final = 2.0
 """The time of a transfer beyond which changes save far more time than their encoding takes."""
@@ -75,18 +80,8 @@ class NodeParts:
     """Forges the vectors of a hostile peer."""
     restored: Resumption | None = None
     """The checkpoint that the node resumes from."""
-    differences: "optional.differences.Differences | None" = None
+    differences: "Differences | None" = None
     """The reference copies for sparse gossip, if the run uses it."""
-
-
-class MachineInputs(NamedTuple):
-    """The settings for a node's state machine, and a function used when its state is saved.
-
-    That function, `seal`, adds the state of the random generators to the saved bytes.
-    """
-
-    settings: NodeSettings
-    seal: Callable[[bytes], bytes] = lambda state: state
 
 
 def assemble(
@@ -113,7 +108,7 @@ def assemble(
     make_work, snapshot = _work_of(experiment, seat, row)
     differences = None
     if isinstance(settings, PeerSettings) and settings.encoded_max:
-        differences = optional.differences.Differences(experiment, settings.inspect)
+        differences = Differences(experiment, settings.inspect)
         settings = replace(settings, encode=differences.encode, inspect=differences.inspect)
     return NodeParts(
         machine=machine_of(listen(settings)),
@@ -136,7 +131,7 @@ def machine_inputs(
     They need no images, so a replay can rebuild them.
     """
     if experiment.system.hubs:
-        return optional.coordinated.machine_inputs(_with_data(experiment), seat, company)
+        return coordinated.machine_inputs(_with_data(experiment), seat, company)
     return _peer(experiment, overlay, seat, company)
 
 
@@ -144,24 +139,13 @@ def _work_of(
     plan: RunPlan, place: NodePlace, row: Row | None
 ) -> tuple[Callable[[], NodeWork], Snapshot]:
     if plan.system.hubs:
-        return optional.coordinated.work_of(_with_data(plan), place)
+        return coordinated.work_of(_with_data(plan), place)
     return lambda: CohortWork(plan, place, row or own_cohort(_with_data(plan), place.node)), {}
 
 
 def _with_data(plan: RunPlan) -> Experiment:
     assert isinstance(plan, Experiment), "only peers in a shared cohort run without data"
     return plan
-
-
-def neighbors_of(design: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...]:
-    """Returns the nodes that a node connects to, in the run's order."""
-    if not design.system.hubs:
-        exchanges = design.algorithm.groups or design.config.final != "none"
-        return overlay.neighbors(node) if exchanges else ()
-    if node == COORDINATOR:
-        return design.nodes
-    others = tuple(other for other in design.nodes if other != node)
-    return (COORDINATOR, *(others if links_workers(design) else ()))
 
 
 def check_algorithm(experiment: Experiment) -> None:
@@ -175,34 +159,6 @@ def whole_overlay(design: RunPlan) -> Overlay:
     return design.system.with_hubs(design.overlay)
 
 
-def sealed_with(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
-    """Serializes a state machine's saved `state` together with its random generator states."""
-    return SealedState(machine=state, draws=positions(streams)).encode()
-
-
-_OF_A_SITE: Final = ("batch_size", "attack", "allow_disconnected")
-"""The shared settings that a site may choose for itself. A GPU has another batch by default."""
-
-
-def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
-    """Returns the identity that a node presents in a handshake."""
-    # With partial views, the overlay is only a start, and each newcomer has one of its own.
-    of_views = ("overlay", "nodes") if plan.config.membership.views == "partial" else ()
-    may_differ = (*_OF_A_SITE, *of_views, *plan.config.daemon.may_differ)
-    return Identity(
-        node=place.node,
-        run=place.run,
-        architecture=plan.architecture,
-        boot=place.boot,
-        images=plan.images_told,
-        classes=plan.classes_told,
-        outline=plan.model.outline,
-        settings=plan.listed_settings if isinstance(plan, Experiment) else (),
-        scorer=plan.scorer_name if plan.sums_bytes else "",
-        may_differ=None if plan.system.hubs else may_differ,  # a coordinator has a digest
-    )
-
-
 # -- gossip ----------------------------------------------------------------------------------------
 
 
@@ -212,14 +168,8 @@ def _peer(
     draws = peer_draws(experiment, place)
     settings = peer_settings(experiment, overlay, place, draws)
     timing = timing_of(experiment.config.membership, "lan")
-    if (
-        known is not None
-        and timing is not None
-        and optional.partial_views.has_partial_views(experiment)
-    ):
-        settings = optional.partial_views.with_partial_views(
-            settings, experiment, place, known, timing
-        )
+    if known is not None and timing is not None and has_partial_views(experiment):
+        settings = with_partial_views(settings, experiment, place, known, timing)
     elif known is not None and timing is not None and settings.neighbors:
         views = known.views or Views(known.base, mend=experiment.config.membership.mend)
         around = around_of(experiment, place, known, timing, views)
@@ -330,33 +280,6 @@ def _own(plan: RunPlan, place: NodePlace) -> OwnSettings | None:
     )
 
 
-def sum_settings(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings | None:
-    """Returns the settings for securely summing the statistics of all nodes' test images.
-
-    The sum allows an FID against everyone's data. The result is `None` if the run does not share
-    these statistics.
-
-    Args:
-        ways: the fewest neighbors that must take part for this node to contribute its statistics.
-    """
-    if not plan.sums_bytes:
-        return None
-    is_hub = place.node == COORDINATOR
-    return SumSettings(
-        masks=optional.common_sum.Masks(
-            place.node,
-            place.boot,
-            place.keys.secret if place.keys else place.random(32),
-            place.keys.public_of if place.keys else None,
-        ),
-        bytes=plan.sums_bytes,
-        most=optional.sums.most_nodes(plan.sums_bytes),
-        gives=not is_hub and plan.gives_sums(place.node),
-        ways=ways,
-        is_hub=is_hub,
-    )
-
-
 def _swap(plan: RunPlan, rng: np.random.Generator) -> SwapSettings:
     swap = plan.config.swap
     is_random = swap.draw == "random"
@@ -401,15 +324,15 @@ def _last_step(
             result="same" if is_exact else "near" if config.defaults == "plain" else result,
         )
     are_copies = plan.codecs["G"].is_exact and not plan.model.sites
-    schedule = optional.last_step.Schedule(plan.rehearsed_rounds)
+    schedule = Schedule(plan.rehearsed_rounds)
     return LastStepSettings(
         name="agree",
         groups=(plan.algorithm.shared,),
         around=around,
         rounds=schedule.rounds,
-        voter=optional.last_step.Voter(node),
+        voter=Voter(node),
         stage=lambda round_: schedule.stage(round_).value,
-        judges=lambda ready: optional.last_step.judges_of(ready, rng),
+        judges=lambda ready: judges_of(ready, rng),
         wait_s=daemon.final_wait_s,
         round_s=daemon.final_round_s,
         result_bytes=result_bytes,

@@ -12,14 +12,14 @@ import msgspec
 import numpy as np
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.compression.formats import numbers, words
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import Reached, inherit_privacy, unwatched, write_atomic
+from p2pgan.gan import privacy
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.mixing.own_calls import OwnState
 from p2pgan.node.wire import NodeKeys
 from p2pgan.record.schema import SamplesSaved
@@ -252,7 +252,7 @@ class Ledger:
         """
 
     def _after(self, iterations: int) -> float:
-        return optional.privacy.epsilon([*self._before, self._spending(iterations)], self._delta)
+        return privacy.epsilon([*self._before, self._spending(iterations)], self._delta)
 
     def once(self, release: Tensor) -> Tensor:
         """Returns the noisy statistics of the node's data, which may be published only once.
@@ -312,7 +312,7 @@ class Ledger:
         write_atomic(self._path, msgspec.json.encode(entries), CheckpointError)
         self._booked = iterations
 
-    def _spending(self, iterations: int) -> "optional.privacy.Spending":
+    def _spending(self, iterations: int) -> "privacy.Spending":
         return self._price.spending(self._shard, iterations)
 
 

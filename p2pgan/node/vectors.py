@@ -9,11 +9,12 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.compression.codec import Codec
+from p2pgan.compression.formats import WORD_BYTES
 from p2pgan.config.robust import AIMED
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
+from p2pgan.mixing import attacks
 from p2pgan.mixing.norms import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol import instructions as do
@@ -21,7 +22,9 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import OPAQUE
 from p2pgan.protocol.settings import Inspection
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.md_gan import Parties, Payloads
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.updates import read_update
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
 
@@ -60,7 +63,7 @@ def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
     """
     if design.change_codecs:  # `Differences` has already expanded mixed vectors to float32
         sizes = [design.codecs[other].values for other in arrival.nets]
-        if len(arrival.data) == optional.md_parties.WORD_BYTES * sum(sizes):
+        if len(arrival.data) == WORD_BYTES * sum(sizes):
             return torch.split(_row(arrival.data, "<f4")[0], sizes)[arrival.nets.index(net)]
     codecs = design.codecs
     begin = sum(codecs[other].bytes for other in arrival.nets[: arrival.nets.index(net)])
@@ -213,7 +216,7 @@ def _of_changes(plan: RunPlan) -> Inspection:
         pieces.append((net, [changes, *parts[network.trained :]]))
 
     def values(arrival: Arrival) -> np.ndarray:
-        update = optional.updates.read_update(plan, arrival.data)
+        update = read_update(plan, arrival.data)
         return torch.cat([*update.changes.values(), torch.tensor([update.loss])]).numpy()
 
     return _gate(plan, lambda arrival: pieces, values)
@@ -238,14 +241,14 @@ def _of_written(plan: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) 
     return _gate(plan, pieces_of, None if plan.is_plain else read)
 
 
-def of_feedback(parties: "optional.md_parties.Parties") -> Inspection:
+def of_feedback(parties: "Parties") -> Inspection:
     """Builds the check by which MD-GAN's coordinator refuses unusually large image gradients.
 
     The usual norm is learned from the first gradients that the workers send.
     """
-    payloads = optional.md_parties.Payloads.of(parties)
+    payloads = Payloads.of(parties)
     logits = payloads.logit_values
-    values = payloads.feedback_bytes // optional.md_parties.WORD_BYTES - logits
+    values = payloads.feedback_bytes // WORD_BYTES - logits
     parts = [Segment(values, varies=True, trained=FEEDBACK_NORM)]
     if payloads.share < 1:  # sparse feedback: the values are followed by their positions
         parts = [
@@ -260,13 +263,13 @@ def of_feedback(parties: "optional.md_parties.Parties") -> Inspection:
     return lambda arrival, round: inspect(arrival, arrival.round)
 
 
-def of_discriminators(parties: "optional.md_parties.Parties") -> Inspection:
+def of_discriminators(parties: "Parties") -> Inspection:
     """Builds the check by which an MD-GAN worker refuses received data with too large a norm.
 
     It covers discriminators from other workers, and batches of generated images with their labels.
     If images are sent with 8 bits per value, it also checks that all values are finite.
     """
-    payloads = optional.md_parties.Payloads.of(parties)
+    payloads = Payloads.of(parties)
     largest = math.sqrt(2 * (payloads.values + payloads.labels * payloads.classes**2))
     batches = [Segment(2 * (payloads.values + payloads.labels), largest)]
 
@@ -282,9 +285,7 @@ def of_discriminators(parties: "optional.md_parties.Parties") -> Inspection:
             return [
                 (
                     arrival.slot,
-                    discriminator(
-                        arrival.slot, len(arrival.data) // optional.md_parties.WORD_BYTES
-                    ),
+                    discriminator(arrival.slot, len(arrival.data) // WORD_BYTES),
                 )
             ]
         return [("images", batches)]
@@ -377,8 +378,8 @@ class Attacker:
 
     def _forged(self, net: Net, own_E: torch.Tensor, receiver: str) -> torch.Tensor:
         known = self._known[net]
-        crowd = optional.attacks.Crowd.of(torch.stack(list(known.values()))) if known else None
-        return optional.attacks.forged(self._attack, own_E, self._rng, known.get(receiver), crowd)
+        crowd = attacks.Crowd.of(torch.stack(list(known.values()))) if known else None
+        return attacks.forged(self._attack, own_E, self._rng, known.get(receiver), crowd)
 
 
 def attacker_of(design: RunPlan, node: str) -> Attacker | None:

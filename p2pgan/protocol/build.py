@@ -2,10 +2,11 @@
 
 from typing import Any
 
-from p2pgan import optional
+from p2pgan.protocol.coordinator import machines
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import NodeSettings, PeerSettings
+from p2pgan.protocol.sharing import machines as sharing
 
 
 def machine_of(settings: NodeSettings) -> Machine:
@@ -13,8 +14,8 @@ def machine_of(settings: NodeSettings) -> Machine:
     if isinstance(settings, PeerSettings):
         kind: Any = PeerMachine
     else:
-        kind = optional.coordinator_machines.kind_of(settings)
+        kind = machines.kind_of(settings)
     if settings.common is not None:
-        return optional.sharing.sharing(kind, settings)
+        return sharing.sharing(kind, settings)
     machine: Machine = kind(settings)
     return machine

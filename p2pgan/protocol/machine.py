@@ -16,7 +16,6 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import ClassVar, Final, NamedTuple
 
-from p2pgan import optional
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -26,6 +25,7 @@ from p2pgan.protocol.frames import Arrival, VectorError
 from p2pgan.protocol.hooks import Hooks
 from p2pgan.protocol.links.handshake import Link, Outward
 from p2pgan.protocol.links.neighborhood import GREET_TIMER, Neighborhood
+from p2pgan.protocol.links.partial import Attachment, attachment_of
 from p2pgan.protocol.membership.swim import TIMERS
 from p2pgan.protocol.messages import (
     Chunk,
@@ -89,12 +89,10 @@ class Machine(Hooks, ABC):
         self._round = 0
         looks = self._unwanted, lambda came: settings.inspect(came, self._round)
         self._exchanges = Exchanges(self._core, gate, *looks)
-        self._attachment: optional.partial_links.Attachment | None = None
+        self._attachment: Attachment | None = None
         if settings.around is not None:
             parts = self._neighborhood, self._exchanges
-            self._attachment = optional.partial_links.attachment_of(
-                self._core, settings.around, *parts
-            )
+            self._attachment = attachment_of(self._core, settings.around, *parts)
         self._saves = CheckpointSchedule(
             settings.checkpoint_every, settings.checkpoint_s, is_timed=settings.limit_s < math.inf
         )

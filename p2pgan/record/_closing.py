@@ -7,8 +7,8 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from p2pgan.record.schema import Problem, RunOutcome
-from p2pgan.text.escaping import shell_word
-from p2pgan.text.wording import bytes_text, count_text, duration_text, names_text, printable
+from p2pgan.text.escaping import printable, shell_word
+from p2pgan.text.wording import bytes_text, count_text, duration_text, names_text
 from p2pgan.user_code import is_own
 
 

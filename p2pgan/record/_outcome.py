@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from p2pgan.files import natural
 from p2pgan.record import schema
 from p2pgan.record._problems import (
     FAILED,
@@ -24,7 +25,6 @@ from p2pgan.record._result import is_majority, missing_from
 from p2pgan.record.absences import Absences
 from p2pgan.record.history import figure_in
 from p2pgan.record.schema import MissingReason, OutcomeState, Problem, Record, RunOutcome
-from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR
 
 _STATES: Final[Mapping[int, OutcomeState]] = {

@@ -3,8 +3,9 @@
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from p2pgan.files import natural
 from p2pgan.record.schema import Problem, RunOutcome
-from p2pgan.text.wording import names_text, natural
+from p2pgan.text.wording import names_text
 
 SUCCEEDED, FAILED, INCOMPLETE, INTERRUPTED = 0, 1, 3, 130
 """The exit statuses of a command that trains."""

@@ -11,6 +11,7 @@ from msgspec.structs import asdict, replace
 
 from p2pgan.config._metrics import shown_metrics
 from p2pgan.config.scorers import scorer_of
+from p2pgan.files import natural
 from p2pgan.record import schema, verdict
 from p2pgan.record._comparable import (
     BY_CHANCE,
@@ -34,7 +35,7 @@ from p2pgan.record.scores import (
     spread,
 )
 from p2pgan.record.verdict import Ranked, RunStatus, RunVerdict
-from p2pgan.text.wording import figure_text, natural
+from p2pgan.text.wording import figure_text
 from p2pgan.types import COORDINATOR
 
 _SERIES_MAX: Final = 100

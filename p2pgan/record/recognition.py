@@ -5,8 +5,8 @@ import statistics
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from p2pgan.files import natural
 from p2pgan.record.schema import CheckpointRestored, NodeStarted, Recognition, Record
-from p2pgan.text.wording import natural
 
 FORGOTTEN: Final = 0.25
 """The recognition below which a class counts as forgotten: in three of four comparisons, the

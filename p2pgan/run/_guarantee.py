@@ -12,11 +12,11 @@ from typing import Annotated, Any, Final, Literal, get_args
 import msgspec
 from msgspec.structs import replace
 
-from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import DATASETS, Dataset
 from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.gan.privacy import Spending
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunStarted
@@ -162,7 +162,7 @@ def in_directory(directory: RunDirectory) -> Guarantee | None:
     return weakest(record for path in paths if (record := stored(path.parent)))
 
 
-def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
+def read_ledger(path: Path) -> "list[Spending]":
     """Returns the privacy spending recorded in the file `path`; empty if the file is missing.
 
     Raises:
@@ -171,7 +171,7 @@ def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
     if not path.is_file():
         return []
     try:
-        return msgspec.json.decode(path.read_bytes(), type=list[optional.privacy.Spending])
+        return msgspec.json.decode(path.read_bytes(), type=list[Spending])
     except (OSError, msgspec.DecodeError) as error:
         raise CheckpointError(
             message=f"cannot read the file that records the node's spent privacy budget: {error}",

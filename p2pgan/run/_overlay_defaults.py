@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import value_of
+from p2pgan.data.types import Say
 from p2pgan.overlay._properties import (
     IDEAL_LINK,
     is_stated,
@@ -19,7 +20,6 @@ from p2pgan.overlay._properties import (
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import Say
 from p2pgan.run.systems import system_of
 from p2pgan.text.wording import names_text
 

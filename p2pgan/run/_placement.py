@@ -5,7 +5,6 @@ from typing import Final, NamedTuple
 
 import torch
 
-from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
@@ -40,13 +39,19 @@ def placement_of(config: RunConfig) -> Placement:
     device = found(config.device)
     if device == _CPU:
         return Placement(_CPU, "`device` is `cpu`" if config.device == "cpu" else _why_unused())
-    if not (fault := optional.device_check.fault_of(device, config)):
+    if not (fault := _fault_of(device, config)):
         return Placement(device)
     problem = f"the GPU {device} has failed its check: {fault}"
     for card in _cards(config, device):
-        if not optional.device_check.fault_of(card, config):
+        if not _fault_of(card, config):
             return Placement(card, warning=problem)
     return without_gpu(config, problem, f"`p2pgan doctor --device {device}` tells more")
+
+
+def _fault_of(device: torch.device, config: RunConfig) -> str:
+    from p2pgan.run import device_check  # the check is a small run itself, which needs this module
+
+    return device_check.fault_of(device, config)
 
 
 def _cards(config: RunConfig, device: torch.device) -> list[torch.device]:
@@ -85,7 +90,7 @@ def spread(config: RunConfig, first: Placement, processes: int) -> list[Placemen
     placements: list[Placement] = []
     for card in _cards(config, first.device):
         if sum(not one.warning for one in placements) < processes:
-            fault = optional.device_check.fault_of(card, config)
+            fault = _fault_of(card, config)
             warning = f"the GPU {card} has failed its check, and is left out: {fault}"
             placements.append(Placement(_CPU, warning=warning) if fault else Placement(card))
     return placements or [first]

@@ -9,7 +9,6 @@ from typing import Final, Literal
 
 import msgspec
 
-from p2pgan import optional
 from p2pgan.config._model_kind import TRAITS, Family, model_kind
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
@@ -23,10 +22,12 @@ from p2pgan.data.images import sources
 from p2pgan.data.images._classes import check_not_patients, with_classes
 from p2pgan.data.images._plan import Place, planned, why_no_classes
 from p2pgan.data.images._words import may_be_patients
+from p2pgan.data.images.cache import usual_store
 from p2pgan.data.images.sources import Survey, class_names
 from p2pgan.data.images.tree import ImageTree
 from p2pgan.errors import ConfigError, OverlayError
-from p2pgan.gan.models import Model, fitting_model, fitting_site_model, is_single, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import fitting_model, fitting_site_model, is_single, model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
@@ -199,7 +200,7 @@ class Situation:
 
     def plan_of_large_sites(self) -> str:
         """Returns the `site.plan` that the run would have without its small sites."""
-        large, store = self._places_without(self.small), optional.image_cache.usual_store()
+        large, store = self._places_without(self.small), usual_store()
         with reading_rules(self.config), planned(large, store, self.sites[0].shape) as reading:
             return str(reading.plan)
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.overlay._editions import Slots, history_of, slots_of, with_slots

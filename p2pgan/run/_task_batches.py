@@ -2,18 +2,20 @@
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 import torch
 from torch import Tensor
 from torch.utils._pytree import tree_leaves
 
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules._local_state import layer_of
 from p2pgan.gan.modules.stepping import in_range
 from p2pgan.pixels import as_inputs
-from p2pgan.run.experiment import Experiment
+
+if TYPE_CHECKING:
+    from p2pgan.run.experiment import Experiment
 
 
 class Batch(NamedTuple):
@@ -26,7 +28,7 @@ class Batch(NamedTuple):
 
 
 def example_batches(
-    plan: Experiment, node: str, count: int, *, is_held_out: bool
+    plan: "Experiment", node: str, count: int, *, is_held_out: bool
 ) -> Iterator[Batch]:
     """Yields all of a node's held-out or training examples, or `count` that are evenly spread."""
     size, data = plan.config.batch_size or 1, plan.dataset

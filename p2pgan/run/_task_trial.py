@@ -18,15 +18,16 @@ from torch import Tensor
 from torch.utils._pytree import tree_map_only
 
 from p2pgan.data.datasets import OWN, SITES, kind_of
+from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.modules import _dependence
-from p2pgan.gan.modules._local_state import layer_of, local_state_of
-from p2pgan.gan.modules._randomness import reseed
+from p2pgan.gan.modules._local_state import as_started, layer_of, local_state_of
+from p2pgan.gan.modules._randomness import own_randomness, reseed
 from p2pgan.gan.modules._retrial import on_examples
 from p2pgan.gan.modules._shared import moved, values_in
 from p2pgan.gan.modules._task_calls import warn_of_lost
 from p2pgan.gan.modules.copies import copy_of, in_training
-from p2pgan.gan.modules.stepping import on_device, own_randomness
+from p2pgan.gan.modules.stepping import on_device
 from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.modules.task_network import TaskLayer, numbers_of
 from p2pgan.gan.serialisation import packed
@@ -34,9 +35,7 @@ from p2pgan.pixels import as_inputs
 from p2pgan.run._task_batches import example_batches
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say
 from p2pgan.run.own_code._outside import watched
-from p2pgan.run.own_step import as_started
 from p2pgan.run.single import with_own_targets
 from p2pgan.run.validation import check_privacy
 from p2pgan.text.wording import names_text

@@ -13,17 +13,17 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan._devices import to_device
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.batches import BatchSampler, PoissonSampler
-from p2pgan.data.datasets import Dataset, scaled
+from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError
+from p2pgan.gan import privacy as privacy_module
 from p2pgan.gan.latents import GPU_AT_ONCE
 from p2pgan.gan.training_step import Batch
-from p2pgan.pixels import as_inputs
+from p2pgan.pixels import as_inputs, scaled
 from p2pgan.run.systems import system_of
 from p2pgan.seeds import NoiseSource, SecretStream, stream
 
@@ -86,7 +86,7 @@ class PrivateBatches:
     def _gather(self, index_NB: torch.Tensor, nodes: Sequence[int]) -> Batch:
         somewhere = index_NB.clamp(min=0)  # padding is masked out, so any image will do
         privacy = self._privacy
-        terms = optional.privacy.PrivacyTerms(
+        terms = privacy_module.PrivacyTerms(
             present_NB=(index_NB >= 0).float(),
             streams=[self._noise[node] for node in nodes],
             clip=privacy.clip,
@@ -123,7 +123,7 @@ class PrivacyCost:
         is_once = model_kind(config.model).traits.is_private
         return cls(config.privacy, config.batch_size, steps, is_split, is_once)
 
-    def spending(self, shard: int, iterations: int) -> "optional.privacy.Spending":
+    def spending(self, shard: int, iterations: int) -> "privacy_module.Spending":
         """Returns the noise, sampling rate and step count from which ε is computed.
 
         They describe `iterations` iterations at a node with `shard` images. If L discriminator
@@ -131,15 +131,15 @@ class PrivacyCost:
         """
         noise, rate = self.privacy.noise, self.batch / shard
         if self.is_once:
-            return optional.privacy.Spending(noise=noise, rate=1.0, steps=min(1, iterations))
+            return privacy_module.Spending(noise=noise, rate=1.0, steps=min(1, iterations))
         if self.is_split:
-            return optional.privacy.Spending(
+            return privacy_module.Spending(
                 noise=noise / math.sqrt(self.steps), rate=rate, steps=iterations
             )
-        return optional.privacy.Spending(noise=noise, rate=rate, steps=iterations * self.steps)
+        return privacy_module.Spending(noise=noise, rate=rate, steps=iterations * self.steps)
 
     def epsilon(self, shard: int, iterations: int) -> float:
-        return optional.privacy.epsilon([self.spending(shard, iterations)], self.privacy.delta)
+        return privacy_module.epsilon([self.spending(shard, iterations)], self.privacy.delta)
 
     def noise(self, shard: int, iterations: int) -> float:
         """Returns the noise multiplier σ at which training spends exactly `privacy.epsilon`.
@@ -149,13 +149,11 @@ class PrivacyCost:
         assert self.privacy.epsilon is not None
         rate, delta = self.batch / shard, self.privacy.delta
         if self.is_once:
-            return optional.privacy.noise_for(self.privacy.epsilon, delta, 1.0, 1)
+            return privacy_module.noise_for(self.privacy.epsilon, delta, 1.0, 1)
         if self.is_split:
-            sigma = optional.privacy.noise_for(self.privacy.epsilon, delta, rate, iterations)
+            sigma = privacy_module.noise_for(self.privacy.epsilon, delta, rate, iterations)
             return sigma * math.sqrt(self.steps)
-        return optional.privacy.noise_for(
-            self.privacy.epsilon, delta, rate, iterations * self.steps
-        )
+        return privacy_module.noise_for(self.privacy.epsilon, delta, rate, iterations * self.steps)
 
 
 def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -> RunConfig:

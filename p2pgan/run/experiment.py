@@ -15,29 +15,35 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.config.robust import DATA_KINDS
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
+from p2pgan.data.streams import Stream
 from p2pgan.errors import CheckpointError
 from p2pgan.gan._moving_average import CARRIED_MAX
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
+from p2pgan.gan.judges import Asking
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.model import Model
+from p2pgan.gan.modules.game import ModuleGame
+from p2pgan.gan.scoring import sums as sums_module
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.gan.sites._family import Setup, SiteImages
 from p2pgan.gan.sites._joint.moving import move_sites
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
 from p2pgan.overlay._editions import history_of
+from p2pgan.run import own_step
 from p2pgan.run._inheritance import earlier_config
 from p2pgan.run._placement import Placement, placement_of
 from p2pgan.run._slots import moves_of
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.scoring import Scoring
+from p2pgan.run.single import LossScoring
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity, is_own
@@ -61,7 +67,7 @@ class Experiment(RunPlan):
     """If set, privacy noise comes from a cryptographic generator, and not from the run's seed."""
     own_classes: tuple[str, ...] = field(default=(), repr=False)
     """Class names by label, for a node's own or in-memory images. Peers may have other names."""
-    streams: Mapping[str, "optional.streams.Stream"] = field(default_factory=dict, repr=False)
+    streams: Mapping[str, "Stream"] = field(default_factory=dict, repr=False)
     """Each node's data stream, if a `Task` trains on data that the program passed in."""
     local_states: dict[str, Callable[[], bytes]] = field(default_factory=dict, repr=False)
     """How to get each node's local state of a `Task`. The latest `cohort` of a node sets it."""
@@ -275,7 +281,7 @@ class Experiment(RunPlan):
         *,
         threads: int | None = None,
         rows: dict[Net, Tensor] | None = None,
-        asking: "optional.judges.Asking | None" = None,
+        asking: "Asking | None" = None,
     ) -> Cohort:
         """Returns a new `Cohort`, which trains the networks of several nodes in batched steps.
 
@@ -315,20 +321,18 @@ class Experiment(RunPlan):
     def _task(self, nodes: Sequence[str]) -> Task | None:
         """Returns the special training step that the model needs; `None` for the standard one."""
         if self.model.step == "own":
-            return optional.own_step.step_of(self, nodes)
+            return own_step.step_of(self, nodes)
         if self.model.step:
-            return optional.module_game.ModuleGame(game_of(self.config.train))
+            return ModuleGame(game_of(self.config.train))
         return self.model.family.task(self.setup(nodes)) if self.model.sites else None
 
-    def setup(self, nodes: Iterable[str]) -> "optional.family.Setup":
+    def setup(self, nodes: Iterable[str]) -> "Setup":
         """Returns what the family of a model that tells sites apart needs to train these nodes."""
         assert self.size_table is not None
         own, shards = self.lessons, {node: self.shards[node] for node in nodes}
-        return optional.family.Setup(
+        return Setup(
             config=self.config,
-            data=optional.family.SiteImages(
-                own.images, own.labels, shards, own.patients, own.masks
-            ),
+            data=SiteImages(own.images, own.labels, shards, own.patients, own.masks),
             table=self.size_table,
             device=self.device,
             given=self.given_vectors.get("G"),
@@ -440,9 +444,9 @@ class Experiment(RunPlan):
     @cached_property
     def scoring(self) -> Scoring:
         """The object that computes this run's metrics, such as FID, for its kind of model."""
-        kind = optional.single.LossScoring if self.model.objective else Scoring
+        kind = LossScoring if self.model.objective else Scoring
         if self.model.step == "own":
-            own = optional.own_step
+            own = own_step
             kind = own.MetricScoring if self.model.objective else own.SampleScoring
         return kind(
             plan=replace(self),  # a copy: a reference cycle would keep the images alive
@@ -485,5 +489,5 @@ class Experiment(RunPlan):
 
     def everybody(
         self, totals: Iterable[tuple[int, bytes]]
-    ) -> "optional.sums.SharedReference | None":
-        return optional.sums.everybody(totals)
+    ) -> "sums_module.SharedReference | None":
+        return sums_module.everybody(totals)

@@ -17,35 +17,25 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.values import check
-from p2pgan.data._places import existing_folder
+from p2pgan.data._places import existing_folder, folder_at
 from p2pgan.data._site_places import site_places
-from p2pgan.data.datasets import (
-    DATASETS,
-    FOLDER,
-    MEMORY,
-    OWN,
-    SITES,
-    Dataset,
-    folder_at,
-    kind_of,
-    load,
-)
+from p2pgan.data.datasets import DATASETS, FOLDER, MEMORY, OWN, SITES, Dataset, kind_of, load
 from p2pgan.data.examples import read_examples
 from p2pgan.data.images._rules import room_for
 from p2pgan.data.memory import is_held
 from p2pgan.data.own import OwnImages, own_of_examples
 from p2pgan.data.split import Split
-from p2pgan.data.types import Indices
-from p2pgan.data.types import Say as Say
+from p2pgan.data.types import Indices, Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import task_of
 from p2pgan.overlay.graph import composed
 from p2pgan.run._min_patients import without_unlisted
-from p2pgan.run._reading import check_labeled, read_sites, reading_rules, wanted_shape
-from p2pgan.run._reading import has_own as has_own
-from p2pgan.run._reading import has_secrets as has_secrets
-from p2pgan.run._reading import held_images as held_images
-from p2pgan.run._reading import picture_shape as picture_shape
+from p2pgan.run._reading import (
+    check_labeled,
+    read_sites,
+    reading_rules,
+    wanted_shape,
+)
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import SITE_SEPARATOR
 

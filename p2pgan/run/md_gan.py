@@ -9,16 +9,15 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.compression.formats import WORD_BYTES as WORD_BYTES
-from p2pgan.compression.formats import numbers as numbers
-from p2pgan.compression.formats import words as words
+from p2pgan.compression.formats import WORD_BYTES, numbers, words
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.cohort import adam_of, game_of
 from p2pgan.gan.judges import Opinion, Reminder, rule_of, together
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.md_gan import Batches, Fakes, Source, combined, dense, kept_values, sparse
-from p2pgan.gan.models import Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Critics, Game

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import torch
 from torch import Tensor
@@ -20,25 +20,21 @@ from p2pgan.data.streams import Stream
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import load, with_local
 from p2pgan.gan.cohort import Cohort, Trainees
-from p2pgan.gan.model import Model
 from p2pgan.gan.modules._local_state import layer_of
-from p2pgan.gan.modules.stepping import OwnStep, on_device, own_randomness
+from p2pgan.gan.modules._randomness import own_randomness
+from p2pgan.gan.modules.stepping import OwnStep, on_device
 from p2pgan.gan.modules.task import has
-from p2pgan.gan.modules.task_network import TaskLayer, TaskNetwork, numbers_of
+from p2pgan.gan.modules.task_network import TaskLayer, numbers_of
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.run._reading import held_images
 from p2pgan.run._task_batches import Batch, example_batches
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import dealt, held_images
+from p2pgan.run.images import dealt
 from p2pgan.run.scoring import Scoring
 from p2pgan.run.single import LossScoring
-from p2pgan.seeds import EVERYONE, stream
 from p2pgan.user_code import blamed
 
-
-def as_started(model: Model, seed: int) -> Model:
-    """Returns the model whose task a run with this seed starts from, local state included."""
-    network = cast(TaskNetwork, model.generator)
-    return replace(model, generator=network._started(stream(seed, EVERYONE, "initial-weights")))
+if TYPE_CHECKING:
+    from p2pgan.run.experiment import Experiment
 
 
 def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
@@ -64,7 +60,7 @@ def streams_of(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, Stream]:
     return dealt(streams, nodes) if streams else {}
 
 
-def step_of(plan: Experiment, nodes: Sequence[str]) -> OwnStep:
+def step_of(plan: "Experiment", nodes: Sequence[str]) -> OwnStep:
     """Returns the object that trains `nodes` by calling the `step` of the user's `Task`.
 
     From now on, `plan` scores and saves these nodes with that object's local states.
@@ -95,7 +91,7 @@ def _metrics(
     Each is the mean over the node's held-out examples or, without `is_held_out`, its training
     examples. They come from the task's `evaluate`, or else from `step` on a temporary copy.
     """
-    plan = cast(Experiment, scoring.plan)
+    plan = cast("Experiment", scoring.plan)
     model = with_local(plan.model, plan.local_state(node))
     layer, device = layer_of(model), scoring.device
     values = [view[0] for view in model.generator.views(vector_P[None].to(device))]

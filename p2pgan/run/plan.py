@@ -15,23 +15,27 @@ from functools import cached_property
 import numpy as np
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.compression.codec import Codec, Sender
+from p2pgan.compression.copies import Copies
+from p2pgan.compression.sparse import SparseCodec
 from p2pgan.config._inherited import carried_settings
 from p2pgan.config._sample_form import aspect_text, ratio_of
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.hardware import cores
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import model
+from p2pgan.gan.modules._local_state import as_started
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.gan.sites._shared.merging import counts_guarded
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.stores import packet_bytes
+from p2pgan.mixing import attacks
 from p2pgan.mixing._pairing import Pairings
 from p2pgan.mixing.algorithms import Algorithm
+from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
 from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
@@ -134,9 +138,7 @@ class RunPlan(ABC):
         """Returns the feature statistics of a node's test images, in a form that can be added."""
         raise AssertionError(f"`{node}` shares none")
 
-    def everybody(
-        self, totals: Iterable[tuple[int, bytes]]
-    ) -> "optional.sums.SharedReference | None":
+    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> "SharedReference | None":
         """Combines nodes' feature statistics into the reference for an FID over all their images.
 
         Each entry of `totals` is a number of nodes and the encoded sum of their statistics.
@@ -296,21 +298,17 @@ class RunPlan(ABC):
         """The ids of the simulated attackers; empty if the algorithm exchanges nothing."""
         if self.config.attack.kind == "none" or not self.algorithm.reads("attack.kind"):
             return frozenset()
-        return optional.attacks.attackers(self.config.attack, self.nodes, self.config.seed)
+        return attacks.attackers(self.config.attack, self.nodes, self.config.seed)
 
     @cached_property
     def idle(self) -> frozenset[str]:
         """The ids of the simulated attackers that only pretend to train (`free-rider`)."""
         return self.attackers if self.config.attack.kind == "free-rider" else frozenset()
 
-    def liar(self, node: str) -> "optional.attacks.Liar | None":
+    def liar(self, node: str) -> "attacks.Liar | None":
         """Returns the object that falsifies what `node` sends; `None` if the node is honest."""
         config = self.config
-        return (
-            optional.attacks.Liar(config.attack, node, config.seed)
-            if node in self.attackers
-            else None
-        )
+        return attacks.Liar(config.attack, node, config.seed) if node in self.attackers else None
 
     @cached_property
     def honest(self) -> tuple[str, ...]:
@@ -413,13 +411,13 @@ class RunPlan(ABC):
         }
 
     @cached_property
-    def sparse(self) -> "Mapping[Net, optional.sparse.SparseCodec]":
+    def sparse(self) -> "Mapping[Net, SparseCodec]":
         """The sparse encoder of weight changes for each network; empty without `codec.sparse`."""
         share_and_rank, bits = self.algorithm.sparse(self.config), self.config.codec.bits
         return {} if share_and_rank is None else self._sparse_codecs(bits, *share_and_rank)
 
     @cached_property
-    def change_codecs(self) -> "Mapping[Net, optional.sparse.SparseCodec]":
+    def change_codecs(self) -> "Mapping[Net, SparseCodec]":
         """The codecs of the changes that a peer may receive; empty if it gets only whole networks.
 
         Peers of a `joint-` model send changes unasked on a slow link, unless `codec.format` is
@@ -431,24 +429,20 @@ class RunPlan(ABC):
             return self._sparse_codecs(_SLOW_LINK_BITS, share=1.0, rank=0)
         return self.sparse
 
-    def _sparse_codecs(
-        self, bits: int, share: float, rank: int
-    ) -> "Mapping[Net, optional.sparse.SparseCodec]":
+    def _sparse_codecs(self, bits: int, share: float, rank: int) -> "Mapping[Net, SparseCodec]":
         return {
-            net: optional.sparse.SparseCodec(
-                tuple(one.matrices), one.size - one.parameters, bits, share, rank
-            )
+            net: SparseCodec(tuple(one.matrices), one.size - one.parameters, bits, share, rank)
             for net, one in self.model.networks.items()
         }
 
-    def copies(self, nets: Iterable[Net]) -> "optional.copies.Copies":
+    def copies(self, nets: Iterable[Net]) -> "Copies":
         """Returns a new store of the last weights that a node and each neighbor both know.
 
         Sparse gossip sends only changes relative to them. `nets` are the networks sent together.
         """
         codecs = [(self.codecs[net], self.change_codecs[net]) for net in nets]
         most = self.config.codec.copies if self.sparse else _SLOW_LINK_COPIES
-        return optional.copies.Copies(codecs, most)
+        return Copies(codecs, most)
 
     @cached_property
     def sends_changes(self) -> bool:
@@ -493,11 +487,7 @@ class RunPlan(ABC):
         In that phase they average their networks or agree on the best. The number comes from
         simulating the phase on the overlay.
         """
-        rounds = (
-            optional.last_step.averaging_rounds
-            if self.config.final == "average"
-            else optional.last_step.spreading_rounds
-        )
+        rounds = averaging_rounds if self.config.final == "average" else spreading_rounds
         draw = self.algorithm.draw(self.config.exchange, lockstep=False)
         rng = stream(self.config.seed, EVERYONE, "rehearsal")
         rehearsed = rounds(draw, self.overlay.neighbor_indices(), rng)
@@ -519,7 +509,7 @@ def model_of(config: RunConfig) -> Model:
     """
     pair = for_classes(model(config.model or ""), config)
     if pair.step == "own":
-        return optional.own_step.as_started(pair, config.seed)
+        return as_started(pair, config.seed)
     if not pair.outline:
         return replace(pair, _settings=carried_settings(config))
     return pair

@@ -9,7 +9,6 @@ from pathlib import Path
 import msgspec
 import numpy as np
 
-from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._sample_form import ratio_of
 from p2pgan.config.run import RunConfig
@@ -20,35 +19,41 @@ from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import OWN, Dataset, kind_of
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.data.split import Split
-from p2pgan.data.types import Indices
+from p2pgan.data.types import Indices, Say
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import USUAL_MODEL, Model, fitting_model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
+from p2pgan.gan.scoring import sums
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
+from p2pgan.run import _task_trial as task_trial
 from p2pgan.run import compatibility
 from p2pgan.run._guarantee import check_unit
 from p2pgan.run._mask_settings import check_masks, with_masks
 from p2pgan.run._min_patients import protected
 from p2pgan.run._placement import is_tried_for_room, placement_of
-from p2pgan.run._reading import asks_for_limit, can_stretch, patient_limit
+from p2pgan.run._reading import (
+    asks_for_limit,
+    can_stretch,
+    has_own,
+    has_secrets,
+    held_images,
+    patient_limit,
+)
 from p2pgan.run.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.run.compatibility import refuse
 from p2pgan.run.components import Choices, Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import (
     RunImages,
-    Say,
     by_node,
     check_apart,
     check_small,
     drawn_by_content,
     for_scores,
-    has_own,
-    has_secrets,
-    held_images,
     named,
     numbered,
     own_images,
@@ -58,9 +63,11 @@ from p2pgan.run.images import (
     with_plan,
     without_images,
 )
+from p2pgan.run.own_step import streams_of
 from p2pgan.run.plan import classes_of, model_of, overlay_of
 from p2pgan.run.refusals import of_coordinator_without_images
 from p2pgan.run.scheduled import with_schedule
+from p2pgan.run.single import completed
 from p2pgan.run.systems import system_of
 from p2pgan.run.validation import (
     check_buffer,
@@ -147,20 +154,22 @@ def _prepared(
         images.whole,
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
         own_classes=images.classes,
-        streams=optional.own_step.streams_of(asked, overlay.nodes) if pair.step == "own" else {},
+        streams=streams_of(asked, overlay.nodes) if pair.step == "own" else {},
         secret=secrets.randbits(256) if has_secrets(config) else None,
         _placement=placement_of(resolved),
     )
     if pair.step == "own":
-        experiment = optional.task_trial.tried(experiment, clock, say)
+        experiment = task_trial.tried(experiment, clock, say)
     elif pair.objective is not None and pair.outline:
-        experiment = optional.task_trial.for_learner(experiment, say)
+        experiment = task_trial.for_learner(experiment, say)
     elif pair.outline:
-        experiment = optional.task_trial.for_modules(experiment)
+        experiment = task_trial.for_modules(experiment)
     if training is None:
         training = 1 if clock in ("daemons", "torchrun") else len(shards)
     if training and shards and is_tried_for_room(config, experiment.device):
-        experiment = optional.device_check.with_room(experiment, training)
+        from p2pgan.run.device_check import with_room  # it prepares small runs itself
+
+        experiment = with_room(experiment, training)
     if experiment.scoring.can_score and pair.objective is None:
         check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
@@ -329,7 +338,7 @@ def with_model(config: RunConfig) -> RunConfig:
         config.model or (USUAL_MODEL[kind] if given is None else fitting_model(given.shapes))
     )
     if pair.completion is not None and not pair.step:
-        pair = optional.single.completed(pair, config)
+        pair = completed(pair, config)
     if pair.objective is not None:
         named = config.score.scorer
         check(
@@ -379,7 +388,7 @@ def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> Non
         return
     features = experiment.scoring.scorer.features
     if not experiment.sums_bytes:
-        most = optional.sums.most_nodes(optional.sums.bytes_of(features))
+        most = sums.most_nodes(sums.bytes_of(features))
         say(f"with more than {most} nodes, each node is scored against its own images only")
         return
     for node in experiment.nodes[: 1 if is_alone else None]:
@@ -387,7 +396,7 @@ def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> Non
             who = "this node" if is_alone else f"`{node}`"
             say(
                 f"{who} has {len(experiment.tests[node])} test images, too few to share statistics "
-                f"of them ({optional.sums.images_min(features)} at least); `FID (all)` is computed "
+                f"of them ({sums.images_min(features)} at least); `FID (all)` is computed "
                 "only if three other sites have enough"
             )
 

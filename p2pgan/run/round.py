@@ -5,8 +5,8 @@ from typing import ClassVar
 
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.gan.cohort import Trainees
+from p2pgan.mixing.attacks import strength_of
 from p2pgan.mixing.drift import Tracking
 from p2pgan.run.plan import RunPlan
 
@@ -67,8 +67,6 @@ class Round:
     def end(self, iterations: int) -> None:
         """Updates gradient tracking after a round of `iterations` steps, before the exchange."""
         for own_P, before_P in zip(self._overshooting, self._before, strict=False):
-            own_P.copy_(
-                before_P.lerp_(own_P, optional.attacks.strength_of(self._plan.config.attack))
-            )
+            own_P.copy_(before_P.lerp_(own_P, strength_of(self._plan.config.attack)))
         for tracking in self.tracked.values():
             tracking.arrive(iterations)

@@ -18,18 +18,19 @@ import torch
 from msgspec import structs
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.config.scorers import TRAINED
-from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
+from p2pgan.data.datasets import OWN, SITES, Dataset
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import images
 from p2pgan.gan.model import Model
 from p2pgan.gan.scoring import merit
+from p2pgan.gan.scoring import sums as sums_module
 from p2pgan.gan.scoring._margins import KnownReference, Origins
 from p2pgan.gan.scoring.quality import Quality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import Reference, Scores, activations, reference, score
+from p2pgan.pixels import to_float
 from p2pgan.record import schema
 from p2pgan.run._draws import DRAWS_MAX, Draws, Generators, in_even_order
 from p2pgan.run.plan import RunPlan
@@ -48,7 +49,7 @@ _UNTRAINED_SAMPLES = 64
 
 def scores_record(
     scores: Scores,
-    shared: "optional.sums.SharedReference | None",
+    shared: "sums_module.SharedReference | None",
     *,
     iterations: int,
     epsilon: float | None,
@@ -267,12 +268,12 @@ class Scoring:
         """The size of the test images' feature statistics that a node shares; 0 if none."""
         if not (self.plan.config.score.shared and self.dataset.name in (OWN, SITES)):
             return 0
-        size = 0 if self.has_all_sites else optional.sums.bytes_of(self.scorer.features)
-        return size if size and len(self.plan.nodes) <= optional.sums.most_nodes(size) else 0
+        size = 0 if self.has_all_sites else sums_module.bytes_of(self.scorer.features)
+        return size if size and len(self.plan.nodes) <= sums_module.most_nodes(size) else 0
 
     def gives_sums(self, node: str) -> bool:
         """Whether a node has enough test images to share statistics of them."""
-        return len(self.tests.get(node, ())) >= optional.sums.images_min(self.scorer.features)
+        return len(self.tests.get(node, ())) >= sums_module.images_min(self.scorer.features)
 
     def sums(self, node: str) -> bytes:
         """Returns the feature statistics of a node's test images, in a form that can be added.
@@ -282,15 +283,15 @@ class Scoring:
         """
         config = self.plan.config
         chosen = stream(self._seed, node, "test-images").permutation(self.tests[node])[
-            : optional.sums.MOST_IMAGES
+            : sums_module.MOST_IMAGES
         ]
         parts = _float_parts(self.dataset.test_images[np.sort(chosen)])
         epsilon = self.plan.epsilon(config.iterations, node)
         guard = (
-            None if epsilon is None else optional.sums.PrivacyBudget(epsilon, config.privacy.delta)
+            None if epsilon is None else sums_module.PrivacyBudget(epsilon, config.privacy.delta)
         )
         seeded = stream(self.privacy_seed, node, "privacy-sums")
-        return optional.sums.sums_of(
+        return sums_module.sums_of(
             self.scorer,
             parts,
             guard,
@@ -298,7 +299,7 @@ class Scoring:
         )
 
     @cached_property
-    def shared_reference(self) -> "optional.sums.SharedReference | None":
+    def shared_reference(self) -> "sums_module.SharedReference | None":
         """The pooled feature statistics of all simulated sites' test images, for a common FID.
 
         It is `None` if the run does not pool statistics, or too few sites have enough test images.
@@ -307,7 +308,7 @@ class Scoring:
             return None
         givers = [node for node in self.plan.nodes if self.gives_sums(node)]
         return (
-            optional.sums.everybody((1, self.sums(n)) for n in givers)
+            sums_module.everybody((1, self.sums(n)) for n in givers)
             if len(givers) >= SUMMANDS_MIN
             else None
         )

@@ -13,17 +13,17 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.config.run import RunConfig
+from p2pgan.data._site_places import site_places
 from p2pgan.data.datasets import FOLDER, SITES, Dataset
 from p2pgan.data.examples import Examples, read_examples
 from p2pgan.errors import ConfigError, DataError
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules.learner import Outputs
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.pixels import as_inputs, to_float
-from p2pgan.run.images import held_images
+from p2pgan.run._reading import held_images
 from p2pgan.run.scoring import JUDGED_IMAGES, Scoring
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import Net
@@ -128,7 +128,7 @@ def completed(model: Model, config: RunConfig) -> Model:
     elif config.data is not None or kind == FOLDER:
         site = Path(config.data or path).expanduser()
     elif kind == SITES:
-        site = optional.own_images.site_places(Path(path).expanduser())[0][1]
+        site = site_places(Path(path).expanduser())[0][1]
     if isinstance(site, Path):
         site = read_examples(site)
     inputs = torch.tensor(site.inputs[:AT_ONCE]) if isinstance(site, Examples) else None

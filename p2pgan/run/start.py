@@ -12,10 +12,11 @@ import msgspec
 import numpy as np
 import torch
 
-from p2pgan import __version__, optional
+from p2pgan import __version__
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, all_settings, to_toml, without_places
+from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint, save
@@ -171,7 +172,7 @@ def first_record(
     names = None
     if any(shard.classes for shard in shards.values()):
         data = plan.dataset
-        known = plan.own_classes or plan.class_names or optional.catalog.LABELS.get(data.name)
+        known = plan.own_classes or plan.class_names or LABELS.get(data.name)
         names = list(known or map(str, range(data.classes)))
     is_worker = node is not None and not plan.system.is_owner(node)
     is_scored = node is None or not (is_worker or plan.config.scorer in SLOW_SCORERS)

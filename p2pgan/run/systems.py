@@ -7,12 +7,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final, NamedTuple, TypeVar
 
-from p2pgan import optional
 from p2pgan.compression import codec
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
+from p2pgan.mixing import fl_gan
 from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
+from p2pgan.mixing.md_gan import batch_count
 from p2pgan.overlay._editions import with_terms_of
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.maps import routes_from_hub
@@ -232,7 +233,7 @@ class FlGan(Star):
     best_settings: ClassVar[Mapping[str, float]] = {}
 
     def round_nodes(self, nodes: int) -> int:
-        return optional.fl_rules.count(self.config.fl.fraction, nodes)
+        return fl_gan.count(self.config.fl.fraction, nodes)
 
     def quorum(self, nodes: int) -> Quorum:
         return Quorum(self.round_nodes(nodes), "workers in a round")
@@ -272,7 +273,7 @@ class MdGan(Star):
         md, discriminators = self.config.md, self.round_nodes(nodes)
         if model_kind(self.config.model).traits.has_batch_per_worker:
             return Quorum(discriminators, "discriminators")
-        batches = optional.md_rules.batch_count(md.batches, discriminators, md.logarithm)
+        batches = batch_count(md.batches, discriminators, md.logarithm)
         return Quorum(discriminators // batches, "discriminators that judge the same batch")
 
     def traffic(self, networks: tuple[int, int], kinds: Mapping[str, Tally]) -> tuple[int, int]:

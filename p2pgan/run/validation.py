@@ -10,20 +10,24 @@ from typing import NoReturn
 
 import numpy as np
 
-from p2pgan import optional
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.robust import rule_text
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import MODELS, USUAL_MODEL, model
+from p2pgan.gan.privacy import check_library
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
+from p2pgan.mixing.md_gan import batch_count
 from p2pgan.mixing.mixers import rows_min
+from p2pgan.mixing.robust import aggregator, check_rows
 from p2pgan.overlay.graph import Overlay
 from p2pgan.run.compatibility import check
 from p2pgan.run.plan import RunPlan, for_classes
+from p2pgan.run.single import check_examples
 from p2pgan.run.systems import system_of
 from p2pgan.types import NETS, Net
 
@@ -89,7 +93,7 @@ def check_buffer(config: RunConfig, chosen: Algorithm) -> None:
 
 def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int) -> None:
     if pair.objective is not None:
-        optional.single.check_examples(pair, dataset)
+        check_examples(pair, dataset)
     elif pair.image_shape != dataset.image_shape:
         raise ConfigError(
             expected=f"a model for images of shape {dataset.image_shape}",
@@ -193,7 +197,7 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
             at="md.discriminators",
             hint="use fewer discriminators, or more `--nodes`",
         )
-    batches = optional.md_rules.batch_count(config.md.batches, discriminators, config.md.logarithm)
+    batches = batch_count(config.md.batches, discriminators, config.md.logarithm)
     if batches > discriminators:
         raise ConfigError(
             expected=f"at most {discriminators} batches, one per discriminator",
@@ -266,8 +270,8 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
     shares_batches = chosen.is_split and not model_kind(config.model).traits.has_batch_per_worker
     if quorum:
         for key, text in _robust_rules(config).items():
-            optional.robust.check_rows(text, key, *quorum)
-            rule = optional.robust.aggregator(text, key)
+            check_rows(text, key, *quorum)
+            rule = aggregator(text, key)
             # Clipping limits even a single vector.
             is_vote = not text.startswith("centred-clipping")
             if rule is not None and is_vote and quorum.size < rows_min(rule):
@@ -338,9 +342,7 @@ def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> No
     """
     key, text = config.robust.rule(net)
     rule = (
-        None
-        if rule_text(text, key).name in ("mean", "clipped-gossip")
-        else optional.robust.aggregator(text, key)
+        None if rule_text(text, key).name in ("mean", "clipped-gossip") else aggregator(text, key)
     )
     needed = 0 if rule is None else rows_min(rule) - 1
     if arrivals < needed:
@@ -364,7 +366,7 @@ def check_privacy(config: RunConfig, pair: Model) -> None:
     check(config, None)
     if pair.kind.traits.is_private:
         return
-    optional.privacy.check_library()
+    check_library()
     for own in (pair, *_other_models(config)):
         if own.discriminator.couples_samples:
             raise ConfigError(

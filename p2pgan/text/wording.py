@@ -3,8 +3,8 @@
 import math
 from collections.abc import Iterable
 
-from p2pgan.files import natural as natural
-from p2pgan.text.escaping import printable as printable
+from p2pgan.files import natural
+from p2pgan.text.escaping import printable
 
 
 def bytes_text(size_bytes: float) -> str:

@@ -11,7 +11,8 @@ import numpy as np
 import pytest
 
 from p2pgan.daemon.up.supervisor import reserve_ports
-from p2pgan.data.own import ImageSpec, read_own
+from p2pgan.data._held_out import ImageSpec
+from p2pgan.data.own import read_own
 from p2pgan.pixels import to_float
 from p2pgan.run.images import unheard
 from p2pgan.run.results.saved import Run

@@ -19,13 +19,14 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.config.training import TrainConfig
-from p2pgan.gan.cohort import Cohort, Inputs, Losses, RowViews, adam_of, game_of
+from p2pgan.gan.cohort import Cohort, Inputs, RowViews, adam_of, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import Latents, LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.players import Adam, Sgd
+from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Batch
 from p2pgan.types import NETS, Net
 from tests.gan.pairs import CONV, DIGITS, fill, flatten, modules_of, narrowed

@@ -24,9 +24,9 @@ from p2pgan.inspect.pictures import (
     smoothed_sheet,
     tiles,
 )
-from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint, summarise
+from p2pgan.inspect.summary import ConsensusPoint, Curves, summarise
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.scores import spread
+from p2pgan.record.scores import ScorePoint, spread
 
 
 def pixels(path: Path) -> npt.NDArray[Any]:

@@ -7,10 +7,10 @@ import pytest
 
 from p2pgan.inspect import run_figures
 from p2pgan.inspect.pictures import scores_figure
-from p2pgan.inspect.summary import Curves, ScorePoint
+from p2pgan.inspect.summary import Curves
 from p2pgan.overlay.generate import generate
 from p2pgan.record.schema import RunStarted
-from p2pgan.record.scores import spread
+from p2pgan.record.scores import ScorePoint, spread
 
 
 @pytest.mark.slow

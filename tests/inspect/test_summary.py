@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.errors import RecordError
-from p2pgan.inspect.summary import quality_statistics, score_statistics, summarise, unaccounted
+from p2pgan.inspect.summary import summarise, unaccounted
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.schema import (
     Agreed,
@@ -26,7 +26,13 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.record.scores import QUALITY_FIGURES, Spread, spread
+from p2pgan.record.scores import (
+    QUALITY_FIGURES,
+    Spread,
+    quality_statistics,
+    score_statistics,
+    spread,
+)
 from p2pgan.record.traffic import measure, traffic
 
 

@@ -1,7 +1,7 @@
 """A task's main metric has its own name in the views of its log."""
 
+from p2pgan.inspect.pictures import scores_figure
 from p2pgan.inspect.run_charts import curve_charts
-from p2pgan.inspect.run_figures import scores_figure
 from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.terminal.story import story_lines, story_of
 from p2pgan.record.schema import Evaluated, NodeStarted, RunStarted

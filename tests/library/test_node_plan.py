@@ -7,7 +7,6 @@ import msgspec
 import numpy as np
 import pytest
 
-from p2pgan.cli.options import Sources
 from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
@@ -19,6 +18,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.library import node_plan
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
+from p2pgan.library.sources import Sources
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.protocol.links.charter import Charter

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 from torch import Tensor
 
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.node.saving import NodePlace, Resumption, SealedState
 
 SEALED: Final = SealedState(machine=b"", draws=()).encode()

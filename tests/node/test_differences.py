@@ -8,6 +8,7 @@ import pytest
 import torch
 from msgspec.structs import replace
 
+from p2pgan.compression.formats import words
 from p2pgan.library.sources import Sources
 from p2pgan.node.differences import Differences
 from p2pgan.node.vectors import of_networks, part
@@ -17,7 +18,6 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import VectorAck
 from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorDropped, VectorMixed
-from p2pgan.run.md_gan import words
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.run import simulate
 from p2pgan.types import NETS

@@ -16,13 +16,13 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.mixing.md_gan import first_places, moved
 from p2pgan.mixing.weights import Averaging, SumWeights
+from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.node.members import KnownMembers
 from p2pgan.node.roles import (
     NodeParts,
     assemble,
     check_algorithm,
     machine_inputs,
-    neighbors_of,
     peer_draws,
     peer_settings,
     whole_overlay,

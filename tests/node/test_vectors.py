@@ -8,6 +8,7 @@ import pytest
 import torch
 from msgspec import structs
 
+from p2pgan.compression.formats import words
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig
 from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
@@ -16,7 +17,6 @@ from p2pgan.node.vectors import NORM, NOT_FINITE, VectorEncoder, attacker_of, of
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import words
 from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS, Net
 from tests.node.seats import seat_of

@@ -10,6 +10,7 @@ import pytest
 import torch
 from msgspec.structs import replace
 
+from p2pgan.compression.formats import words
 from p2pgan.config.coordinator import FederatedConfig, SplitConfig
 from p2pgan.config.exchange import ExchangeConfig, GateConfig
 from p2pgan.config.run import RunConfig
@@ -33,7 +34,7 @@ from p2pgan.protocol.messages import Nets, Purpose
 from p2pgan.protocol.settings import Inspection
 from p2pgan.protocol.vectors.gate import FAULTS
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import Parties, Payloads, words
+from p2pgan.run.md_gan import Parties, Payloads
 from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS
 from tests.node.seats import seat_of

@@ -14,9 +14,9 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.data.batches import BatchSampler
-from p2pgan.data.datasets import to_float
 from p2pgan.errors import ConfigError, DataError, OverlayError, P2PGanError
 from p2pgan.gan.models import model
+from p2pgan.pixels import to_float
 from p2pgan.run.batches import BATCHES_AT_ONCE, ShardBatches
 from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS

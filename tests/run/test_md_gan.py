@@ -14,7 +14,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.latents import LatentSource
-from p2pgan.gan.models import MODELS, Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.networks import Network
 from p2pgan.mixing.md_gan import first_places
 from p2pgan.run.md_gan import Parties, Payloads

@@ -7,12 +7,13 @@ import numpy as np
 import pytest
 import torch
 
+from p2pgan.compression.formats import numbers, words
 from p2pgan.config.coordinator import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.md_gan import sparse
-from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes, numbers, words
+from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.run.prepare import prepare
 
 SHAPE = (3, 1, 2, 2)

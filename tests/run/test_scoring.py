@@ -8,11 +8,11 @@ import pytest
 import torch
 
 from p2pgan.config.training import ScoreConfig
-from p2pgan.data.datasets import to_float
 from p2pgan.errors import DataError
 from p2pgan.gan.latents import images
 from p2pgan.gan.scoring.scores import reference
 from p2pgan.gan.scoring.sums import SharedReference
+from p2pgan.pixels import to_float
 from p2pgan.run.scoring import scores_record
 from p2pgan.seeds import stream
 from p2pgan.types import NETS

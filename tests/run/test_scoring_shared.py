@@ -11,10 +11,11 @@ import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig, ScoreConfig, SiteConfig
-from p2pgan.data.datasets import Dataset, load, to_float
+from p2pgan.data.datasets import Dataset, load
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import Reference, activations, score
 from p2pgan.gan.scoring.sums import Sums, everybody, images_min, noisy, reach
+from p2pgan.pixels import to_float
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.run import simulate

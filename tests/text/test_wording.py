@@ -8,17 +8,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from p2pgan.files import natural
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.record.schema import PeerJoined, Record, RunStarted
+from p2pgan.text.escaping import printable
 from p2pgan.text.wording import (
     bytes_text,
     count_text,
     duration_text,
     figure_text,
     like,
-    natural,
     number_text,
-    printable,
 )
 
 

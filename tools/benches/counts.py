@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 import torch
 
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.networks import Network
 
 FLOAT_BYTES = 4

@@ -24,7 +24,7 @@ from p2pgan.gan.layers import (
     Linear,
     Reshape,
 )
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.networks import Network
 
 ACTIVATIONS: Mapping[str, Callable[[], nn.Module]] = {

@@ -11,7 +11,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.data.datasets import to_float
+from p2pgan.pixels import to_float
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.sim.lockstep.gossip import Exchanged, Lockstep

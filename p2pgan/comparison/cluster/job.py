@@ -22,7 +22,7 @@ from p2pgan.comparison.training import Step, prepared, train
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
-from p2pgan.run.images import held_images
+from p2pgan.run._reading import held_images
 from p2pgan.run.own_code.loading import admit, sources_of
 
 EXIT_STOPPED: Final = 130

@@ -36,7 +36,8 @@ from p2pgan.run._placement import Placement, spread
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import place_of
 from p2pgan.run.own_code.loading import sources_of
-from p2pgan.text.wording import count_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
 
 WINDOW_S: Final = 60.0

@@ -10,6 +10,7 @@ from p2pgan.gan.modules._contents import settings_of
 from p2pgan.gan.modules.attributes import saved_module
 from p2pgan.gan.modules.task import Task
 from p2pgan.gan.modules.task_network import TaskLayer, TaskNetwork
+from p2pgan.seeds import EVERYONE, stream
 from p2pgan.user_code import blamed
 
 
@@ -31,3 +32,9 @@ def local_state_of(layer: TaskLayer, task: Task) -> dict[str, Any]:
     constant = [name for name in now if name in first and first[name] == now[name]]
     with blamed("a task whose state can be saved", layer.place):
         return {"modules": saved_module(task, exact), "constant": constant}
+
+
+def as_started(model: Built, seed: int) -> Built:
+    """Returns the model whose task a run with this seed starts from, local state included."""
+    network = cast(TaskNetwork, model.generator)
+    return replace(model, generator=network._started(stream(seed, EVERYONE, "initial-weights")))

@@ -39,7 +39,7 @@ from p2pgan.gan.modules.learner import (
     Learner,
 )
 from p2pgan.gan.modules.model import Model
-from p2pgan.gan.modules.network import ModuleNetwork as ModuleNetwork
+from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.modules.outline import outline
 from p2pgan.gan.modules.state import seeded, values_of
 from p2pgan.gan.modules.task import Task, has

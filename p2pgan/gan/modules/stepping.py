@@ -15,7 +15,7 @@ from p2pgan._devices import to_device
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules._contents import selected_state
 from p2pgan.gan.modules._local_state import local_state_of
-from p2pgan.gan.modules._randomness import own_randomness as own_randomness
+from p2pgan.gan.modules._randomness import own_randomness
 from p2pgan.gan.modules._shared import moved, put, values_in
 from p2pgan.gan.modules._task_calls import warn_of_lost
 from p2pgan.gan.modules.attributes import restore_module, restored, saved

@@ -18,8 +18,7 @@ from p2pgan.gan.layers import Layer, Linear, Slot
 from p2pgan.gan.model import Model as Built
 from p2pgan.gan.modules import _shared
 from p2pgan.gan.modules._contents import selected_state
-from p2pgan.gan.modules._shared import put as put
-from p2pgan.gan.modules._shared import shared_entries as shared_entries
+from p2pgan.gan.modules._shared import put, shared_entries
 from p2pgan.gan.modules._task_calls import lazy_names, task_samples, warn_of_lost
 from p2pgan.gan.modules.adapters import Adapter
 from p2pgan.gan.modules.attributes import restore_module

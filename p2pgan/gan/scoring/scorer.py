@@ -25,10 +25,14 @@ from torch import Tensor, nn
 from torch.nn import functional
 from torch.nn.utils.fusion import fuse_conv_bn_eval
 
-from p2pgan.config.scorers import DINO, RESNET, SCORERS, WITHOUT_CLASSES
-from p2pgan.config.scorers import INCEPTION as INCEPTION
-from p2pgan.config.scorers import RANDOM as RANDOM
-from p2pgan.config.scorers import usual_scorer as usual_scorer
+from p2pgan.config.scorers import (
+    DINO,
+    INCEPTION,
+    RANDOM,
+    RESNET,
+    SCORERS,
+    WITHOUT_CLASSES,
+)
 from p2pgan.errors import CheckpointError, ConfigError, unknown_name
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.scoring import dino, resnet

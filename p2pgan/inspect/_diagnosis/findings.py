@@ -5,7 +5,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from p2pgan.text.wording import duration_text, names_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import duration_text, names_text
 
 Kind = Literal[
     "slow_node",

@@ -22,7 +22,8 @@ from p2pgan.inspect._diagnosis.findings import (
 from p2pgan.inspect._diagnosis.links import LOST, UNTRIED
 from p2pgan.inspect._diagnosis.nodes import absent_s
 from p2pgan.inspect._diagnosis.timings import Contact
-from p2pgan.text.wording import count_text, names_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text, names_text
 from p2pgan.types import COORDINATOR
 
 _NODES_MAX: Final = 500

@@ -18,7 +18,8 @@ from p2pgan.inspect._diagnosis.findings import (
 )
 from p2pgan.inspect._diagnosis.nodes import absent_s
 from p2pgan.inspect._diagnosis.spans import Span, common, length_s
-from p2pgan.text.wording import count_text, duration_text, figure_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text, duration_text, figure_text
 from p2pgan.types import COORDINATOR
 
 LOST: Final = frozenset(

@@ -21,7 +21,8 @@ from p2pgan.inspect.drawing.svg import (
     stretched,
     tick_text,
 )
-from p2pgan.text.wording import number_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import number_text
 
 DOTS_MAX: Final = 25
 """Lines with more points get no dots, which would touch."""

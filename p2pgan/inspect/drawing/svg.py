@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 import msgspec
 from markupsafe import Markup
 
-from p2pgan.text.wording import printable
+from p2pgan.text.escaping import printable
 
 Element = ElementTree.Element
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pgan.config.scorers import LOSS, titles_of, worded
+from p2pgan.files import natural
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.terminal.sentences import weight_of, words
 from p2pgan.inspect.terminal.tail import fields_of
@@ -37,7 +38,6 @@ from p2pgan.record.schema import (
     VectorSent,
     encode,
 )
-from p2pgan.text.wording import natural
 
 NODES, FID, MS, CONSENSUS = 1, 2, 3, 4
 """The groups of lanes, which the trace format calls processes."""

@@ -12,6 +12,7 @@ from typing import Final, TypeVar
 import msgspec
 from markupsafe import Markup
 
+from p2pgan.files import natural
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.drawing.charts import sheet
 from p2pgan.inspect.pictures import file_inside
@@ -26,7 +27,6 @@ from p2pgan.record.schema import (
     VectorMixed,
 )
 from p2pgan.record.traffic import MeasuredTraffic
-from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR
 
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from p2pgan.config._metrics import shown_metrics
 from p2pgan.config.scorers import networks_of
 from p2pgan.errors import OverlayError
+from p2pgan.files import natural
 from p2pgan.inspect._named import beginning_of, relabeled
 from p2pgan.inspect.drawing.charts import Line, bars, heat_map, line_chart
 from p2pgan.inspect.drawing.overlay_map import CROWD, Mark, State, overlay_map, shape
@@ -54,7 +55,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.record.scores import spread
 from p2pgan.stored.logs import never_averaged
-from p2pgan.text.wording import count_text, figure_text, natural, number_text
+from p2pgan.text.wording import count_text, figure_text, number_text
 from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------

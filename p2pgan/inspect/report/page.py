@@ -44,8 +44,8 @@ from p2pgan.record.parts import is_there
 from p2pgan.record.recognition import FORGOTTEN
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.record.traffic import kinds_table
-from p2pgan.text.escaping import shell_word
-from p2pgan.text.wording import bytes_text, count_text, duration_text, figure_text, like, printable
+from p2pgan.text.escaping import printable, shell_word
+from p2pgan.text.wording import bytes_text, count_text, duration_text, figure_text, like
 from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------

@@ -13,11 +13,13 @@ import msgspec
 
 from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
+from p2pgan.files import natural
 from p2pgan.inspect.summary import RunSummary, summarise
 from p2pgan.inspect.terminal.tables import table
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.record.schema import Record, RoundFinished, RunStarted, VectorMixed
-from p2pgan.text.wording import bytes_text, count_text, figure_text, natural, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, count_text, figure_text
 
 Pair = tuple[Any, Any]
 

@@ -19,13 +19,8 @@ from p2pgan.inspect.terminal.result import Result, coverage_text, details
 from p2pgan.inspect.terminal.tables import quality_lines, table
 from p2pgan.record._closing import outcome_lines, time_text, traffic_text
 from p2pgan.record._comparable import plus_minus
-from p2pgan.text.wording import (
-    bytes_text,
-    count_text,
-    figure_text,
-    names_text,
-    printable,
-)
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
 
 NODES_MAX: Final = 20
 """With more nodes, only the extremes are shown by default."""

@@ -23,8 +23,7 @@ from p2pgan.record.schema import (
     VectorDropped,
     VectorSent,
 )
-from p2pgan.text.escaping import shell_word
-from p2pgan.text.wording import printable
+from p2pgan.text.escaping import printable, shell_word
 
 Fate = Literal["mixed", "judged", "discarded", "dropped", "held", "on_way", "refused"]
 """The outcome as `Edge` counts it; `refused` is for kinds without individual records."""

@@ -30,7 +30,8 @@ from p2pgan.record.schema import (
     Record,
     RunOutcome,
 )
-from p2pgan.text.wording import bytes_text, count_text, number_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, count_text, number_text
 from p2pgan.types import COORDINATOR
 
 Weight = Literal["warning", "news", "progress", "detail"]

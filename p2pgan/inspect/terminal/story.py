@@ -7,6 +7,7 @@ import msgspec
 
 from p2pgan.config._metrics import main_metric
 from p2pgan.config.scorers import metrics_of
+from p2pgan.files import natural
 from p2pgan.inspect._named import ids_in
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.summary import NodeSummary, summarise
@@ -33,14 +34,8 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.text.wording import (
-    bytes_text,
-    count_text,
-    figure_text,
-    names_text,
-    natural,
-    printable,
-)
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
 
 TOGETHER_S: Final = 1.0
 """Equal reports within this time are merged into one event."""

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from p2pgan.errors import RecordError
+from p2pgan.files import natural
 from p2pgan.inspect.vectors.exchanges import (
     DENSE_NODES_MAX,
     By,
@@ -18,7 +19,8 @@ from p2pgan.record.history import figure_in
 from p2pgan.record.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
 from p2pgan.record.scores import QUALITY_FIGURES
 from p2pgan.record.traffic import Direction, Prediction, TrafficRow
-from p2pgan.text.wording import bytes_text, count_text, natural, number_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, count_text, number_text
 
 MATRIX_NODES_MAX = 12
 """With more nodes a matrix has shades in place of numbers, to fit a terminal."""

@@ -9,10 +9,12 @@ from typing import Any, Self
 import msgspec
 
 from p2pgan.errors import RecordError, unknown_name
+from p2pgan.files import natural
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.record.rundir import GrowingLog, Log, records_of
 from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished
-from p2pgan.text.wording import bytes_text, natural, number_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, number_text
 
 _ENVELOPE = set(Envelope.__struct_fields__)
 

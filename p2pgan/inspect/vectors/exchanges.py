@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import msgspec
 
 from p2pgan.errors import RecordError
+from p2pgan.files import natural
 from p2pgan.inspect._named import ids_in
 from p2pgan.inspect.vectors.accounts import Accounts, Drop, OpenVectors
 from p2pgan.record.rundir import Log, skimmed_gulps
@@ -29,7 +30,7 @@ from p2pgan.record.schema import (
     VectorSent,
     kind_of,
 )
-from p2pgan.text.wording import natural, printable
+from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     import numpy as np

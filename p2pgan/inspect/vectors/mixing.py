@@ -15,6 +15,7 @@ import numpy as np
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.robust import RobustConfig
 from p2pgan.errors import RecordError
+from p2pgan.files import natural
 from p2pgan.inspect.algorithms import APART, LOG_TRAITS, traits_of
 from p2pgan.inspect.terminal.tables import MATRIX_NODES_MAX, table
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
@@ -31,7 +32,8 @@ from p2pgan.record.schema import (
     VectorMixed,
 )
 from p2pgan.seeds import stream
-from p2pgan.text.wording import count_text, natural, number_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text, number_text
 from p2pgan.types import COORDINATOR, NETS, Net
 from p2pgan.user_code import is_own
 

@@ -15,6 +15,7 @@ from typing import Final, Literal, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.files import natural
 from p2pgan.record.schema import (
     CheckpointRestored,
     CheckpointSaved,
@@ -26,7 +27,6 @@ from p2pgan.record.schema import (
     VectorReturned,
     VectorSent,
 )
-from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR, Net
 
 Vector = npt.NDArray[np.float64]

@@ -13,14 +13,15 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan._devices import to_device
 from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
-from p2pgan.gan.cohort import Losses, Trainees
+from p2pgan.gan.cohort import Trainees
+from p2pgan.gan.mixture.task import MixtureTask
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sites._shared.merging import counts_guarded
+from p2pgan.gan.tasks import Losses
 from p2pgan.mixing._guard import Networks, admitted
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.mixing.drift import movement
@@ -32,6 +33,7 @@ from p2pgan.node.work.scoring import ScoredWork
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.record.schema import Recognition
+from p2pgan.run import own_step
 from p2pgan.run._fingerprint import fingerprint_of
 from p2pgan.run._merging import (
     Details,
@@ -118,7 +120,7 @@ class CohortWork(ScoredWork):
         self._ledger = ledger_of(experiment, seat.node, seat.checkpoint)
         self._losses, task = (math.nan, math.nan), getattr(self._cohort, "task", None)
         if self._ledger is not None and self._ledger.is_once:
-            assert isinstance(task, optional.mixture_task.MixtureTask)
+            assert isinstance(task, MixtureTask)
             task.releases[self._index] = self._ledger.once(task.releases[self._index])
         if seat.resumption is not None:
             self.restore(seat.resumption.checkpoint, seat.resumption.kept)
@@ -193,7 +195,7 @@ class CohortWork(ScoredWork):
     def step_metrics(self) -> dict[str, float | None] | None:
         if self._experiment.model.step != "own":
             return None
-        return optional.own_step.step_metrics(self._cohort, self._index)
+        return own_step.step_metrics(self._cohort, self._index)
 
     def merge_details(self) -> Mapping[str, Details]:
         return self._details

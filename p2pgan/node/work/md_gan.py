@@ -15,10 +15,10 @@ import torch
 from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
-from p2pgan.gan.cohort import mean_losses
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.md_gan import Batches, criticise
+from p2pgan.gan.tasks import mean_losses
 from p2pgan.gan.training_step import Batch, Critics
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
 from p2pgan.node.saving import (

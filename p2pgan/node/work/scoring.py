@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.gan.checkpoint import Checkpoint
+from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol import instructions as do
@@ -22,7 +22,7 @@ class ScoredWork(NodeWork):
 
     def __init__(self, experiment: RunPlan, place: NodePlace) -> None:
         self._experiment, self._place = experiment, place
-        self._reference: optional.sums.SharedReference | None = None
+        self._reference: SharedReference | None = None
         """Statistics of all nodes' test images, once they are known."""
 
     def learn_of(self, totals: Sequence[do.Total]) -> None:

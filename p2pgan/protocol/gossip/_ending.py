@@ -12,7 +12,6 @@ from typing import ClassVar, Final, Literal, NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from p2pgan import optional
 from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._confirmation import Confirmation
@@ -20,6 +19,7 @@ from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import OF_THE_MEAN, LastMean
 from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.gossip._shares import EQUAL
+from p2pgan.protocol.gossip.last_step import SETTLE_TIMER, LastStep
 from p2pgan.protocol.gossip.push_watch import PushWatch
 from p2pgan.protocol.gossip.strategies import Strategy
 from p2pgan.protocol.instructions import Adopt, CancelTimer, Mix, SetTimer
@@ -67,7 +67,7 @@ class Ending:
         """Whether the latest round has left the generator without finite values."""
         self.purposes: set[str] = set()
         """The purposes of the networks that the ending takes."""
-        self._step: optional.last_step_machine.LastStep | LastMean | None = None
+        self._step: LastStep | LastMean | None = None
         self._vote: Confirmation | None = None
         if step := self._settings.last_step:
             around = self._settings.around
@@ -214,7 +214,7 @@ class Ending:
     def halt(self) -> None:
         """Saves and stops as soon as no job of the ending runs."""
         if self._peer.phase() is Phase.SETTLING:
-            self._core.emit(CancelTimer(name=optional.last_step_machine.SETTLE_TIMER))
+            self._core.emit(CancelTimer(name=SETTLE_TIMER))
         if self._peer.phase() in (Phase.SETTLING, Phase.CONFIRMING):
             self._peer.go(Cause.HALTED)
         elif self._peer.phase() is Phase.CONCLUDING:
@@ -394,12 +394,12 @@ class _EndingInRounds(Ending):
 
     MAY_BEGIN_EARLY = False
 
-    _step: "optional.last_step_machine.LastStep"
+    _step: "LastStep"
     _vote: Confirmation
 
     def __init__(self, peer: Peer, trade: Strategy, pace: Pace) -> None:
         super().__init__(peer, trade, pace)
-        self._step = optional.last_step_machine.LastStep(self._core, self._settings, *self._links)
+        self._step = LastStep(self._core, self._settings, *self._links)
         self._step.rows = peer.members
         self.purposes.update(("judge", "adopt"))
         self._is_due = False
@@ -412,13 +412,13 @@ class _EndingInRounds(Ending):
 
     def go_on(self) -> None:
         if self._peer.phase() is Phase.SETTLING and self._step.may_begin():
-            self._core.emit(CancelTimer(name=optional.last_step_machine.SETTLE_TIMER))
+            self._core.emit(CancelTimer(name=SETTLE_TIMER))
             self._begin_rounds()
         super().go_on()
 
     def fired(self, name: str) -> None:
         phase = self._peer.phase()
-        if name == optional.last_step_machine.SETTLE_TIMER and phase is Phase.SETTLING:
+        if name == SETTLE_TIMER and phase is Phase.SETTLING:
             if self._step.is_wait_over():
                 self._begin_rounds()
         elif name == ROUND_TIMER and phase is Phase.CONCLUDING:

@@ -15,7 +15,6 @@ from typing import Final
 
 import msgspec
 
-from p2pgan import optional
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import PeerState, decoded
@@ -29,6 +28,7 @@ from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.gossip.push_watch import PushWatch
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, Push, Strategy
+from p2pgan.protocol.gossip.swaps import Swaps
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import Elapsed, Fetch, Message, Offer, Readiness, Standing
@@ -44,7 +44,7 @@ STRATEGIES: Final[Mapping[str, Callable[..., Strategy]]] = {
     "push": Push,
     "mass": PushSum,
     "pair": Pairs,
-    "swap": lambda *parts, **named: optional.swaps.Swaps(*parts, **named),
+    "swap": lambda *parts, **named: Swaps(*parts, **named),
     "images": ImagePush,
 }
 """The strategy for each value of `PeerSettings.exchange`."""

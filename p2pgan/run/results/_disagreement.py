@@ -4,8 +4,9 @@ from collections.abc import Mapping, Sequence
 
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.gan.model import Model
+from p2pgan.gan.sites._family import Finding
+from p2pgan.inspect._named import site_names
 from p2pgan.record._disagreement import disagreement_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Disagreement, SitesCompared
@@ -13,9 +14,7 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.text.notes import note
 
 
-def disagreements(
-    found: "Sequence[optional.family.Finding]", classes: Sequence[str]
-) -> list[Disagreement]:
+def disagreements(found: "Sequence[Finding]", classes: Sequence[str]) -> list[Disagreement]:
     """Names the classes in some findings. Classes without names are called by their numbers."""
 
     def name(label: int) -> str:
@@ -52,5 +51,5 @@ def sites_compared(plan: RunPlan, generator_V: Tensor, iterations: int) -> Sites
 def warn_of(compared: SitesCompared, directory: RunDirectory) -> None:
     """Warns once of each disagreement in the simulation that writes to `directory`."""
     for one in compared.disagreements:
-        names = optional.named_sites.site_names(directory)
+        names = site_names(directory)
         note(disagreement_text(one, names), names.get(one.site, one.site))

@@ -5,9 +5,9 @@ from pathlib import Path
 
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.scores import Scores
+from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.record import schema
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
@@ -19,7 +19,7 @@ def scores_for_log(
     plan: RunPlan,
     vector_P: Tensor,
     node: str,
-    shared: "optional.sums.SharedReference | None",
+    shared: "SharedReference | None",
     *,
     is_result: bool = False,
 ) -> Scores:
@@ -40,7 +40,7 @@ def scores_for_log(
 def record_of(
     plan: RunPlan,
     networks: Checkpoint,
-    shared: "optional.sums.SharedReference | None",
+    shared: "SharedReference | None",
     epsilon: float | None,
     *,
     is_result: bool = False,

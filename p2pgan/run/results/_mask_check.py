@@ -10,12 +10,13 @@ from typing import Final
 import numpy as np
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.config._mask_labels import VOID
 from p2pgan.errors import CheckpointError
 from p2pgan.gan._masked import masked_set
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring._mask_likeness import Difference, differences
+from p2pgan.gan.sites._family import SiteImages
+from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.record.schema import Problem
 from p2pgan.run.experiment import Experiment
@@ -71,8 +72,8 @@ def _layouts(plan: Experiment, nodes: Sequence[str]) -> dict[str, dict[int, str]
     if not nodes:
         return {}
     data, shards = plan.lessons, {node: plan.shards[node] for node in nodes}
-    images = optional.family.SiteImages(data.images, data.labels, shards, data.patients, data.masks)
-    family = optional.joint_family.JointFamily(plan.model)
+    images = SiteImages(data.images, data.labels, shards, data.patients, data.masks)
+    family = JointFamily(plan.model)
     examples = family.examples(plan.config, images, plan.device)
     return {node: {**own.layouts} for node, own in zip(nodes, examples, strict=True)}
 

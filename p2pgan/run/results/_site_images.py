@@ -12,9 +12,9 @@ from p2pgan.data.images.cache import remembered
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 from p2pgan.gan.scoring.utility import Labels
-from p2pgan.run._reading import patient_limit
+from p2pgan.run._reading import has_own, patient_limit
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import RunImages, has_own, own_images, shared_images
+from p2pgan.run.images import RunImages, own_images, shared_images
 from p2pgan.run.results.saved import Run
 from p2pgan.run.splits import stored_splits
 

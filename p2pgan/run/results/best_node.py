@@ -18,9 +18,10 @@ from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import skimmed
 from p2pgan.record.schema import Scores
 from p2pgan.record.scores import LatestScores
-from p2pgan.run.images import has_secrets
+from p2pgan.run._reading import has_secrets
 from p2pgan.run.results.saved import Run
-from p2pgan.text.wording import number_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import number_text
 from p2pgan.user_code import is_own
 
 

@@ -13,17 +13,18 @@ import msgspec
 import numpy as np
 from torch import nn
 
-from p2pgan import optional
 from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.toml import config_from, read_settings, without_code
 from p2pgan.config.training import ScoreConfig
 from p2pgan.config.values import check
+from p2pgan.data._briefing import without_plan
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images.cache import remembered
 from p2pgan.data.sheets import png_sheet
+from p2pgan.data.types import Say
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.gan._masked import array_values
 from p2pgan.gan._stretching import stretched
@@ -40,9 +41,10 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record._withdrawn import check_erased, withdrawn
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._min_patients import unlisted_classes
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say, unheard
+from p2pgan.run.images import unheard
 from p2pgan.run.plan import model_of
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.summary import quality_summary
@@ -460,12 +462,12 @@ class Run:
             # Any number of images can be compared with, but a site's own may have small classes
             # that the run lacks, and the setting tells which these are.
             is_compared = data is not None and not _trains
-            if is_compared and not optional.min_patients.unlisted_classes(changed):
+            if is_compared and not unlisted_classes(changed):
                 site = msgspec.structs.replace(config.site, min_patients=1)
                 changed = msgspec.structs.replace(changed, site=site)
             say = self.say
             if data is None and not is_built_in(config):
-                say = optional.image_briefing.without_plan(say)
+                say = without_plan(say)
             experiment = prepare(changed, data_dir, say, _training=0)
             if config.mask_void and not _trains:  # samples have no void pixels to compare with
                 experiment = replace(experiment, dataset=experiment.dataset._without_void())

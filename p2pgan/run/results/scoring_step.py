@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from p2pgan import optional
 from p2pgan.gan.checkpoint import Checkpoint
+from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.record import schema
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.results._logged_scores import keep_best, record_of
@@ -13,7 +13,7 @@ def score_and_keep(
     plan: RunPlan,
     networks: Checkpoint,
     last: Path,
-    shared: "optional.sums.SharedReference | None",
+    shared: "SharedReference | None",
     epsilon: float | None,
     *,
     has_tests: bool = True,

@@ -30,10 +30,6 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.results._conclusion import conclude
 from p2pgan.run.results.best_checkpoint import best_summary
-from p2pgan.run.results.collapse import COLLAPSED as COLLAPSED
-from p2pgan.run.results.collapse import SHORT_ITERATIONS as SHORT_ITERATIONS
-from p2pgan.run.results.collapse import VARIETY_IMAGES as VARIETY_IMAGES
-from p2pgan.run.results.collapse import variety as variety
 from p2pgan.run.results.coverage import site_coverage
 from p2pgan.types import COORDINATOR, Net
 

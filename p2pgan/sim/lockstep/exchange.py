@@ -17,10 +17,11 @@ import torch
 from scipy.sparse import csr_array
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan._devices import to_device
+from p2pgan.compression.copies import Copies
 from p2pgan.config.robust import AIMED
 from p2pgan.gan.sites._shared.merging import counts_guarded
+from p2pgan.mixing import attacks
 from p2pgan.mixing.averaging import Incoming, Rows
 from p2pgan.mixing.own_calls import Came, OwnState
 from p2pgan.mixing.peer_selection import Arrivals
@@ -54,13 +55,13 @@ class Attackers:
         """Returns `vectors_NE`, which has one row per node, without the attackers' rows."""
         return vectors_NE[self._honest]
 
-    def crowd(self, net: Net, vectors_NE: Tensor) -> "optional.attacks.Crowd | None":
+    def crowd(self, net: Net, vectors_NE: Tensor) -> "attacks.Crowd | None":
         """Returns the mean and standard deviation of the honest nodes' weights for network `net`.
 
         `vectors_NE` has one row per node. The result is `None` if the attack does not need them.
         """
         is_needed = self._rngs and self._attack.kind in AIMED and net in self._attack.poisoned
-        return optional.attacks.Crowd.of(self.without(vectors_NE)) if is_needed else None
+        return attacks.Crowd.of(self.without(vectors_NE)) if is_needed else None
 
     def sent(
         self,
@@ -68,7 +69,7 @@ class Attackers:
         sender: int,
         receiver_E: Tensor | None,
         own_E: Tensor,
-        crowd: "optional.attacks.Crowd | None",
+        crowd: "attacks.Crowd | None",
     ) -> Tensor:
         """Returns the weights that node `sender` sends: `own_E` if it is honest, else a forgery.
 
@@ -77,7 +78,7 @@ class Attackers:
         """
         if sender not in self._rngs or net not in self._attack.poisoned:
             return own_E
-        return optional.attacks.forged(self._attack, own_E, self._rngs[sender], receiver_E, crowd)
+        return attacks.forged(self._attack, own_E, self._rngs[sender], receiver_E, crowd)
 
     def swap(self, net: Net, vectors_NE: Tensor, sources: Sequence[int]) -> None:
         """Replaces, in place, the rows of attackers that swap networks with forged weights.
@@ -151,7 +152,7 @@ class NodewiseExchange:
             for net, vectors_NE in exchanged.items()
         }
         self._own_states, self._memories = own_states, own_states.of_mixers
-        self._copies: dict[tuple[Sequence[Net], int], optional.copies.Copies] | None = None
+        self._copies: dict[tuple[Sequence[Net], int], Copies] | None = None
         if experiment.sparse:
             groups, nodes = experiment.algorithm.groups, range(len(experiment.nodes))
             self._copies = {(nets, i): experiment.copies(nets) for nets in groups for i in nodes}

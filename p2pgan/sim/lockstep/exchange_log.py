@@ -6,8 +6,9 @@ from typing import Any, ClassVar
 
 import numpy as np
 
-from p2pgan import optional
 from p2pgan._devices import to_device
+from p2pgan.compression.formats import WORD_BYTES
+from p2pgan.gan import judges as judges_module
 from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Rows, arrival_weight
 from p2pgan.mixing.peer_selection import Arrivals, in_turns
 from p2pgan.record import schema
@@ -184,14 +185,14 @@ class FeedbackRequests:
         """How often each node has asked and answered others since the last `traffic`."""
 
     @property
-    def asking(self) -> "optional.judges.Asking":
+    def asking(self) -> "judges_module.Asking":
         """What the trainer needs to choose the neighbors to ask and combine their feedback."""
         judges = self._config.judges
-        return optional.judges.Asking(
-            self._next, optional.judges.rule_of(judges), judges.generated_share
+        return judges_module.Asking(
+            self._next, judges_module.rule_of(judges), judges.generated_share
         )
 
-    def _next(self) -> "optional.judges.Turns":
+    def _next(self) -> "judges_module.Turns":
         own_N = np.arange(len(self._nodes))
         asked_TN = in_turns(self._neighbors, self._config.judges.asked, self._rng)
         is_other_TN = asked_TN != own_N
@@ -199,7 +200,7 @@ class FeedbackRequests:
         self._answered_N += np.bincount(asked_TN[is_other_TN], minlength=len(own_N))
         represented_N = self._degrees_N / np.maximum(1, is_other_TN.sum(0))
         weights_TN = is_other_TN * represented_N * self._sizes_N[asked_TN]
-        return optional.judges.Turns(
+        return judges_module.Turns(
             to_device(np.vstack([own_N, asked_TN]), self._device),
             to_device(np.vstack([self._sizes_N, weights_TN]), self._device).float(),
         )
@@ -213,9 +214,7 @@ class FeedbackRequests:
         for node, asked, answered in zip(self._nodes, asked_N, answered_N, strict=True):
             sent, received = (
                 {
-                    kind: schema.Tally(
-                        messages=count, payload_bytes=count * size * optional.md_parties.WORD_BYTES
-                    )
+                    kind: schema.Tally(messages=count, payload_bytes=count * size * WORD_BYTES)
                     for (kind, size), count in zip(sizes.items(), counts, strict=True)
                 }
                 for counts in ((asked, answered), (answered, asked))

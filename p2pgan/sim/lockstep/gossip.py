@@ -18,14 +18,14 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import optional
 from p2pgan.errors import ConfigError
 from p2pgan.gan._moving_average import follow_round
 from p2pgan.gan.checkpoint import Checkpoint, load
-from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.sites._shared.merging import Merger
+from p2pgan.gan.tasks import Losses
+from p2pgan.mixing import last_step
 from p2pgan.mixing.averaging import (
     Rows,
     copying_rows,
@@ -43,13 +43,17 @@ from p2pgan.record.traffic import count_sent, count_vector
 from p2pgan.run._merging import has_clocks, has_exact_mean, push_guard
 from p2pgan.run._reading import has_secrets
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.own_step import step_metrics
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep._guards import Guards, WorkerWatch
 from p2pgan.sim.lockstep._last_mean import Conclusion
+from p2pgan.sim.lockstep.changes import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange, OwnStates
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
+from p2pgan.sim.lockstep.fl_gan import Federation, Weights
+from p2pgan.sim.lockstep.last_step import Election
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import COORDINATOR, NETS, Net
@@ -138,18 +142,14 @@ class Lockstep(Simulation):
         if experiment.is_guarded or push_guard(experiment) != "off":
             self._guards = Guards(experiment, self.rank, self.cohort.exchanged)
         self._attackers, self._lossy = Attackers(experiment), LossyExchange(experiment, self.rank)
-        self._federation: optional.fl_lockstep.Federation | None = None
+        self._federation: Federation | None = None
         self._one_by_one: NodewiseExchange | None = None
         self._own_states = OwnStates(experiment)
         if experiment.algorithm.is_federated:
-            kind = (
-                optional.changes_lockstep.AsyncFederation
-                if experiment.algorithm.staleness
-                else optional.changes_lockstep.ChangeFederation
+            kind = AsyncFederation if experiment.algorithm.staleness else ChangeFederation
+            self._federation = (kind if experiment.sends_changes else Federation)(
+                experiment, self.rank, self.cohort.exchanged
             )
-            self._federation = (
-                kind if experiment.sends_changes else optional.fl_lockstep.Federation
-            )(experiment, self.rank, self.cohort.exchanged)
         elif self._attackers or not experiment.algorithm.mixes_linearly(experiment.config):
             self._one_by_one = NodewiseExchange(experiment, self.cohort.exchanged, self._own_states)
 
@@ -374,13 +374,9 @@ class Lockstep(Simulation):
         experiment = self.experiment
         self._draw = experiment.algorithm.last_step_draw(experiment.config)
         with self._timed("exchange_s"):
-            schedule = optional.last_step.Schedule(
-                self._rehearsed(optional.last_step.spreading_rounds)
-            )
-        election = optional.last_step_lockstep.Election(
-            experiment, self.rank, self.cohort.vectors["G"], schedule
-        )
-        asked = optional.last_step.judging(experiment.overlay.neighbor_indices(), self._rng)
+            schedule = last_step.Schedule(self._rehearsed(last_step.spreading_rounds))
+        election = Election(experiment, self.rank, self.cohort.vectors["G"], schedule)
+        asked = last_step.judging(experiment.overlay.neighbor_indices(), self._rng)
         for round_ in range(1, schedule.rounds + 1):
             self.last_rounds = round_
             arrivals = asked[round_ - 1] if round_ <= len(asked) else self._arrivals()
@@ -405,7 +401,7 @@ class Lockstep(Simulation):
         """Runs rounds of averaging without training, until all nodes' networks are nearly equal."""
         groups = self.experiment.algorithm.last_step_groups
         with self._timed("exchange_s"):
-            rounds = self._rehearsed(optional.last_step.averaging_rounds)
+            rounds = self._rehearsed(last_step.averaging_rounds)
         for round_ in range(1, rounds + 1):
             self.last_rounds = round_
             with self._timed("exchange_s"):
@@ -564,9 +560,7 @@ class Lockstep(Simulation):
         own = self.rank.own
         return [node - own.start for node in nodes if node in own]
 
-    def _exchange(
-        self, nets: tuple[Net, ...], weights: "optional.fl_lockstep.Weights | None" = None
-    ) -> Exchanged:
+    def _exchange(self, nets: tuple[Net, ...], weights: "Weights | None" = None) -> Exchanged:
         """Chooses receivers for the networks `nets`, and merges what each node receives.
 
         With a coordinator, `weights` holds the selected workers' shares, and all nodes get their
@@ -718,7 +712,7 @@ class Lockstep(Simulation):
     def _step_metrics(self, index: int) -> dict[str, float | None] | None:
         if self.experiment.model.step != "own" or index not in self.rank.own:
             return None
-        return optional.own_step.step_metrics(self.cohort, index - self.rank.own.start)
+        return step_metrics(self.cohort, index - self.rank.own.start)
 
     def _record_round(self, figures_NK: np.ndarray, trained: Sequence[int]) -> None:
         for index in trained:

@@ -21,7 +21,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.checkpoint import Checkpoint
-from p2pgan.gan.cohort import Losses, calls_on, mean_losses
+from p2pgan.gan.cohort import calls_on
 from p2pgan.gan.hardware import even, products_in, threads_of_calls
 from p2pgan.gan.judges import Opinion, Reminder
 from p2pgan.gan.latents import LatentSource
@@ -29,6 +29,7 @@ from p2pgan.gan.md_gan import Batches, Fakes, criticise, dense, sparse
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Player, UpdateCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
+from p2pgan.gan.tasks import Losses, mean_losses
 from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Logits
 from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.mixing.md_gan import first_places, moved, replacement

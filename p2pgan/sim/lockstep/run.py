@@ -10,7 +10,6 @@ from typing import Any, Final
 
 import msgspec
 
-from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE
@@ -33,7 +32,9 @@ from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt, terminable
 from p2pgan.sim.lockstep import snapshot
+from p2pgan.sim.lockstep._md_joint import JointLockstep
 from p2pgan.sim.lockstep.gossip import Lockstep, check_size
+from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import (
     Finished,
@@ -46,8 +47,8 @@ from p2pgan.text.wording import count_text
 
 def _split(experiment: Experiment, *arguments: Any) -> Simulation:
     if experiment.model.kind.is_joint:
-        return optional.md_joint_lockstep.JointLockstep(experiment, *arguments)
-    return optional.md_lockstep.MdGanLockstep(experiment, *arguments)
+        return JointLockstep(experiment, *arguments)
+    return MdGanLockstep(experiment, *arguments)
 
 
 ENGINES: Final[Mapping[SystemName, Callable[..., Simulation]]] = {

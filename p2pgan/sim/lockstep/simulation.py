@@ -15,7 +15,7 @@ from torch import Tensor
 from p2pgan._devices import wait_for
 from p2pgan.config._uncertainty import as_numbers, of_numbers
 from p2pgan.gan.checkpoint import Checkpoint, save
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked

@@ -13,11 +13,13 @@ from torch import Tensor
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
+from p2pgan.files import natural
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.averaging import distances_from_mean
+from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.node.results import sum_up
-from p2pgan.node.roles import neighbors_of, whole_overlay
+from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import write_checkpoint
 from p2pgan.node.work.gossip import recognition_of
 from p2pgan.overlay.graph import Overlay
@@ -57,7 +59,6 @@ from p2pgan.sim.virtual.standin import StandIn, StandInCohort, stand_in
 from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
 from p2pgan.sim.virtual.world import MachineStep, NodeFactory, Observers, Physics, Watch, World
 from p2pgan.text.escaping import shell_word
-from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR, NETS, Net
 
 LOOKS_PER_RUN: Final = 10

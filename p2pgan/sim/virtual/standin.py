@@ -15,16 +15,17 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import DISTANCE
 from p2pgan.gan.checkpoint import Memory
-from p2pgan.gan.cohort import Losses
 from p2pgan.gan.layers import Linear, Reshape
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.common_sum import WORD
 from p2pgan.run import compatibility
-from p2pgan.run.plan import DISTANCE, RunPlan, overlay_of
+from p2pgan.run.plan import RunPlan, overlay_of
 from p2pgan.run.scheduled import with_schedule
 from p2pgan.run.validation import (
     check_exchange,

@@ -2,10 +2,11 @@
 
 import pytest
 
-from p2pgan.dashboard.cards.glance import Ranked, glance
+from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record import schema
 from p2pgan.record.history import RunHistory
+from p2pgan.record.verdict import Ranked
 from tests.dashboard.conftest import BEGUN, stop, train
 
 

@@ -6,8 +6,8 @@ from typing import Any
 import networkx as nx
 import pytest
 
+from p2pgan.dashboard.state.rows import BEFORE
 from p2pgan.dashboard.state.timeline import (
-    BEFORE,
     DISCARDED,
     DROPPED,
     RECEIVED,

@@ -8,10 +8,12 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan.data.datasets import load, to_float
-from p2pgan.gan.scoring.scorer import RANDOM, RandomFeatures, load_scorer
+from p2pgan.config.scorers import RANDOM
+from p2pgan.data.datasets import load
 from p2pgan.gan.scoring.scorer import RANDOM_FEATURES as FEATURES
+from p2pgan.gan.scoring.scorer import RandomFeatures, load_scorer
 from p2pgan.gan.scoring.scores import reference, score
+from p2pgan.pixels import to_float
 from p2pgan.seeds import EVERYONE, stream
 
 

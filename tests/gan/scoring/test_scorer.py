@@ -17,7 +17,7 @@ import torch
 from safetensors.torch import load, save
 
 from p2pgan.config.scorers import TRAINED
-from p2pgan.data.datasets import Dataset, to_float
+from p2pgan.data.datasets import Dataset
 from p2pgan.data.datasets import load as load_dataset
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.scoring.scorer import (
@@ -28,6 +28,7 @@ from p2pgan.gan.scoring.scorer import (
     scorer_names,
     stored_state,
 )
+from p2pgan.pixels import to_float
 
 SHIPPED = Path(str(files("p2pgan.gan"))) / "scorers"
 BARS = {"digits": 0.98, "mnist": 0.992, "cifar10": 0.80}

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from torch import Tensor
 
-from p2pgan.data.datasets import load, to_float
+from p2pgan.data.datasets import load
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import (
@@ -26,6 +26,7 @@ from p2pgan.gan.scoring.scores import (
     score_nodes,
     symmetric,
 )
+from p2pgan.pixels import to_float
 
 seeds = st.integers(0, 2**32 - 1)
 

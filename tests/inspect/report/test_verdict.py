@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from p2pgan.inspect.report.collected import ReportData
-from p2pgan.inspect.report.verdict import SILENT_AFTER_S, RunStatus, diverged_of, state_of, verdict
-from p2pgan.inspect.summary import summarise
+from p2pgan.inspect.report.verdict import diverged_of, state_of, verdict
+from p2pgan.inspect.summary import SILENT_AFTER_S, summarise
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     Body,
@@ -18,6 +18,7 @@ from p2pgan.record.schema import (
     RoundFinished,
     Scores,
 )
+from p2pgan.record.verdict import RunStatus
 
 Lines = list[tuple[str, Body]]
 

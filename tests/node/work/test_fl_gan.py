@@ -8,19 +8,19 @@ import numpy as np
 import pytest
 from msgspec import structs
 
+from p2pgan.compression.formats import words
 from p2pgan.config.coordinator import FederatedConfig
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.cohort import Losses
+from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.node.saving import Resumption, SealedState
 from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import words
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.fl_gan import Federation
 from p2pgan.sim.parallel.collectives import RankNodes

@@ -21,7 +21,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, ReplayConfig, ScoreConfig, TrainConfig
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Memory, load
-from p2pgan.gan.cohort import Losses
+from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.mixing.drift import Tracking
 from p2pgan.node.jobs import NodeScores

@@ -23,7 +23,8 @@ from p2pgan.config.training import TrainConfig as Train
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.md_gan import kept_values
-from p2pgan.gan.models import MODELS, Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.networks import Network
 from p2pgan.mixing.md_gan import first_places, moved
 from p2pgan.record import schema

@@ -14,7 +14,8 @@ from p2pgan.config.coordinator import SplitConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.md_gan import Fakes, criticise
-from p2pgan.gan.models import MODELS, Model, model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.training_step import Batch
 from p2pgan.run.md_gan import Parties

@@ -7,8 +7,8 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.scores import Scores
+from p2pgan.gan.tasks import Losses
 from p2pgan.library.sources import Sources
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.prepare import prepare

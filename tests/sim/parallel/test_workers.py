@@ -21,7 +21,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.gan.checkpoint import Memory
-from p2pgan.gan.cohort import Cohort, Losses
+from p2pgan.gan.cohort import Cohort
+from p2pgan.gan.tasks import Losses
 from p2pgan.run.batches import ShardBatches
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare

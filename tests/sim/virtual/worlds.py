@@ -9,7 +9,7 @@ import msgspec
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.node.roles import neighbors_of
+from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.protocol.events import Event
 from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory

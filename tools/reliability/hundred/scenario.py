@@ -17,7 +17,8 @@ from p2pgan.config.daemon import DaemonConfig, MembershipConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.layers import Linear, Reshape, leaky_relu, tanh
-from p2pgan.gan.models import MODELS, Model
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import MODELS
 from p2pgan.gan.networks import Network
 from p2pgan.library.paths import data_dir
 from p2pgan.node.work.gossip import CohortWork

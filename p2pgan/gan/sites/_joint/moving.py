@@ -14,7 +14,7 @@ from typing import cast
 import torch
 from torch import Tensor
 
-from p2pgan.gan.models import Model
+from p2pgan.gan.model import Model
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.site_table import SiteTable

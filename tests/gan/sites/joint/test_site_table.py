@@ -25,7 +25,7 @@ from p2pgan.gan.sites._shared.merging import Merger
 from p2pgan.overlay.files import from_node_link
 from p2pgan.record._problems import status_of, warnings_of
 from p2pgan.run._merging import RowKeeper
-from p2pgan.run.plan import size_table_of
+from p2pgan.run._slots import size_table_of
 from p2pgan.run.results import _gaps
 
 CLASSES, SETS, PERIOD = "wxyz", 4, 40
