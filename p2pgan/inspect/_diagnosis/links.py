@@ -136,7 +136,8 @@ def _measured(
     least_s = max(_LOST_SHARE * run.duration_s, _LOST_MIN * run.round_s, 2 * run.noise_s)
     is_whole = down_s >= together_s > run.duration_s / 2
     # What is sent to an absent node is lost on any link.
-    is_offline = any(run.nodes[end].offline for end in pair if end in run.nodes)
+    if is_offline := any(run.nodes[end].offline for end in pair if end in run.nodes):
+        transfer_s = 0.0  # its vectors have waited for the node, and not for the link
     is_excused = is_offline or (
         any(absent_s(run, end) for end in pair)
         and (all(arrived) or together_s < run.duration_s / 2)

@@ -2,7 +2,6 @@
 
 import itertools
 import math
-import random
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, Literal
@@ -160,7 +159,7 @@ def _edge_looks(
     crowd = " crowded" if is_crowd else " fine" if len(names) > NAMED_MAX / 2 else ""
     if is_crowd:  # all of them would cover the map; equally busy ones are drawn by lot
         used = [ends for ends, count in carried.items() if count]
-        random.Random(0).shuffle(used)
+        used = [used[place] for place in np.random.default_rng(0).permutation(len(used))]
         used.sort(key=lambda ends: -carried[ends])
         carried = {ends: carried[ends] for ends in used[: max(CROWD_SHOWN, len(names))]}
     return {

@@ -309,7 +309,8 @@ def _check(config: Mapping[str, Any], at: str) -> None:
         )
     robust = msgspec.convert(config.get("robust", {}), RobustConfig)
     for key, rule in map(robust.rule, NETS):
-        if rule.partition(":")[0] not in ("mean", "clipped-gossip"):
+        # The log says of a user's own rule whether it has taken means.
+        if not is_own(rule) and rule.partition(":")[0] not in ("mean", "clipped-gossip"):
             raise RecordError(
                 message=f"cannot analyze this run: its rule `{rule}` is not a weighted mean; "
                 "only `mean` and `clipped-gossip` are supported",
