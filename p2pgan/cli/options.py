@@ -1,9 +1,7 @@
 """Defines the options that all training commands share.
 
-A command decorated with `with_run_options` gets one `RunConfig`. Later sources override earlier
-ones: defaults, `--config FILE`, environment (`P2PGAN_NODES`, `P2PGAN_TRAIN__LOSS`), options,
-`--set`. A command decorated with `with_sources` gets the `Sources`, and can add layers of lower
-priority, such as a recipe.
+A command decorated with `with_sources` gets them, with `--config`, `--set` and the environment, as
+one `Sources`.
 """
 
 import functools
@@ -142,19 +140,6 @@ TrackOption = Annotated[
         metavar="TRACKER", help=f"Log live to {TRACKERS_HELP}", autocompletion=values_of("tracker")
     ),
 ]
-
-
-def with_run_options(command: Callable[..., None]) -> Callable[..., None]:
-    """A decorator that adds the standard training options, such as `--nodes`, to a command.
-
-    The command receives them combined into a `RunConfig`, as its first argument.
-    """
-
-    @functools.wraps(command)
-    def configured(sources: Sources, *arguments: Any, **named: Any) -> None:
-        command(sources.config(), *arguments, **named)
-
-    return with_sources()(configured)
 
 
 def with_sources(*left_out: str) -> Callable[[Callable[..., None]], Callable[..., None]]:

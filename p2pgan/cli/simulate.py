@@ -2,10 +2,10 @@
 
 import os
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
-import msgspec
 import typer
 
 from p2pgan.cli.ending import exit_unless_well, print_ending, second_interrupt_exits
@@ -22,7 +22,7 @@ from p2pgan.cli.recipes import RecipeArgument, print_recipes
 from p2pgan.cli.runs import run_option
 from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, flat, keys_without_code, merge, nested
+from p2pgan.config.toml import keys_without_code, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
 from p2pgan.library.grids import recipe_layers
 from p2pgan.library.sources import Sources
@@ -108,40 +108,25 @@ def simulate(
         with tracking:
             replay_virtual(replay, out, as_json=json, tracking=tracking)
         return
-    config = _trained(sources.config(*recipe_layers(recipe)), clock, train)
-    from p2pgan.library._timed_lockstep import brief_in_time, without_minutes
-    from p2pgan.library.briefing import brief
-    from p2pgan.library.starting import new_config
+    from p2pgan.library.planning import plan_run
     from p2pgan.run.images import unheard
 
-    is_first = place is None or place.rank == 0
-    config, minutes = without_minutes(config) if clock == "lockstep" else (config, None)
-    _check_one_clock(minutes, place)
-    config = new_config(
-        config, sources, "torchrun" if place else clock, say if is_first else unheard
-    )
-    if minutes:
-        ready = brief_in_time(config, minutes, flat(sources.given()), say)
+    sources, layers = _with_train(sources, clock, train), recipe_layers(recipe)
+    if place is None or place.rank == 0:
+        start, minutes = plan_run(sources, "torchrun" if place else clock, say, say, *layers)
     else:
-        ready = brief(config, say, is_virtual=clock == "virtual") if is_first else config
+        start, minutes = plan_run(sources, "torchrun", unheard, None, *layers)
     with tracking:
-        _play(
-            ready if place is None else config,
-            clock,
-            out,
-            place,
-            tracking,
-            minutes=minutes,
-            json=json,
-            pictures=pictures,
-        )
+        _play(start, clock, out, place, tracking, minutes=minutes, json=json, pictures=pictures)
 
 
 def _resume(
     run: "Resumed", place: "Place | None", tracking: "Tracking", *, json: bool, pictures: bool
 ) -> None:
+    from p2pgan.library.time_limit import no_common_clock
 
-    _check_one_clock(run.minutes, place)
+    if run.minutes and place is not None:
+        raise no_common_clock()
     if run.clock == "virtual":
         _check_one_process(place)
     is_first = place is None or place.rank == 0
@@ -182,8 +167,8 @@ def _play(
 
         run_virtual(config, out, as_json=json, with_pictures=pictures, tracking=tracking)
         return
-    from p2pgan.library._timed_lockstep import keeping_time
     from p2pgan.library.starting import run_lockstep
+    from p2pgan.library.time_limit import keeping_time
     from p2pgan.sim.parallel.ranks import joined
 
     settings = config if isinstance(config, RunConfig) else config.config
@@ -204,19 +189,17 @@ def _play(
     exit_unless_well(summary)
 
 
-def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:
-    """Returns `config` with `virtual.train` set to the value of `--train`, if that was given.
+def _with_train(sources: Sources, clock: str, train: str | None) -> Sources:
+    """Returns `sources` with `virtual.train` set to the value of `--train`, if that was given.
 
     Raises:
         ConfigError: if `--train` was given without `--clock virtual`.
     """
     if train is None:
-        return config
+        return sources
     if clock != "virtual":
         raise ConfigError(message="`--train` can only be used with `--clock virtual`", at="--train")
-    return config_from(
-        merge(msgspec.to_builtins(config), nested("virtual.train", train)), at="--train"
-    )
+    return replace(sources, arguments=nested("virtual.train", train))
 
 
 def _check_alone(sources: Sources, recipe: str | None, train: str | None) -> None:
@@ -244,12 +227,6 @@ def _check_one_process(place: "Place | None") -> None:
             at="WORLD_SIZE",
             hint="start it without `torchrun`",
         )
-
-
-def _check_one_clock(minutes: float | None, place: "Place | None") -> None:
-    if minutes and place is not None:
-        message = "the processes of `torchrun` must agree on the number of iterations in advance"
-        raise ConfigError(message=message, at="--minutes", hint="use `--iterations` instead")
 
 
 def place_from(environment: Mapping[str, str]) -> "Place | None":

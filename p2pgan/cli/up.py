@@ -103,13 +103,9 @@ def _config_and_directory(
     """
     if resume is None:
         from p2pgan.cli.terminal import say
-        from p2pgan.config.toml import flat
-        from p2pgan.library._batch_in_time import daemons_in_time
-        from p2pgan.library.briefing import brief
-        from p2pgan.library.starting import new_config
+        from p2pgan.library.planning import plan_run
 
-        config = new_config(sources.config(), sources, "daemons", say)
-        return brief(daemons_in_time(config, flat(sources.given())), say), None
+        return plan_run(sources, "daemons", say, say).start, None
     from p2pgan.daemon.up.supervisor import config_of
     from p2pgan.record.rundir import RunDirectory
 

@@ -24,8 +24,8 @@ from p2pgan.config.values import check
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.library._comparing_time import checked_minutes, length_line, shortness_lines, timed
-from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library.paths import data_dir
+from p2pgan.library.planning import is_stored, resolved
 from p2pgan.library.sources import Sources, check_clock
 from p2pgan.run import compatibility
 from p2pgan.run._known_failures import foreseen_failure

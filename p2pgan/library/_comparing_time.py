@@ -13,9 +13,9 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.inspect.progress import left_text
-from p2pgan.library._batch_in_time import smaller_batch
 from p2pgan.library.briefing import Forecast
 from p2pgan.library.paths import data_dir
+from p2pgan.library.time_limit import smaller_batch
 from p2pgan.record._young import too_short
 from p2pgan.run._scoring_time import sample_s, scores_in_time
 from p2pgan.run.experiment import Experiment

@@ -12,10 +12,10 @@ from p2pgan.data.types import Say
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.library._group import with_group
-from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library._servers import WHY, server_defaults
 from p2pgan.library.grids import base_of
 from p2pgan.library.paths import PathLike, data_dir, temporary
+from p2pgan.library.planning import is_stored, resolved
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run._resolver import Resolved

@@ -68,36 +68,36 @@ class Forecast(NamedTuple):
             nodes, threads = 1, experiment.config.daemon.threads
         return cls(experiment, spent_s / count * nodes / min(nodes, threads), is_one_node)
 
-    def _fitting(self, seconds: float) -> float:
+    def fitting(self, seconds: float) -> float:
         """Returns the iterations that take so long."""
         return seconds / self.iteration_s
 
-    def _lines_in(self, minutes: float, done: int = 0, spent_s: float = 0.0) -> list[str]:
+    def lines_in(self, minutes: float, done: int = 0, spent_s: float = 0.0) -> list[str]:
         """Returns the `lines` of a run in lockstep whose start took `spent_s` of its `minutes`."""
         plan, limit_s = self.experiment, 60 * minutes
         closing_s = CLOSING_SCORINGS * sample_s(plan) * plan.config.score.samples
         left_s = limit_s - spent_s - min(closing_s, limit_s / 2)
         rounds_s = max(left_s, self.iteration_s)
-        fitting = self._fitting(_ROUNDS_SHARE * rounds_s)
-        lines = self.lines(math.ceil(fitting), _done=done)
-        if self._starts_untrained:
+        fitting = self.fitting(_ROUNDS_SHARE * rounds_s)
+        lines = self.lines(math.ceil(fitting), done=done)
+        if self.starts_untrained:
             lines += too_short(rounds_s / 60, fitting, done, other_s=spent_s + closing_s)
         return lines
 
     @property
-    def _starts_untrained(self) -> bool:
+    def starts_untrained(self) -> bool:
         """Whether the model counts its iterations from 0, so that a time can be `too_short`."""
         plan = self.experiment
         return not plan.config.start_from and bool(shortness(plan.model, plan.random_vectors["G"]))
 
-    def lines(self, iterations: int | None = None, *, _done: int = 0) -> list[str]:
+    def lines(self, iterations: int | None = None, *, done: int = 0) -> list[str]:
         """Returns lines for the user on the model and the expected time and traffic.
 
         The estimates are for `iterations` iterations, by default those of the whole run.
         """
         experiment, config = self.experiment, self.experiment.config
         is_timed = config.minutes and not iterations
-        whole = math.ceil(self._fitting(experiment.limit_s)) if is_timed else config.iterations
+        whole = math.ceil(self.fitting(experiment.limit_s)) if is_timed else config.iterations
         iterations = iterations or whole
         total_s, shape = self.iteration_s * iterations, experiment.model.image_shape
         size = " x ".join(map(str, shape[1:]))
@@ -114,7 +114,7 @@ class Forecast(NamedTuple):
                 "warning: this generator keeps the sites apart, so `fl.secure` does not hide each "
                 "site's classes and their rounded sizes from the coordinator"
             )
-        if config.train.conditional and model_kind(config.model).is_site_model and not _done:
+        if config.train.conditional and model_kind(config.model).is_site_model and not done:
             lines.append(
                 f"classes: {len(experiment.class_names)} (exports will include their names); "
                 "`--set train.conditional=false` trains without them"
@@ -136,8 +136,8 @@ class Forecast(NamedTuple):
             if config.final == "average":
                 expected += _final_traffic(experiment)
         lines.append(expected)
-        if is_timed and self._starts_untrained:
-            fitting = self._fitting(_TRAINING_SHARE * experiment.limit_s)
+        if is_timed and self.starts_untrained:
+            fitting = self.fitting(_TRAINING_SHARE * experiment.limit_s)
             lines += too_short(experiment.limit_s / 60, fitting)
         return lines if self.is_one_node else [*lines, *notice(experiment)]
 
@@ -206,7 +206,7 @@ def brief(config: RunConfig, say: Say, *, is_virtual: bool = False) -> RunConfig
         if is_virtual and config.minutes:
             fitting = experiment.limit_s / config.virtual.iteration_s
             lines = forecast.lines(math.ceil(fitting))
-            if forecast._starts_untrained:
+            if forecast.starts_untrained:
                 lines += too_short(config.minutes, fitting, is_virtual=True)
         else:
             lines = forecast.lines()

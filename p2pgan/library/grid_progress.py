@@ -16,9 +16,9 @@ from p2pgan.comparison.grid import PlannedRun
 from p2pgan.comparison.training import Step
 from p2pgan.config.scorers import titles_of
 from p2pgan.data.images.fitting import reading_progress
-from p2pgan.library._resolving import only_warnings
-from p2pgan.library._where import device_lines
 from p2pgan.library.progress import STOPPING, STOPPING_ALL, RoundBar, VirtualBar, print_line
+from p2pgan.library.remarks import only_warnings
+from p2pgan.library.starting import device_lines
 from p2pgan.library.tracking import Tracking
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.virtual.run import Progress

@@ -43,11 +43,11 @@ from p2pgan.library._other_sites import (
     trained_own_classes,
 )
 from p2pgan.library._protection import TUNED_PROTECTIONS, check_agreed, check_not_weaker
-from p2pgan.library._resolving import is_stored, resolved
 from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
 from p2pgan.library.briefing import Forecast
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.paths import data_dir
+from p2pgan.library.planning import is_stored, resolved
 from p2pgan.library.sources import Sources
 from p2pgan.library.terms import tell_terms
 from p2pgan.node import roles

@@ -6,6 +6,8 @@ import traceback
 import warnings
 from pathlib import Path
 
+from p2pgan.text.escaping import printable
+
 _PACKAGE = Path(__file__).parents[1]
 
 
@@ -17,3 +19,9 @@ def warn(line: str) -> None:
         )
         ours = [*itertools.takewhile(lambda file: file.is_relative_to(_PACKAGE), files)]
         warnings.warn(line.removeprefix("warning: "), stacklevel=len(ours) + 1)
+
+
+def only_warnings(line: str) -> None:
+    """Takes the lines about a run that shows no progress, and issues the warnings among them."""
+    if line.startswith("warning: "):
+        warn(printable(line))

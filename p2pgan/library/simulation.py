@@ -4,27 +4,23 @@ from pathlib import Path
 from typing import Literal, Unpack
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import flat
 from p2pgan.config.values import check
-from p2pgan.library._resolving import only_warnings
-from p2pgan.library._run_warnings import with_warnings
-from p2pgan.library._timed_lockstep import brief_in_time, keeping_time, without_minutes
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import read_arguments, with_settings
-from p2pgan.library.briefing import brief
 from p2pgan.library.grids import recipe_layers
-from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
+from p2pgan.library.paths import PathLike, absolute, temporary
+from p2pgan.library.planning import plan_run
 from p2pgan.library.progress import stderr_lines
 from p2pgan.library.remarks import warn
 from p2pgan.library.resuming import resumed
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
-from p2pgan.library.starting import new_config, run_lockstep, run_virtual
+from p2pgan.library.starting import run_lockstep, run_virtual, with_warnings
+from p2pgan.library.time_limit import keeping_time
 from p2pgan.library.tracking import Track, Tracking
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._reading import has_own
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare_all, with_model
+from p2pgan.run.prepare import with_model
 from p2pgan.run.results import saved
 from p2pgan.sim.interrupt import deferred_sigterm
 
@@ -87,19 +83,13 @@ def simulate(
     wanted: RunConfig | Experiment
     if resume is None:
         tracking = Tracking(track)
-        wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
-        wanted, minutes = without_minutes(wanted) if clock == "lockstep" else (wanted, None)
-        wanted = new_config(wanted, given.sources, clock, warn)
+        layers = recipe_layers(None if recipe is None else str(recipe))
+        briefing = stderr_lines() if progress else None
+        wanted, minutes = plan_run(given.sources, clock, warn, briefing, *layers)
+        planned = wanted if isinstance(wanted, RunConfig) else wanted.config
         if given.images is not None:
-            given.warn_of_fitting(with_model(wanted))
-        path = target = temporary(wanted.algorithm) if out is None else absolute(out)
-        if minutes:
-            say = stderr_lines() if progress else only_warnings
-            wanted = brief_in_time(wanted, minutes, flat(given.sources.given()), say)
-        elif progress:
-            wanted = brief(wanted, stderr_lines(), is_virtual=clock == "virtual")
-        elif has_own(wanted) and wanted.virtual.train == "networks":
-            wanted = prepare_all(wanted, data_dir(), only_warnings)
+            given.warn_of_fitting(with_model(planned))
+        path = target = temporary(planned.algorithm) if out is None else absolute(out)
     else:
         check(not isinstance(resume, bool), "resume", "the directory of the run to resume", resume)
         path = absolute(resume)

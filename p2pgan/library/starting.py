@@ -1,26 +1,23 @@
-"""Starts a run of all nodes, for commands and functions alike: its settings and simulator."""
+"""Runs a planned simulation with a progress bar, for commands and functions alike."""
 
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import flat
 from p2pgan.data.types import Say
-from p2pgan.library._resolving import is_stored, only_warnings, resolved
-from p2pgan.library._where import device_lines
 from p2pgan.library.paths import data_dir
 from p2pgan.library.progress import round_progress, stderr_lines, virtual_progress
-from p2pgan.library.sources import Sources, check_clock
+from p2pgan.library.remarks import only_warnings, warn
+from p2pgan.library.run import Run
 from p2pgan.library.tracking import Tracking
+from p2pgan.record._problems import warnings_of
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._known_failures import foreseen_failure
-from p2pgan.run._overlay_defaults import with_overlay_properties
-from p2pgan.run.compatibility import check
+from p2pgan.run._placement import is_tried_for_room, placement_of
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import with_model
+from p2pgan.run.images import unheard
+from p2pgan.run.prepare import prepare, with_model
 
 if TYPE_CHECKING:
     from p2pgan.sim.lockstep.simulation import Simulation
@@ -28,35 +25,19 @@ if TYPE_CHECKING:
     from p2pgan.sim.parallel.ranks import Ranks
 
 
-def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> RunConfig:
-    """Returns a new run's checked settings, with tuned defaults filled in.
-
-    `say` is told which of the user's settings have no effect, and if the run is known to fail.
-    `clock` says how the nodes are run.
+def device_lines(run: RunConfig | Experiment, clock: Clock) -> list[str]:
+    """Returns the lines on a run's device. The run is prepared only if a GPU may lack room for it.
 
     Raises:
-        ConfigError: if the settings are incompatible.
+        ConfigError: if it names a GPU that it cannot use.
     """
-    if clock != "daemons":
-        check_clock(config, "lockstep" if clock == "torchrun" else clock)
-    tuned = resolved(config, sources, "all nodes", say).config
-    if clock == "virtual":
-        tuned = with_overlay_properties(tuned, _chosen_keys(sources), say)
-    check(with_model(tuned), clock)
-    if line := sources.unread(tuned, clock):
-        say(line)
-    if line := foreseen_failure(tuned, config, clock, data_dir()):
-        say(line)
-    return tuned
-
-
-def _chosen_keys(sources: Sources) -> set[str]:
-    """Returns the keys that the user has set.
-
-    A stored run lists every key. Its plain values are no choice once it gets another overlay.
-    """
-    typed = flat(replace(sources, file=None).given())
-    return {*typed} if "overlay" in typed and is_stored(sources) else {*flat(sources.given())}
+    if isinstance(run, RunConfig):
+        config = with_model(run)
+        placement = placement_of(config)
+        if not is_tried_for_room(config, placement.device):
+            return placement.lines()
+        run = prepare(run, data_dir(), clock=clock)
+    return run._place.lines()
 
 
 def _tell_device(run: RunConfig | Experiment, clock: Clock, is_shown: bool) -> None:
@@ -113,3 +94,21 @@ def run_virtual(
             assert isinstance(config, RunConfig), "a stored run is prepared from its directory"
             return replay.resume(config, data_dir(), out, on_progress, on_interrupt)
         return run.simulate(config, data_dir(), out, on_progress, on_interrupt, name)
+
+
+_REMARKS: Final = ("young", "lagging", "unknown_classes", "small_share")
+"""The problems of many a short trial run. Sampling from such a run warns of what it lacks."""
+
+
+def with_warnings(run: Run, remark: Say = unheard) -> Run:
+    """Issues the warnings of a run that has just ended, and returns the run.
+
+    Mere remarks go to `remark` instead.
+    """
+    problems = run.outcome.problems if run.outcome else []
+    remarks = warnings_of(one for one in problems if one.code in _REMARKS)
+    for line in run.summary["warnings"]:
+        (remark if line in remarks else warn)(f"warning: {line}")
+    if run.interrupted:
+        warn(f"interrupted; what was trained so far is in {run.path}")
+    return run

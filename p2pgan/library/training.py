@@ -8,27 +8,27 @@ from typing import Final, Unpack
 
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
-from p2pgan.library._resolving import only_warnings
-from p2pgan.library._run_warnings import with_warnings
-from p2pgan.library._timed_lockstep import check_open_length, fitted, without_minutes
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import survey_run
-from p2pgan.library.paths import PathLike, absolute, temporary
+from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
+from p2pgan.library.planning import plan_run
 from p2pgan.library.progress import stderr_lines
-from p2pgan.library.remarks import warn
-from p2pgan.library.resuming import resumed
+from p2pgan.library.remarks import only_warnings, warn
+from p2pgan.library.resuming import Resumed, resumed
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
 from p2pgan.library.sources import Sources
-from p2pgan.library.starting import new_config, run_lockstep
+from p2pgan.library.starting import run_lockstep, with_warnings
+from p2pgan.library.time_limit import check_open_length
 from p2pgan.library.tracking import Tracking
 from p2pgan.protocol._time_limit import Chore
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.prepare import prepare_all
 from p2pgan.run.results import saved, sheets
 from p2pgan.sim.interrupt import deferred_sigterm
 from p2pgan.sim.lockstep._time_limit import WallLimit
@@ -87,52 +87,56 @@ def train_sites(
     """
     start_s = time.monotonic()
     sources = replace(sources, options={**sources.options, "minutes": minutes})
-    given, say = sources.given(), stderr_lines() if is_shown else only_warnings
+    say = stderr_lines() if is_shown else only_warnings
     place: Path | RunDirectory | None = out
     if resume:
-        old = resumed(resume, given, out=out, recipe=None, wanted_clock="lockstep")
+        old = resumed(resume, sources.given(), out=out, recipe=None, wanted_clock="lockstep")
         check(old.clock == "lockstep", "--resume", "a run in lockstep", old.clock)
         if old.is_over:
             say("the run has finished; `--minutes M` trains it for M minutes more")
             return old.directory
-        config, place, minutes = old.config, old.directory, old.minutes
+        (experiment, minutes), place = _continued(old, say, start_s), old.directory
     else:
-        config, minutes = without_minutes(sources.config())
-        config = _new_config(config, sources, say if is_shown else warn)
-        minutes = minutes or (None if "iterations" in given else _MINUTES)
-    if model_kind(config.model).is_fitted:  # fitting takes seconds, so it needs no time budget
-        minutes = None
-    hint = "use `p2pgan simulate` to train a model that generates no images"
-    if is_single(config.model):
-        raise ConfigError(expected="a GAN", got=f"`{config.model}`", at="model", hint=hint)
-    if minutes or (config.privacy.is_on and config.model is None):
-        check_open_length(config)
-    if minutes and not resume:
-        forecast = fitted(config, minutes, flat(given), say)
-    else:
-        forecast = survey_run(config, say)
-    if minutes or not resume:
-        done = config.iterations if resume else 0
-        spent_s = time.monotonic() - start_s
-        for line in forecast._lines_in(minutes, done, spent_s) if minutes else forecast.lines():
-            say(line)
+        _check_trains_images(sources.config())
+        remark, usual = say if is_shown else warn, ({"minutes": _MINUTES}, "train")
+        start, minutes = plan_run(sources, "lockstep", remark, say, usual, start_s=start_s)
+        experiment = prepare_all(start, data_dir())
     previews, limit = _Previews(say), WallLimit(minutes or 0, start_s)
 
     def watch(simulation: Simulation) -> None:
         previews.after_round(simulation)
         limit.after_round(simulation)
 
-    finished = run_lockstep(forecast.experiment, place, tracking, is_shown, watch=watch)
+    finished = run_lockstep(experiment, place, tracking, is_shown, watch=watch)
     previews.draw()
-    sheets.draw_comparison(forecast.experiment, finished.directory)
+    sheets.draw_comparison(experiment, finished.directory)
     return finished.directory
 
 
-def _new_config(config: RunConfig, sources: Sources, say: Say) -> RunConfig:
+def _check_trains_images(config: RunConfig) -> None:
     if not config.dataset.startswith("sites:"):
         hint = "give the folder of each site, such as `p2pgan train ./scans`, or `--resume RUN`"
         raise ConfigError(message="no images to train on were given", at="PATH", hint=hint)
-    return new_config(config, sources, "lockstep", say)
+    _check_generates(config)
+
+
+def _check_generates(config: RunConfig) -> None:
+    if is_single(config.model):
+        hint = "use `p2pgan simulate` to train a model that generates no images"
+        raise ConfigError(expected="a GAN", got=f"`{config.model}`", at="model", hint=hint)
+
+
+def _continued(old: Resumed, say: Say, start_s: float) -> tuple[Experiment, float | None]:
+    """Prepares a stored run, and returns it with its time limit, of which `say` is told."""
+    config = old.config
+    _check_generates(config)
+    if not old.minutes or model_kind(config.model).is_fitted:
+        return survey_run(config, say).experiment, None
+    check_open_length(config)
+    forecast = survey_run(config, say)
+    for line in forecast.lines_in(old.minutes, config.iterations, time.monotonic() - start_s):
+        say(line)
+    return forecast.experiment, old.minutes
 
 
 class _Previews:

@@ -7,7 +7,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from p2pgan.cli.options import RUN_OPTIONS, with_run_options
+from p2pgan.cli.options import RUN_OPTIONS, with_sources
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.errors import ConfigError
@@ -71,10 +71,10 @@ def app(received: list[tuple[RunConfig, dict[str, Any]]]) -> typer.Typer:
     app = typer.Typer()
 
     @app.command()
-    @with_run_options
-    def command(config: RunConfig, place: str = "here", *, loud: bool = False) -> None:
+    @with_sources()
+    def command(sources, place: str = "here", *, loud: bool = False) -> None:
         """Say."""
-        received.append((config, {"place": place, "loud": loud}))
+        received.append((sources.config(), {"place": place, "loud": loud}))
 
     return app
 

@@ -18,8 +18,8 @@ from p2pgan.config.toml import nested, read_tables, value_of
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.library._comparing import Planner
 from p2pgan.library.grids import GivenAxes, grid_from
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
-from p2pgan.library.starting import new_config
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.run.compatibility import idle

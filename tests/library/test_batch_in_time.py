@@ -54,7 +54,8 @@ def begun(tmp_path, monkeypatch):
         assert configs, result.exception
         return configs[0]
 
-    monkeypatch.setattr("p2pgan.library.training.time", SimpleNamespace(monotonic=lambda: 0.0))
+    for module in ("training", "time_limit"):
+        monkeypatch.setattr(f"p2pgan.library.{module}.time", SimpleNamespace(monotonic=lambda: 0.0))
     monkeypatch.setattr(Forecast, "of", forecast)
     monkeypatch.setattr(Simulation, "__init__", begin)
     monkeypatch.setattr("p2pgan.library._comparing.timed", plan)
@@ -128,8 +129,8 @@ def test_the_start_and_the_end_of_a_run_count_toward_its_time(
     begun, monkeypatch, spent_s, closing_s
 ):
     def said(minutes):
-        clock = SimpleNamespace(monotonic=iter([0, spent_s]).__next__)
-        monkeypatch.setattr("p2pgan.library.training.time", clock)
+        clock = SimpleNamespace(monotonic=lambda: spent_s)
+        monkeypatch.setattr("p2pgan.library.time_limit.time", clock)
         begun(f"train north --minutes {minutes} --set batch_size=24 --set score.samples=100")
         return begun.output
 

@@ -7,7 +7,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.resnet import FOLDER_VARIABLE
-from p2pgan.library._resolving import resolved
+from p2pgan.library.planning import resolved
 from p2pgan.library.sources import Sources
 from tests.sites import write_shaded
 

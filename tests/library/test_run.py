@@ -15,7 +15,7 @@ from p2pgan.cli.app import app
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.library import run as runs
-from p2pgan.library._run_warnings import with_warnings
+from p2pgan.library.starting import with_warnings
 from tests.cli.saved_runs import CLASSES, initial, save_run
 from tests.library.given import QUICK, pair, pixels
 

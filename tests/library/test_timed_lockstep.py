@@ -4,7 +4,7 @@ import pytest
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
-from p2pgan.library._timed_lockstep import keeping_time
+from p2pgan.library.time_limit import keeping_time
 from p2pgan.run.defaults import with_settings
 
 

@@ -12,8 +12,9 @@ import p2pgan
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.exports import PlainGenerator, encode
 from p2pgan.gan.sites._joint.site_table import SiteTable
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
-from p2pgan.library.starting import new_config, run_lockstep
+from p2pgan.library.starting import run_lockstep
 from p2pgan.run.results import saved
 from p2pgan.sim.lockstep.gossip import Lockstep
 

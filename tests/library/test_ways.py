@@ -20,9 +20,9 @@ from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import model
 from p2pgan.library._comparing import Planner
-from p2pgan.library._resolving import resolved
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
+from p2pgan.library.planning import resolved
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.protocol.links.charter import Charter

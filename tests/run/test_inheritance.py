@@ -15,8 +15,8 @@ from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.sites._joint.replay import Attendance
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
-from p2pgan.library.starting import new_config
 from p2pgan.run._start_file import StartFile
 from p2pgan.run.prepare import prepare
 from p2pgan.run.results.saved import Run

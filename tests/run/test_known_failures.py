@@ -7,8 +7,8 @@ import pytest
 
 import p2pgan
 from p2pgan.config.toml import config_from
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
-from p2pgan.library.starting import new_config
 
 ONE_CLASS = {"partition": "by-class", "nodes": 10}
 

@@ -11,9 +11,8 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, P2PGanError
 from p2pgan.library._checking import checked, report_lines
 from p2pgan.library._new_settings import settings_of_new_run
-from p2pgan.library._resolving import resolved
+from p2pgan.library.planning import new_config, resolved
 from p2pgan.library.sources import Sources
-from p2pgan.library.starting import new_config
 from p2pgan.run._min_patients import (
     NoLargeClassError,
     _of_first_classes,

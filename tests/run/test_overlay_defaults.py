@@ -11,9 +11,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import OverlayError
-from p2pgan.library._resolving import resolved
+from p2pgan.library.planning import new_config, resolved
 from p2pgan.library.sources import Sources
-from p2pgan.library.starting import new_config
 from p2pgan.overlay import files
 from p2pgan.overlay._properties import link_values
 from p2pgan.overlay.graph import Overlay
