@@ -9,6 +9,8 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from p2pgan.cli._advice import for_command
+from p2pgan.cli.algorithms import ABOUT
+from p2pgan.cli.completion import values
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.text._advice import REWORDING
 from p2pgan.text.numbers import GROUPED, ambiguous
@@ -45,10 +47,19 @@ class _Command(TyperCommand):
                 usual = "Arguments" if parameter.param_type_name == "argument" else "Options"
                 title = getattr(parameter, "rich_help_panel", None) or usual
                 sections.setdefault(title, []).append(row)
+        if offered := _algorithms_of(ctx.command_path, self.params):
+            sections["Algorithms"] = [(name, ABOUT[name]) for name in offered]
         for title, rows in sections.items():
             if rows:
                 with formatter.section(title):
                     formatter.write_dl(rows)
+
+
+def _algorithms_of(command: str, parameters: list[Any]) -> list[str]:
+    """Returns the built-in algorithms that a command can run."""
+    if {"algorithm", "algorithms"}.isdisjoint(parameter.name for parameter in parameters):
+        return []
+    return values("daemon algorithm" if command.endswith((" up", " start")) else "algorithm")
 
 
 class CommandGroup(TyperGroup):

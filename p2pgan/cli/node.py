@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from p2pgan.cli.completion import values, values_of
+from p2pgan.cli.completion import values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.node_control import checkpoint, pause, peers, resume, scores, status, stop
@@ -95,8 +95,7 @@ def start(
     algorithm: Annotated[
         str | None,
         typer.Option(
-            help=f"{', '.join(values('daemon algorithm'))}, or your own as FILE.py:NAME.  "
-            "[default: gossip]",
+            help="One of the algorithms, or your own as FILE.py:NAME.  [default: gossip]",
             autocompletion=values_of("daemon algorithm"),
         ),
     ] = None,

@@ -48,7 +48,9 @@ RESUME_HELP = (
 PARTITION_HELP = "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA."
 
 RUN_OPTIONS: dict[str, Any] = {
-    "algorithm": _named(_NODES, "algorithm", "{}, or your own as FILE.py:NAME.", "gossip"),
+    "algorithm": _named(
+        _NODES, "algorithm", "One of the algorithms, or your own as FILE.py:NAME.", "gossip"
+    ),
     "nodes": _option(
         _NODES, int, "Number of nodes.", "--nodes", "-n", default="by the overlay, or 10"
     ),

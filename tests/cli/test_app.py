@@ -16,6 +16,7 @@ from typer.testing import CliRunner
 from p2pgan import __version__
 from p2pgan.cli.app import app, main
 from p2pgan.config.reference import settings
+from p2pgan.mixing.algorithms import ALGORITHMS
 from tools.make_reference import commands
 
 SLOW = {"torch", "networkx", "matplotlib", "sklearn", "scipy", "numpy", "zmq", "rich", "pydantic"}
@@ -233,3 +234,13 @@ def test_no_room_for_the_output_is_one_line() -> None:
     assert result.returncode == 1
     assert result.stderr.startswith("p2pgan: cannot write the output")
     assert len(result.stderr.splitlines()) == 1
+
+
+@pytest.mark.parametrize(
+    ("command", "lacks"), [("simulate", 0), ("compare", 0), ("up", 2), ("node start", 2)]
+)
+def test_help_explains_each_algorithm_of_a_command_in_one_line(command, lacks):
+    text = CliRunner().invoke(app, [*command.split(), "--help"]).stdout
+    names = [line.split()[0] for line in text.partition("Algorithms:\n")[2].splitlines()]
+    assert {*names} <= {*ALGORITHMS}
+    assert len(names) == len(ALGORITHMS) - lacks
