@@ -15,7 +15,7 @@ from p2pgan.data._small_classes import (
     small_classes,
 )
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines, why_no_classes
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._sequences import mixed_sequences
 from p2pgan.data.images._words import is_id
 from p2pgan.data.images.burned_in import MAY_SHOW_NAME
@@ -32,29 +32,25 @@ def plan_lines(
     shape: tuple[int, int, int],
     *,
     uses_classes: bool,
-    least: int = 1,
-    pools: bool = False,
 ) -> list[str]:
-    """Returns the plan's heading and its indented lines, followed by its warnings.
-
-    A site leaves out its classes with fewer than `least` patients, unless it `pools` them.
-    """
+    """Returns the plan's heading and its indented lines, followed by its warnings."""
     if not reading.found.sizes:
         return []
+    least, pools = reading.rules.least, reading.rules.keeps_small
     classes, warnings = _classes(sites, uses_classes, 1 if pools else least)
     limit = f"{'a class' if uses_classes else 'the run'} needs {least} "
     limit += "at all sites together" if pools else "at a site"
     patients = f"{_by_site(sites, 'patients')}; {limit if least > 1 else 'no limit applies'}"
     skipped = sum((own.skipped for own in sites.values()), Counter[str]())
     counts = ", ".join(f"{count:,} {kind}" for kind, count in skipped.items())
-    masks, doubts = mask_lines(sites)
+    masks, doubts = mask_lines(reading.rules, sites)
     lines = [
         *pixel_lines(reading, shape),
         *masks,
         f"classes: {classes} (`train.conditional`, `classes`, `site.labels`)",
         f"patients: {patients} (`site.together`, `site.min_patients`, `site.small_groups`)",
         f"test images: {_by_site(sites, 'tests')} (`site.split`, `site.test_share`)",
-        f"skipped: {counts or 'nothing'} ({_skipping_settings(skipped)})",
+        f"skipped: {counts or 'nothing'} ({_skipping_settings(reading.rules, skipped)})",
     ]
     return [
         HEADING,
@@ -84,12 +80,12 @@ def without_plan(say: Callable[[str], None]) -> Callable[[str], None]:
     return said
 
 
-def _skipping_settings(skipped: Counter[str]) -> str:
+def _skipping_settings(rules: Rules, skipped: Counter[str]) -> str:
     """Names the settings that decide what is skipped."""
     keys = ["site.keep_masks", "site.keep_blank", "site.skip"]
     if any(f"{plane} slices" in skipped for plane in PLANES):
         keys.append("site.axis")
-    if "masks" in skipped and not RULES.get().masks:
+    if "masks" in skipped and not rules.masks:
         keys.insert(0, "--masks")
     if "images without a mask" in skipped:
         keys.append("site.missing_masks")

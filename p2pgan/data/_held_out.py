@@ -17,7 +17,7 @@ import numpy.typing as npt
 
 from p2pgan.data._small_classes import labels_shown
 from p2pgan.data.images._copies import with_near_copies
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._sparing import Sparing
 from p2pgan.data.images.cache import private
 from p2pgan.data.images.fitting import (
@@ -40,6 +40,7 @@ class ImageSpec:
 
     shape: tuple[int, int, int]
     """The target `(C, H, W)`."""
+    rules: Rules = Rules()  # noqa: RUF009 - immutable
     classes: tuple[str, ...] = ()
     """The run's class names, which labels index; empty: the folder's own."""
     together: str = "none"
@@ -156,7 +157,7 @@ def held_out(
 
     A split that comes with the data is used as it is, unless it has too few test images.
     """
-    rules, marks = RULES.get(), [file.is_test for file in found.files]
+    rules, marks = wanted.rules, [file.is_test for file in found.files]
     by_content = f"about {100 * wanted.test_share:g}%, chosen by content"
     if rules.split == "none":
         marks = [None] * len(marks)
@@ -231,7 +232,7 @@ def _by_content(
 
 
 def _spared(found: FittedImages, groups: list[str], is_test: np.ndarray) -> np.ndarray:
-    if (rules := RULES.get()).least == 1:
+    if (rules := found.rules).least == 1:
         return is_test
     labels = [file.label if rules.spares_classes else "" for file in found.files]
     shown = () if found.masks is None else labels_shown(found.masks)

@@ -10,7 +10,7 @@ from p2pgan.config._mask_labels import ANY, INDEX_MAX, REST, VOID, Meaning, valu
 from p2pgan.data._mask_pictures import COLORS, own_colors
 from p2pgan.data._small_classes import at_site, labels_shown
 from p2pgan.data.images._mask_agreement import ABSENT, SOFT, names_of
-from p2pgan.data.images._rules import RULES, ChoiceError, ask
+from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.own import OwnImages
 from p2pgan.text.wording import names_text
 
@@ -24,13 +24,13 @@ _NEARLY_ALL: Final = 0.9
 """An inverted mask has a label on this share of its edge, and a rim has it between two values."""
 
 
-def mask_lines(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
+def mask_lines(rules: Rules, sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
     """Returns the plan's line on masks, and warnings about values that may be misread.
 
     Raises:
         DataError: if the sites name a value differently.
     """
-    meaning = RULES.get().mask_meaning
+    meaning = rules.mask_meaning
     if not (labels := meaning.labels):
         return [], []
     marks = {mark for own in sites.values() for mark in own.mask_marks}
@@ -59,7 +59,7 @@ def mask_lines(sites: Mapping[str, OwnImages]) -> tuple[list[str], list[str]]:
         "the same, say so with a bar, as in `--set 'mask_labels=1|2'`"
         for pair in islice(apart, 1)
     ]
-    doubts += _background_doubts(sites, meaning)
+    doubts += _background_doubts(rules, sites, meaning)
     for site, own in sites.items():
         doubts += [*_inverted(site, own), *_rims(site, own, labels)]
     common = marks.intersection(*(own.mask_marks for own in sites.values()))
@@ -94,7 +94,7 @@ def _number_doubts(meaning: Meaning) -> Iterator[str]:
         )
 
 
-def _background_doubts(sites: Mapping[str, OwnImages], meaning: Meaning) -> list[str]:
+def _background_doubts(rules: Rules, sites: Mapping[str, OwnImages], meaning: Meaning) -> list[str]:
     """Returns a warning if a label lies where a site's background should, or there is none."""
     if REST in meaning.background:
         return []
@@ -117,7 +117,7 @@ def _background_doubts(sites: Mapping[str, OwnImages], meaning: Meaning) -> list
             continue
         doubt = f"the background is in doubt{at_site(site)}, as {why}"
         if fills and not meaning.background:
-            ask(ChoiceError(message=doubt, at="mask_background", hint=remedy))
+            rules.ask(ChoiceError(message=doubt, at="mask_background", hint=remedy))
         return [f"warning: {doubt}; {remedy}"]
     return []
 

@@ -13,7 +13,6 @@ from p2pgan.data.images import _mask_survey
 from p2pgan.data.images._classes import are_ids, missing_from, with_classes
 from p2pgan.data.images._mask_files import check_complete
 from p2pgan.data.images._mask_fitting import mask_reader
-from p2pgan.data.images._rules import RULES, changed_rules, unless_unused
 from p2pgan.data.images._sequences import channel_names, sequences_of
 from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.arrays import ArrayPart
@@ -49,11 +48,11 @@ NAMED_MAX: Final = 10
 
 def read_fitted(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
     """Reads and resizes the images at a path."""
-    tree = images_at(path)
+    tree = images_at(wanted.rules, path)
     if isinstance(tree, Arrays):
         if tree.passed_over_text:
             say(tree.passed_over_text)
-        if RULES.get().skip:
+        if wanted.rules.skip:
             say("warning: `site.skip` leaves out only files, and these images are arrays")
         for line in tree.parts[0].notes:
             say(line)
@@ -82,20 +81,22 @@ def read_fitted(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> F
     if len(images.files) < IMAGES_MIN:
         raise too_few(path, len(images.files), tree)
     paths = ["/".join(file.stored) for file in images.files]
-    labels = [file.label * RULES.get().needs_labels for file in images.files]
+    labels = [file.label * wanted.rules.needs_labels for file in images.files]
     sequences = sequences_of(paths, images.notes, labels, channel_names(listed.tables))
     images = replace(images, sequences=sequences)
     return _with_skipped(images, listed, tree, wanted)
 
 
 def _fitted_tree(tree: ImageTree, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
-    if not RULES.get().masks:
-        return fitted(tree, wanted.shape, kept and kept / shape_name(wanted.shape), say)
+    if not wanted.rules.masks:
+        return fitted(
+            tree, wanted.shape, kept and kept / shape_name(wanted.rules, wanted.shape), say
+        )
     for line in check_complete(tree):
         say(line)
     survey = _mask_survey.of_files(tree, kept)
-    reader = mask_reader(survey, say)
-    cache = kept and kept / shape_name(wanted.shape, reader.key)
+    reader = mask_reader(wanted.rules, survey, say)
+    cache = kept and kept / shape_name(wanted.rules, wanted.shape, reader.key)
     return replace(fitted(tree, wanted.shape, cache, say, reader), mask_marks=survey.marks)
 
 
@@ -113,10 +114,9 @@ def _with_skipped(
     for kind, some in files.items():
         if some and wanted.shows_skipped:
             few = replace(listed, files=tuple(evenly_spaced(some, SHOWN_MAX)))
-            with changed_rules(
-                **({"window": "each", "keep_blank": True} if kind == "masks" else {})
-            ):
-                pixels = fitted(few, wanted.shape).pixels
+            if kind == "masks":
+                few = few.with_rules(window="each", keep_blank=True)
+            pixels = fitted(few, wanted.shape).pixels
             if kind == "masks" and pixels.any():  # labels such as 1 and 2 would look black
                 pixels = pixels[pixels.any(axis=(1, 2, 3))]
                 pixels = (pixels * (255 / pixels.max(axis=(1, 2, 3), keepdims=True))).astype(
@@ -128,7 +128,7 @@ def _with_skipped(
 
 def _doubts(tree: ImageTree) -> list[str]:
     """Returns a warning if the run's classes are folders that look like patient ids."""
-    if not (RULES.get().needs_labels and are_ids(tree)):
+    if not (tree.rules.needs_labels and are_ids(tree)):
         return []
     some = f"subfolders such as `{tree.names[0]}` look like patients or storage"
     return [f"warning: {some}, but are taken as classes"]
@@ -138,7 +138,7 @@ def fitted_parts(
     path: Path | str, parts: Sequence[ArrayPart], wanted: ImageSpec, say: Say
 ) -> FittedImages:
     """Resizes arrays and maps their labels to the run's classes."""
-    if RULES.get().labels:
+    if wanted.rules.labels:
         hint = "remove `--labels`, and store the labels in an array named `labels`"
         raise DataError(
             message="a label table works only with image files, not arrays", at=str(path), hint=hint
@@ -155,15 +155,15 @@ def fitted_parts(
             at=str(path),
         )
     named, notes = [replace(part, labels=()) for part in parts], list[str]()
-    with unless_unused(notes):
+    with wanted.rules.unless_unused(notes):
         named = labelled(parts, wanted.classes, path)
     for line in notes:
         say(line)
-    found = fitted_arrays(named, wanted.shape)
-    if RULES.get().masks:
+    found = fitted_arrays(wanted.rules, named, wanted.shape)
+    if wanted.rules.masks:
         values = array_masks(parts, str(path))
-        survey = _mask_survey.of_arrays(values, str(path))
-        found = with_array_masks(found, values, mask_reader(survey, say), str(path))
+        survey = _mask_survey.of_arrays(wanted.rules, values, str(path))
+        found = with_array_masks(found, values, mask_reader(wanted.rules, survey, say), str(path))
         return replace(found, mask_marks=survey.marks)
     if any(part.needs_masks for part in parts):
         raise DataError(
@@ -197,7 +197,7 @@ def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -
             hint=f"the first is {first}",
         )
     marked, read = (sum(bool(file.is_test) for file in one.files) for one in (tree, found))
-    if read < TEST_MIN <= marked and RULES.get().split != "none":
+    if read < TEST_MIN <= marked and tree.rules.split != "none":
         say(f"warning: the marked test images cannot be read, so others are held out; see {first}")
 
 

@@ -19,8 +19,7 @@ from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.data.images import _patients
 from p2pgan.data.images._copies import COPIES, copied_tests, with_copies_joined
-from p2pgan.data.images._plan import unless_planned
-from p2pgan.data.images._rules import RULES, unless_unused
+from p2pgan.data.images._plan import Place, planned
 from p2pgan.data.images._sequences import Sequences
 from p2pgan.data.images._sparing import with_enough_tests
 from p2pgan.data.images.arrays import ArrayPart
@@ -71,8 +70,8 @@ def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> 
     if wanted.is_exact and (examples := read_examples(path)):
         return own_of_examples(examples, wanted, str(path), say)
     kept = kept_folder(store, path, say)
-    with unless_planned([path], store, wanted.shape):
-        return _parted(path, read_fitted(path, wanted, kept, say), wanted, kept, say)
+    wanted = _with_plan(wanted, [path], store)
+    return _parted(path, read_fitted(path, wanted, kept, say), wanted, kept, say)
 
 
 def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: Say) -> OwnImages:
@@ -80,8 +79,15 @@ def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: S
 
     `at` is the location that error messages give.
     """
-    with unless_planned([parts], None, wanted.shape):
-        return _parted(at, fitted_parts(at, parts, wanted, say), wanted, None, say)
+    wanted = _with_plan(wanted, [parts], None)
+    return _parted(at, fitted_parts(at, parts, wanted, say), wanted, None, say)
+
+
+def _with_plan(wanted: ImageSpec, places: Sequence[Place], store: Path | None) -> ImageSpec:
+    """Derives a plan from the images at `places`, unless the rules have one."""
+    if wanted.rules.plan is not None:
+        return wanted
+    return replace(wanted, rules=planned(wanted.rules, places, store, wanted.shape).rules)
 
 
 def own_of_examples(examples: Examples, wanted: ImageSpec, at: str, say: Say) -> OwnImages:
@@ -123,7 +129,7 @@ def _parted(
     places = {name: place for place, name in enumerate(names)}
     groups = _patients.grouped(path, found, wanted.together, say)
     wanted = replace(wanted, together=groups.together)
-    rules, name = RULES.get(), "held-out"
+    rules, name = wanted.rules, "held-out"
     if rules.least > 1:  # each limit spares other patients, and so has its own record
         name += f"-{rules.least}{'-pooled' * rules.keeps_small}"
     ledger = None if kept is None or wanted.is_shared else kept / name
@@ -144,7 +150,7 @@ def _parted(
         say("warning: nearly all images are copies of one, so the test images are copies too")
     if wanted.stored:
         is_test = restored(wanted.stored, found.keys, is_test)
-    cut = tests_first(found.pixels, is_test)
+    cut = tests_first(wanted.rules, found.pixels, is_test)
     if (needs_tests and cut < TEST_MIN) or cut == len(labels):
         raise _not_parted(path, len(labels) - cut, cut)
     dataset = Dataset(
@@ -157,7 +163,7 @@ def _parted(
         splits=(Split.of(found.keys, is_test),),
     )
     if found.masks is not None:
-        tests_first(found.masks, is_test)
+        tests_first(wanted.rules, found.masks, is_test)
         dataset = replace(dataset, masks=found.masks[cut:], test_masks=found.masks[:cut])
     if wanted.together != "none" or any(joined):
         # An image without a group is a group of its own.
@@ -199,14 +205,14 @@ def read_folders(
         DataError: if `read_own` fails, there are no nodes, or they spell a class differently.
     """
     places = dict(site_places(path))
-    with unless_planned([*places.values()], store, wanted.shape):
-        sites = {
-            node: read_own(place, wanted, store=store, say=_named(node, say))
-            for node, place in places.items()
-        }
+    wanted = _with_plan(wanted, [*places.values()], store)
+    sites = {
+        node: read_own(place, wanted, store=store, say=_named(node, say))
+        for node, place in places.items()
+    }
     if wanted.classes:
         return sites
-    with unless_unused([]):
+    with wanted.rules.unless_unused([]):
         at = ", ".join(map(str, places.values()))
         spellings(at, sorted({name for own in sites.values() for name in own.classes}))
     return with_all_classes(sites)

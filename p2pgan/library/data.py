@@ -19,6 +19,7 @@ from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES, load
 from p2pgan.data.examples import NAMES, Examples, examples_of, read_examples
 from p2pgan.data.images import _levels, arrays
 from p2pgan.data.images._levels import OVERSHOOT
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.arrays import IMAGES, LABELS, MASKS, scaled_part
 from p2pgan.data.images.fitting import DARK
 from p2pgan.data.memory import MemoryImages, Site, hold, place_of
@@ -224,7 +225,7 @@ def _of_path(
 def _of_file(path: Path) -> Site:
     if path.suffix.lower() not in arrays.SUFFIXES:
         return path
-    parts, passed_over = arrays.read_arrays(path)
+    parts, passed_over = arrays.read_arrays(Rules(), path)
     if passed_over:
         warn(f"ignored arrays in {path}: {', '.join(sorted(passed_over))}")
     _warn_of_dark(max(int(part.images.max()) for part in parts), str(path))
@@ -307,7 +308,7 @@ def _common_ends(stacks: Mapping[str, Stack]) -> dict[str, tuple[float, float]]:
 def _range(images: npt.NDArray[Any], ends: tuple[float, float], at: str) -> tuple[float, ...]:
     """Returns the values of black and white, and rejects images that seem to be normalized."""
     try:
-        part, kind = scaled_part(images, ends, at), images.dtype
+        part, kind = scaled_part(Rules(), images, ends, at), images.dtype
     except DataError as error:
         raise error.changed(at=at, hint=SCALE_HINT) from None
     if kind != np.uint8 and 1 + OVERSHOOT < ends[1] < DARK:
@@ -321,7 +322,7 @@ def _range(images: npt.NDArray[Any], ends: tuple[float, float], at: str) -> tupl
 
 def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
     # The user may change that array later.
-    part = scaled_part(stack.images.copy(), ends, at)
+    part = scaled_part(Rules(), stack.images.copy(), ends, at)
     if stack.masks is not None:
         part = replace(part, masks=stack.masks.copy(), needs_masks=stack.needs_masks)
     pixels = part.images

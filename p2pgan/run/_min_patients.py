@@ -254,8 +254,8 @@ def unlisted_classes(config: RunConfig) -> list[str]:
     is_site = config.data is not None and patient_limit(config) > 1
     if not (is_site and config.train.conditional and config.classes):
         return []
-    with reading_rules(config):
-        found = {name for survey in survey_sites(own_places(config)) for name in survey.labels}
+    surveys = survey_sites(reading_rules(config), own_places(config))
+    found = {name for survey in surveys for name in survey.labels}
     return sorted(found - {*config.classes})
 
 

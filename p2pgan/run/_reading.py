@@ -1,8 +1,8 @@
 """Reads a run's images by its settings, and words those that all sites must share."""
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +19,7 @@ from p2pgan.data._site_places import site_places
 from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
 from p2pgan.data.images import cache
 from p2pgan.data.images._plan import Place, planned
-from p2pgan.data.images._rules import RULES, Rules, changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.memory import MemoryImages, held, is_held
 from p2pgan.data.own import OwnImages, read_folders, read_own
 from p2pgan.data.split import Split
@@ -74,18 +74,13 @@ def patient_limit(config: RunConfig) -> int:
     return config.site.min_patients if is_usual or asks_for_limit(config) else 1
 
 
-@contextmanager
-def reading_rules(config: RunConfig) -> Iterator[None]:
-    """Within this context, image loaders use the run's options for fitting, labels and caching.
-
-    With differential privacy, each image is decoded independently of the others. Running out of
-    memory raises a `DataError`.
-    """
+def reading_rules(config: RunConfig) -> Rules:
+    """Returns the rules by which the run's images are listed, decoded, fitted and labeled."""
     site = config.site
     is_in_memory = is_held(config.data or config.dataset.removeprefix(f"{SITES}:"))
     asked = (config.classes, site.labels, site.label_column, site.patient_column)
     is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
-    chosen = Rules(
+    return Rules(
         fit=site.fit,
         keep_masks=site.keep_masks,
         labels=site.labels,
@@ -112,15 +107,6 @@ def reading_rules(config: RunConfig) -> Iterator[None]:
         missing_masks=site.missing_masks,
         burned_in_text=site.burned_in_text,
     )
-    token = RULES.set(chosen)
-    try:
-        yield
-    except MemoryError as error:
-        message = f"there is not enough memory for the images. {error}".strip(" .")
-        hint = "use fewer or smaller images, or give the process more memory"
-        raise DataError(message=message, at="the images", hint=hint) from None
-    finally:
-        RULES.reset(token)
 
 
 def held_images(config: RunConfig) -> MemoryImages | None:
@@ -155,43 +141,37 @@ def read_sites(
     They are those of `folder`, if it is given. Returns them by site, and the value of `site.plan`.
     """
     store = cache.usual_store()
-    places = [folder] if folder else own_places(config)
-
-    def read() -> dict[str, OwnImages]:
-        if (given := held_images(config)) is not None:
-            return given.read(wanted, say)
-        if path := folder or config.data:
-            return {"": read_own(Path(path).expanduser(), wanted, store=store, say=say)}
-        return read_folders(_sites_path(config), wanted, store=store, say=say)
-
-    least, pools = patient_limit(config), config.site._pools
-    with (
-        reading_rules(config),
-        changed_rules(least=least, keeps_small=pools, asks=wanted.stored is None),
-    ):
-        if not places:
-            return read(), config.site.plan
-        with planned(places, store, wanted.shape) as reading:
-            try:
-                sites = read()
-            finally:
-                if store:
-                    cache.forget_deleted(store)
-        if not all(own.choices for own in sites.values()):  # they are examples, not images
-            return sites, config.site.plan
-        color = "gray" if wanted.shape[0] == 1 else "color"
-        check(
-            config.site.color in ("auto", color),
-            "site.color",
-            f"`{color}`, as the model",
-            config.site.color,
-        )
-        uses_classes = config.uses_labels or wanted.is_exact
-        for line in plan_lines(
-            reading, sites, wanted.shape, uses_classes=uses_classes, least=least, pools=pools
-        ):
-            say(line)
+    if not (places := [folder] if folder else own_places(config)):
+        return _read(config, wanted, say, folder), config.site.plan
+    try:
+        reading = planned(wanted.rules, places, store, wanted.shape)
+        sites = _read(config, replace(wanted, rules=reading.rules), say, folder)
+    except MemoryError as error:
+        message = f"there is not enough memory for the images. {error}".strip(" .")
+        hint = "use fewer or smaller images, or give the process more memory"
+        raise DataError(message=message, at="the images", hint=hint) from None
+    finally:
+        if store:
+            cache.forget_deleted(store)
+    if not all(own.choices for own in sites.values()):  # they are examples, not images
+        return sites, config.site.plan
+    color, given = "gray" if wanted.shape[0] == 1 else "color", config.site.color
+    check(given in ("auto", color), "site.color", f"`{color}`, as the model", given)
+    uses_classes = config.uses_labels or wanted.is_exact
+    for line in plan_lines(reading, sites, wanted.shape, uses_classes=uses_classes):
+        say(line)
     return sites, str(reading.plan) or config.site.plan
+
+
+def _read(
+    config: RunConfig, wanted: ImageSpec, say: Say, folder: Path | None
+) -> dict[str, OwnImages]:
+    store = cache.usual_store()
+    if (given := held_images(config)) is not None:
+        return given.read(wanted, say)
+    if path := folder or config.data:
+        return {"": read_own(Path(path).expanduser(), wanted, store=store, say=say)}
+    return read_folders(_sites_path(config), wanted, store=store, say=say)
 
 
 def common_reading(config: RunConfig) -> dict[str, Any]:
@@ -205,8 +185,10 @@ def common_reading(config: RunConfig) -> dict[str, Any]:
 def wanted_shape(
     config: RunConfig, shape: tuple[int, int, int], stored: Sequence[Split] | None = None
 ) -> ImageSpec:
+    least, pools = patient_limit(config), config.site._pools
     return ImageSpec(
         shape=picture_shape(shape),
+        rules=reading_rules(config)._replace(least=least, keeps_small=pools, asks=stored is None),
         is_exact=config.scorer in OF_SINGLE and is_own(config.model or ""),
         classes=config.classes,
         together=config.site.together,

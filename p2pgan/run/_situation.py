@@ -194,15 +194,13 @@ class Situation:
     def led_by_large_sites(self, are_small: Sequence[bool]) -> "Situation":
         """Returns this run with the image shape that it would have without its small sites."""
         small = [place for place, is_small in enumerate(are_small) if is_small]
-        with reading_rules(self.config):
-            large = sources.survey_sites(self._places_without(small))[0]
+        large = sources.survey_sites(reading_rules(self.config), self._places_without(small))[0]
         return replace(self, sites=[site._in_form_of(large) for site in self.sites], small=small)
 
     def plan_of_large_sites(self) -> str:
         """Returns the `site.plan` that the run would have without its small sites."""
         large, store = self._places_without(self.small), usual_store()
-        with reading_rules(self.config), planned(large, store, self.sites[0].shape) as reading:
-            return str(reading.plan)
+        return str(planned(reading_rules(self.config), large, store, self.sites[0].shape).plan)
 
     def _places_without(self, small: Collection[int]) -> list[Place]:
         return [one for n, one in enumerate(_places(self.config, self.data_dir)) if n not in small]
@@ -246,8 +244,8 @@ class Situation:
             return sorted({name for site in self.sites for name in site.labels})
         if config.data is not None or kind_of(config.dataset) != FOLDER:
             return None
-        with reading_rules(config):
-            return class_names(folder_at(config.dataset.partition(":")[2], self.data_dir))
+        rules = reading_rules(config)
+        return class_names(rules, folder_at(config.dataset.partition(":")[2], self.data_dir))
 
 
 def has_own_images(config: RunConfig) -> bool:
@@ -257,24 +255,25 @@ def has_own_images(config: RunConfig) -> bool:
 
 def surveys_of(config: RunConfig, data_dir: Path) -> list[Survey]:
     """Returns the image shape and class labels of each of the user's readable data sets."""
-    with reading_rules(config):
-        return sources.survey_sites(_places(config, data_dir))
+    return sources.survey_sites(reading_rules(config), _places(config, data_dir))
 
 
 def mask_marks_of(config: RunConfig, data_dir: Path) -> set[str]:
     """Returns what all the user's masks hold, or raises the `DataError` that a survey hides."""
-    with reading_rules(config):
-        return {mark for place in _places(config, data_dir) for mark in sources.mask_marks(place)}
+    rules = reading_rules(config)
+    return {
+        mark for place in _places(config, data_dir) for mark in sources.mask_marks(rules, place)
+    }
 
 
 def check_folders(config: RunConfig, surveys: Sequence[Survey], data_dir: Path) -> None:
     """Raises `DataError` if the classes in `surveys` are folders that may as well be patients."""
     if any(may_be_patients(one.labels) for one in surveys):
-        with reading_rules(config):
-            for place in _places(config, data_dir):
-                source = sources.images_at(place) if isinstance(place, Path) else None
-                if isinstance(source, ImageTree):
-                    check_not_patients(with_classes(source, (), []))
+        rules = reading_rules(config)
+        for place in _places(config, data_dir):
+            source = sources.images_at(rules, place) if isinstance(place, Path) else None
+            if isinstance(source, ImageTree):
+                check_not_patients(with_classes(source, (), []))
 
 
 def _places(config: RunConfig, data_dir: Path) -> list[Place]:

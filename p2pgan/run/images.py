@@ -193,8 +193,7 @@ def own_images(
         if not read:
             raise
         sites, plan = read
-    with reading_rules(config):
-        images = _joined(config, sites) if config.data is None else _alone(config, sites)
+    images = _joined(config, sites) if config.data is None else _alone(config, sites)
     return replace(images, plan=plan)
 
 
@@ -215,7 +214,7 @@ def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
     owns = list(sites.values())
     classes = max((own.classes for own in owns), key=len)
     check_labeled(config, sites)
-    data = [own.dataset for own in owns]
+    data, scratch = [own.dataset for own in owns], reading_rules(config).scratch
     forms = {
         f"inputs {d.images.shape[1:]} with targets {d.training_targets.shape[1:]} of "
         f"{d.training_targets.dtype}"
@@ -224,8 +223,8 @@ def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
     if len(forms) > 1 or len({d.targets is None for d in data}) > 1:
         message = f"the nodes' data differ in shape or type: {' versus '.join(sorted(forms))}"
         raise DataError(message=message, at="data", hint="convert all nodes' data to one format")
-    images, labels = (_stacked([getattr(d, part) for d in data]) for part in _TRAINING)
-    tests, test_labels = (_stacked([getattr(d, part) for d in data]) for part in _TESTS)
+    images, labels = (_stacked(data, part, scratch) for part in _TRAINING)
+    tests, test_labels = (_stacked(data, part, scratch) for part in _TESTS)
     whole = Dataset(SITES, images, labels, tests, test_labels, classes=max(1, len(classes)))
     whole = replace(whole, splits=tuple(split for d in data for split in d.splits))
     if any(d.patients is not None for d in data):
@@ -236,7 +235,7 @@ def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
             whole, patients=np.concatenate(each), test_patients=np.concatenate(tested), unit=unit
         )
     if data[0].masks is not None:
-        masks, test_masks = (_stacked([getattr(d, part) for d in data]) for part in _MASKS)
+        masks, test_masks = (_stacked(data, part, scratch) for part in _MASKS)
         whole = replace(whole, masks=masks, test_masks=test_masks)
     if data[0].targets is not None:
         targets = np.concatenate([d.training_targets for d in data])
@@ -257,12 +256,13 @@ def _test_patients(data: Dataset) -> np.ndarray:
     return data.test_patients
 
 
-def _stacked(parts: list[np.ndarray]) -> np.ndarray:
-    """Concatenates arrays. A large result is backed by a file instead of memory."""
+def _stacked(data: Sequence[Dataset], field: str, scratch: Path | None) -> np.ndarray:
+    """Concatenates one array of each data set. A large result is backed by a file in `scratch`."""
+    parts: list[np.ndarray] = [getattr(one, field) for one in data]
     if len(parts) == 1:
         return parts[0]
     shape = (sum(map(len, parts)), *parts[0].shape[1:])
-    room = room_for(shape) if parts[0].dtype == np.uint8 else None
+    room = room_for(shape, scratch) if parts[0].dtype == np.uint8 else None
     return np.concatenate(parts, out=room)
 
 

@@ -16,7 +16,7 @@ from p2pgan.data.images._mask_fitting import mask_reader
 from p2pgan.data.images._mask_pixels import packed
 from p2pgan.data.images._mask_survey import of_arrays
 from p2pgan.data.images._pages import Geometry
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.run._inheritance import inherited
 from p2pgan.run.defaults import with_settings
@@ -32,8 +32,8 @@ def folder(tmp_path, monkeypatch):
 def numbered(values, side=None, **meaning):
     """Returns the label numbers of some masks' values, and all that the user is told."""
     values, said = np.asarray(values, np.int32), []
-    with changed_rules(mask_meaning=Meaning(**meaning)):
-        reader = mask_reader(of_arrays([values], "a"), said.append)
+    rules = Rules(mask_meaning=Meaning(**meaning))
+    reader = mask_reader(rules, of_arrays(rules, [values], "a"), said.append)
     sides = (side, side) if side else values.shape[1:]
     masks, notes = zip(
         *(reader.of_array(one, Geometry(), sides, "a") for one in values), strict=True

@@ -16,6 +16,7 @@ from p2pgan.data.images._mask_agreement import agreed_labels, shortened
 from p2pgan.data.images._mask_fitting import mask_reader
 from p2pgan.data.images._mask_survey import of_arrays
 from p2pgan.data.images._nifti import label_volume
+from p2pgan.data.images._rules import Rules
 from p2pgan.errors import DataError
 from p2pgan.library.data import settings_of
 from tests.data.formats import dicom, volume
@@ -200,9 +201,11 @@ def test_a_few_values_never_become_one_label_without_a_word(seed):
     for _ in range(10):
         most, lacking = rng.integers(2, 25), rng.random(12) < rng.random()
         ends = most - lacking * rng.integers(most, size=12)
-        survey = of_arrays([np.arange(1, 26).reshape(5, 5).clip(max=ends[:, None, None])], "a")
+        survey = of_arrays(
+            Rules(), [np.arange(1, 26).reshape(5, 5).clip(max=ends[:, None, None])], "a"
+        )
         if "any" in survey.marks:
-            mask_reader(survey, (said := []).append)
+            mask_reader(Rules(), survey, (said := []).append)
             assert "taken for objects" in said[0]
             assert np.median(ends) < ends.max()
         elif ends.min() == ends.max():

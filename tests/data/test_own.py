@@ -13,6 +13,7 @@ from PIL import Image
 
 from p2pgan.data import _own_pixels
 from p2pgan.data._held_out import ImageOrigin, ImageSpec, chosen_for_tests
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import ImageTree, images_below
 from p2pgan.data.own import OwnImages, read_folders, read_own
@@ -129,8 +130,8 @@ def test_few_damaged_images_are_left_out_and_named(scans: Path) -> None:
 def test_a_folder_that_goes_away_is_told_of(scans: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Such as a disk that is pulled out after the files were listed."""
 
-    def listed(root: Path) -> ImageTree:
-        tree = images_below(root)
+    def listed(rules: Rules, root: Path) -> ImageTree:
+        tree = images_below(rules, root)
         shutil.rmtree(root)
         return tree
 

@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 from p2pgan.cli.app import app
 from p2pgan.config.toml import config_from
 from p2pgan.data.images import _tiff
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._survey import Findings
 from p2pgan.data.images.sources import findings_of, images_at, survey_sites
 from p2pgan.errors import ConfigError, DataError
@@ -349,7 +350,7 @@ def test_color_is_found_in_any_file_but_not_in_one_pixel(tmp_path, rng):
     images[0, 8, 8] = 255, 0, 0
     for number, image in enumerate(images):
         picture(tmp_path / "scans" / f"{number:02}.png", image)
-    assert survey_sites([tmp_path / "scans"])[0].shape[0] == 1
+    assert survey_sites(Rules(), [tmp_path / "scans"])[0].shape[0] == 1
     picture(tmp_path / "scans" / "41.png", images[41] * np.uint8([1, 0, 1]))
     assert "1 of 70 files lose their color" in Read(tmp_path / "scans").warnings
 
@@ -538,13 +539,13 @@ def test_images_along_the_last_axis_are_a_question(tmp_path, rng):
 @pytest.mark.parametrize("seed", range(5))
 def test_the_median_size_is_that_of_a_real_image_however_the_images_are_turned(seed):
     sizes = np.random.default_rng(seed).integers(8, 300, (21, 2)).tolist()
-    _, *median = Findings(Counter(map(tuple, sizes))).shape
+    _, *median = Findings(Counter(map(tuple, sizes))).shape(Rules())
     assert median in sizes
     assert min(median) == np.median(np.min(sizes, 1))
 
 
 def surveyed(tmp_path):
-    return findings_of(images_at(tmp_path / "scans"), tmp_path / "store")
+    return findings_of(Rules(), images_at(Rules(), tmp_path / "scans"), tmp_path / "store")
 
 
 def test_an_image_that_is_replaced_under_its_name_is_surveyed_anew(tmp_path):

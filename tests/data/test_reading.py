@@ -18,6 +18,7 @@ from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, without_places
 from p2pgan.data.images import _rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.decode import read_image
 from p2pgan.data.images.sources import survey_sites
 from p2pgan.errors import ConfigError, DataError
@@ -88,7 +89,7 @@ def classes(found):
 
 
 def shown(path):
-    return read_image(path, SHAPE).pages[0].pixels[0].astype(int)
+    return read_image(Rules(), path, SHAPE).pages[0].pixels[0].astype(int)
 
 
 @pytest.mark.parametrize("padding", [0, 32768 - 3024, 32768 - 1024])
@@ -201,7 +202,7 @@ def test_dicom_names_its_patients_and_nothing_keeps_their_ids(scans):
 
 def test_storage_folders_are_no_classes_unasked(scans):
     fill(scans, [f"images_00{number % 2}/{number}.png" for number in range(20)])
-    assert not survey_sites([scans])[0].labels
+    assert not survey_sites(Rules(), [scans])[0].labels
     assert "warning: subfolders such as `images_000`" in read(scans, **CONDITIONAL)[1]
 
 
@@ -412,11 +413,7 @@ def test_files_named_as_masks_with_many_shades_are_a_question(scans):
 def test_large_images_stay_in_memory_without_a_cache(tmp_path, monkeypatch):
     (tmp_path / "file").touch()
     monkeypatch.setattr(_rules, "_IN_MEMORY_BYTES", 0)
-    token = _rules.RULES.set(_rules.Rules(scratch=tmp_path / "file" / "store"))
-    try:
-        assert _rules.room_for((2, 1, 4, 4)).flags.owndata
-    finally:
-        _rules.RULES.reset(token)
+    assert _rules.room_for((2, 1, 4, 4), tmp_path / "file" / "store").flags.owndata
 
 
 def test_a_second_table_is_refused(scans):

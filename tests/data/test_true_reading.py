@@ -11,6 +11,7 @@ import tifffile
 from PIL import Image
 
 from p2pgan.data.images import _tiff
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.decode import read_image
 from p2pgan.errors import DataError
 from tests.data import masks
@@ -129,7 +130,7 @@ def test_a_file_of_another_format_is_named_for_what_it_is(monkeypatch, head, nam
     monkeypatch.setattr(Image, "ID", [one for one in Image.ID if one != "AVIF"])
     monkeypatch.delitem(Image.OPEN, "AVIF", raising=False)
     with pytest.raises(DataError, match=named):
-        read_image(Path("a.jpg"), (1, 8, 8), head + bytes(200 * bool(head)))
+        read_image(Rules(), Path("a.jpg"), (1, 8, 8), head + bytes(200 * bool(head)))
 
 
 @pytest.mark.parametrize("has_tifffile", [False, True])

@@ -11,7 +11,7 @@ from p2pgan.data.images._layout import (
     without_common_folders,
 )
 from p2pgan.data.images._masks import check_listed_classes
-from p2pgan.data.images._rules import RULES, ChoiceError, unless_unused
+from p2pgan.data.images._rules import ChoiceError
 from p2pgan.data.images._words import is_id, may_be_patients
 from p2pgan.data.images.tree import (
     ImageEntry,
@@ -36,7 +36,7 @@ def with_classes(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Im
     labeled = None
     check_listed_classes(tree, agreed)
     tree = placed(tree, agreed, notes)
-    with unless_unused(notes):
+    with tree.rules.unless_unused(notes):
         if tree.files:
             tree = with_tables(tree, agreed, notes)
         if tree.names:
@@ -56,10 +56,10 @@ def missing_from(part: ImageTree, whole: ImageTree) -> list[ImageEntry]:
 
 def _of_folders(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
     labeled = classified(tree, agreed)
-    if RULES.get().masks and not agreed and len(labeled.names) == len(tree.files):
+    if tree.rules.masks and not agreed and len(labeled.names) == len(tree.files):
         return tree  # each folder holds one image with its masks
     if not agreed and are_patients(labeled):
-        if not RULES.get().needs_labels:
+        if not tree.rules.needs_labels:
             return tree
         if _are_flat(labeled):
             raise DataError(
@@ -77,7 +77,7 @@ def _of_folders(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
 def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
     """Returns `tree` with only the images that got a class from a label table (CSV or JSON)."""
     at, known = f"the table of {tree.root}", [one for one in tree.files if one.label]
-    if len(known) < len(tree.files) and not RULES.get().needs_labels:
+    if len(known) < len(tree.files) and not tree.rules.needs_labels:
         raise DataError(
             message=f"{len(tree.files) - len(known):,} images have no class",
             at=at,
@@ -98,7 +98,7 @@ def are_patients(tree: ImageTree) -> bool:
     Otherwise it means their subfolders. It cannot if there are none, or if they repeat a few words,
     such as `left` and `right`. In a private run, `_patients` judges each image on its own.
     """
-    rules = RULES.get()
+    rules = tree.rules
     if not (rules.together == "folder" and _has_class_folders(tree)):
         return False
     if rules.is_private:
@@ -110,7 +110,7 @@ def are_patients(tree: ImageTree) -> bool:
 
 def check_not_patients(tree: ImageTree) -> None:
     """Raises `ChoiceError` if the classes are folders that nothing tells from patients."""
-    is_said = RULES.get().together not in ("auto", "file") or all(f.patient for f in tree.files)
+    is_said = tree.rules.together not in ("auto", "file") or all(f.patient for f in tree.files)
     if not (is_said or are_ids(tree)) and may_be_patients(tree.names) and _has_class_folders(tree):
         raise ChoiceError(
             message=f"cannot tell whether the folders {names_text(tree.names, 3)} are patients or "

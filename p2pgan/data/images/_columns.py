@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from p2pgan.data.images._rules import RULES, ChoiceError, ask
+from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images._words import is_id, side_of, words_of
 from p2pgan.data.images.tree import TESTS, TRAINING, plain
 from p2pgan.errors import DataError, unknown_name
@@ -112,9 +112,11 @@ def _side(cell: str, marked: str) -> str:
     return sides.get(number(cell.casefold()), cell)
 
 
-def _sides_of(name: str, cells: Sequence[str], notes: list[str]) -> dict[str, bool | None]:
+def _sides_of(
+    rules: Rules, name: str, cells: Sequence[str], notes: list[str]
+) -> dict[str, bool | None]:
     """Returns whether each value of a column marks a test image, or nothing for another column."""
-    rules, key, values = RULES.get(), column_key(name), {*cells}
+    key, values = column_key(name), {*cells}
     is_chosen = key == column_key(rules.split)
     if is_chosen and (code := _training_code(cells)):
         notes.append(f"`{code}`, the most frequent value of `{name}`, marks the training images")
@@ -145,16 +147,17 @@ def is_numbered_split(name: str, cells: Sequence[str]) -> bool:
     return bool(_SPLIT_HEADER.fullmatch(column_key(name))) and _are_codes(cells)
 
 
-def split_column(header: Header, columns: list[list[str]], at: str, notes: list[str]) -> int | None:
+def split_column(
+    rules: Rules, header: Header, columns: list[list[str]], at: str, notes: list[str]
+) -> int | None:
     """Returns the column that marks images as `train` or `test`, whatever its name, or `None`.
 
     A column of flags, such as `is_test`, is rewritten in those words.
     """
-    rules = RULES.get()
     for n, name in header.items():
         if flag := _FLAG.fullmatch(column_key(name)):
             columns[n] = [_side(cell, flag[1]) for cell in columns[n]]
-        elif sides := _sides_of(name, columns[n], notes):
+        elif sides := _sides_of(rules, name, columns[n], notes):
             columns[n] = [_SIDE_WORDS.get(sides.get(cell), cell) for cell in columns[n]]
     words = {
         n: {cell.casefold() for cell in columns[n] if not MISSING.fullmatch(cell)} for n in header
@@ -177,7 +180,7 @@ def split_column(header: Header, columns: list[list[str]], at: str, notes: list[
             if len(words[n]) > 1 and words[n] <= SIDES.keys() and column_key(name) != taken
         ]
         if named and not places and rules.split == "auto":
-            _doubt_split(header[named[0]], columns[named[0]], at, notes)
+            _doubt_split(rules, header[named[0]], columns[named[0]], at, notes)
     if not places or rules.split == "none":
         return places[0] if places else None
     if len(places) > 1:
@@ -193,7 +196,7 @@ def split_column(header: Header, columns: list[list[str]], at: str, notes: list[
     return places[0]
 
 
-def _doubt_split(name: str, cells: Sequence[str], at: str, notes: list[str]) -> None:
+def _doubt_split(rules: Rules, name: str, cells: Sequence[str], at: str, notes: list[str]) -> None:
     """Asks about a column that is named as a split and has numbers, and reports any other."""
     if code := _training_code(cells):
         message = f"cannot tell which numbers of the column `{name}` mark test images"
@@ -201,7 +204,7 @@ def _doubt_split(name: str, cells: Sequence[str], at: str, notes: list[str]) -> 
             f"`site.split={name}` trains on `{code}` and tests on the rest, and `site.split=none` "
             "ignores the column"
         )
-        ask(ChoiceError(message=message, at=at, hint=hint))
+        rules.ask(ChoiceError(message=message, at=at, hint=hint))
     notes.append(
         f"warning: the column `{name}` is not used as a split, since it holds neither `train` nor "
         "`test`"

@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._rules import ChoiceError
 from p2pgan.data.images._words import common_folders, side_of
 from p2pgan.data.images.cache import digest_of
 from p2pgan.data.images.fitting import FittedImages
@@ -54,7 +54,7 @@ def copied_tests(
     Raises:
         ChoiceError: if the folder at `path` holds several folds of one data set.
     """
-    rules, is_test = RULES.get(), np.array([bool(file.is_test) for file in found.files])
+    rules, is_test = found.rules, np.array([bool(file.is_test) for file in found.files])
     if rules.split == "none" or not is_test.any():
         return []
     is_copy = _copies_among(found.pixels, found.digests, is_test)
@@ -113,7 +113,7 @@ def with_copies_joined(found: FittedImages, groups: Sequence[str], say: Say) -> 
     An image without a group counts as a group of its own, and gets a name only if it has copies.
     Patients who share just some pictures, such as blank slices, stay apart.
     """
-    rules = RULES.get()
+    rules = found.rules
     if rules.least == 1 or rules.is_private:
         return [*groups]
     units = [group or place for place, group in enumerate(groups)]

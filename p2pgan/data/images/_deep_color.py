@@ -13,6 +13,7 @@ import numpy as np
 from PIL import Image, ImageOps
 
 from p2pgan.data.images._deep_frames import DicomFrame, measured_frame
+from p2pgan.data.images._rules import Rules
 
 _OPPOSITE: Final = {
     "16B": "16L",
@@ -39,12 +40,14 @@ def has_deep_color(opened: Image.Image) -> bool:
     return opened.mode in ("RGB", "RGBA") and bool(modes) and is_deep
 
 
-def deep_color_frames(file: IO[bytes], pages: list[int], aspect: float) -> Iterator[DicomFrame]:
+def deep_color_frames(
+    rules: Rules, file: IO[bytes], pages: list[int], aspect: float
+) -> Iterator[DicomFrame]:
     """Yields these pages of a file that `has_deep_color`, in 8 bits by the run's window."""
     for page in pages:
         upper, lower = (_bytes_of(file, page, is_lower=is_lower) for is_lower in (False, True))
         values = 256 * upper[..., :3].astype(np.uint16) + lower[..., :3]
-        frame = measured_frame(values)
+        frame = measured_frame(rules, values)
         with_alpha = np.concatenate([frame.values, upper[..., 3:]], axis=2)
         yield replace(frame, values=with_alpha, aspect=aspect)
 

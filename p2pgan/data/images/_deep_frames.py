@@ -10,6 +10,7 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.data.images import _levels
+from p2pgan.data.images._rules import Rules
 
 Values = npt.NDArray[Any]
 
@@ -42,6 +43,7 @@ class DicomFrame:
 
 
 def leveled_frame(
+    rules: Rules,
     values: Values,
     levels: _levels.Levels,
     *,
@@ -49,7 +51,7 @@ def leveled_frame(
     notes: tuple[str, ...] = (),
 ) -> DicomFrame:
     """Returns an image of more than 8 bits as a display-ready frame."""
-    shown, more = _levels.shown(values, levels)
+    shown, more = _levels.shown(rules, values, levels)
     levels = levels._replace(is_negative=is_negative)
     return DicomFrame(255 - shown if is_negative else shown, notes=notes + more, levels=levels)
 
@@ -62,6 +64,7 @@ def no_data_of(tags: Mapping[int, Any]) -> float | None:
 
 
 def measured_frame(
+    rules: Rules,
     values: Values,
     no_data: float | None = None,
     *,
@@ -70,7 +73,9 @@ def measured_frame(
 ) -> DicomFrame:
     """Returns `leveled_frame` by an image's own measure. Pixels of `no_data` become black."""
     if no_data is None:
-        return leveled_frame(values, _levels.measured(values), is_negative=is_negative, notes=notes)
+        return leveled_frame(
+            rules, values, _levels.measured(values), is_negative=is_negative, notes=notes
+        )
     with np.errstate(over="ignore"):  # the tag gives the lowest float in rounded digits
         is_empty = np.isnan(values) | np.isclose(values, no_data, rtol=1e-6, atol=0)
     if is_empty.all():
@@ -78,7 +83,7 @@ def measured_frame(
     levels = _levels.measured(values[~is_empty])
     kind = "floats" if values.dtype.kind == "f" else "integers"  # a map is no CT scan
     levels, filled = _levels.Levels(kind, levels.low, levels.high), np.where(is_empty, 0, values)
-    frame = leveled_frame(filled, levels, is_negative=is_negative, notes=notes)
+    frame = leveled_frame(rules, filled, levels, is_negative=is_negative, notes=notes)
     frame.values[is_empty] = 0
     return frame
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from p2pgan.data.images import _columns
 from p2pgan.data.images._columns import LABEL, MISSING, PATIENT, SIDES, Header, column_key, number
 from p2pgan.data.images._layout import folder_classes
-from p2pgan.data.images._rules import RULES, ChoiceError, ask, changed_rules, unless_unused
+from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images._tables import Inside, Table, TableReader, UnrelatedError
 from p2pgan.data.images._words import is_id, is_list_name, side_of, split_words
 from p2pgan.data.images.tree import ImageEntry, ImageTree, loose, plain, visible
@@ -63,8 +63,8 @@ def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Ima
     Raises:
         DataError: if a table cannot be read, names no image, or is ambiguous.
     """
-    rules, reader, declared = RULES.get(), TableReader(tree), list[Table]()
-    with unless_unused(notes):  # the other tables may still mark test images
+    rules, reader, declared = tree.rules, TableReader(tree), list[Table]()
+    with tree.rules.unless_unused(notes):  # the other tables may still mark test images
         declared += _declared(tree, reader, notes)
     found = [*_found(tree, reader, {table.files[0] for table in declared}, notes)]
     files = {file.inside: file for file in (*tree.files, *tree.strays)}
@@ -80,12 +80,12 @@ def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Ima
         message = f"no table has a column `{rules.split}`, and no folder has that name"
         raise ChoiceError(message=message, at="site.split", hint=_ELSEWHERE)
     for table in tables:
-        with unless_unused(notes):
+        with tree.rules.unless_unused(notes):
             if _applied(table, files, known, training, notes):
                 used |= {*table.files}
     if known.disputed:
         files = {inside: replace(file, label="") for inside, file in files.items()}
-        with unless_unused(notes):
+        with tree.rules.unless_unused(notes):
             message = f"the tables give `{'/'.join(known.disputed.stored)}` different classes"
             raise DataError(message=message, at=str(tree.root), hint="choose one with `--labels`")
     read = Counter(Path(one[-1]).suffix.lower() for one, _ in tree.other_tables if one in used)
@@ -100,7 +100,7 @@ def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Ima
 
 def _declared(tree: ImageTree, reader: TableReader, notes: list[str]) -> Iterator[Table]:
     """Yields the table that `site.labels` names, or else those with names like `labels.csv`."""
-    rules, chosen = RULES.get(), tree.tables
+    rules, chosen = tree.rules, tree.tables
     if rules.labels is not None:
         chosen = (_given(tree.root, rules.labels),)
     for inside, content in chosen:
@@ -130,7 +130,7 @@ def _found(
     tree: ImageTree, reader: TableReader, taken: set[Inside], notes: list[str]
 ) -> Iterator[Table]:
     """Yields the tables that name the images, other than those at the paths `taken`."""
-    rules = RULES.get()
+    rules = tree.rules
     for inside, content in (*tree.other_tables, *(tree.tables if rules.labels else ())):
         try:
             if inside not in taken and (table := reader.find(inside, content)):
@@ -223,7 +223,7 @@ def _ordered(tables: Sequence[Table], training: set[Inside]) -> list[Table]:
 
 def _is_partial(table: Table, training: set[Inside]) -> bool:
     """Returns whether a table that no setting asks for describes under half the training images."""
-    given = (RULES.get().label_column, RULES.get().patient_column)
+    given = (table.rules.label_column, table.rules.patient_column)
     is_asked = {column_key(name) for name in given if name} & {*map(column_key, table.header)}
     return table.is_found and not is_asked and 0 < 2 * len(table.named & training) < len(training)
 
@@ -241,7 +241,7 @@ def _applied(
             return False
         entries = _listed(table, roles, notes)
     except DataError as error:
-        if not table.is_found or isinstance(error, ChoiceError) or RULES.get().label_column:
+        if not table.is_found or isinstance(error, ChoiceError) or table.rules.label_column:
             raise
         notes.append(f"warning: the table is ignored: {error}")
         return False
@@ -270,7 +270,7 @@ def _applied(
 def _check_split(table: Table, roles: _Roles, training: Sequence[ImageEntry]) -> None:
     """Objects if a table gives to `training` images that a folder or another table holds out."""
     tests = [file for file in training if file.is_test]
-    if tests and roles.split is not None and RULES.get().split == "auto":
+    if tests and roles.split is not None and table.rules.split == "auto":
         error = ChoiceError(
             message=f"the table marks {len(tests):,} test images, such as "
             f"`{'/'.join(tests[0].stored)}`, for training",
@@ -278,15 +278,15 @@ def _check_split(table: Table, roles: _Roles, training: Sequence[ImageEntry]) ->
             hint=f"`site.split={table.header[roles.split]}` follows the table, and `site.split` "
             "can also name the folder or the column that holds them out",
         )
-        ask(error)
+        table.rules.ask(error)
 
 
 def _split(table: Table, known: _Known, notes: list[str]) -> tuple[int | None, bool]:
     """Returns the column of a table that gives a split, and whether the run follows it."""
-    split = RULES.get().split
+    split = table.rules.split
     is_used = not (known.has_test_folder or known.is_elsewhere(split, table.others))
-    with changed_rules(split=split if is_used else "none"):
-        return _columns.split_column(table.others, table.columns, table.at, notes), is_used
+    rules = table.rules._replace(split=split if is_used else "none")
+    return _columns.split_column(rules, table.others, table.columns, table.at, notes), is_used
 
 
 def _partial_roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
@@ -304,16 +304,16 @@ def _partial_roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
 
 def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     """Chooses the columns of a table. One that it derives from several is appended to the table."""
-    rules, others, patient = RULES.get(), table.others, None
+    rules, others, patient = table.rules, table.others, None
     split, has_split = _split(table, known, notes)
     try:
         if not known.is_elsewhere(given := rules.patient_column, others):
             patient = _columns.named_column(others, PATIENT, given, "site.patient_column", table.at)
     except DataError as error:
-        raise _error_kind(split, has_patients=True)(**error.fields) from None
+        raise _error_kind(table.rules, split, has_patients=True)(**error.fields) from None
     others = {n: name for n, name in others.items() if n not in (patient, split)}
     roles = _Roles(None, patient, split if has_split else None)
-    with unless_unused(notes):
+    with table.rules.unless_unused(notes):
         if (filling := _filling(table, others, known)) is not None:
             roles = roles._replace(label=filling, is_filling=True)
         elif not known.is_elsewhere(rules.label_column, others):
@@ -335,7 +335,7 @@ def _filling(table: Table, others: Header, known: _Known) -> int | None:
     is_free = table.is_found or all(file.is_test for file in images)
     folders = {*map(number, known.folders)}
     lacks = any(file.is_test and not folders & {*map(number, file.others)} for file in images)
-    if folders and is_free and lacks and not RULES.get().label_column:
+    if folders and is_free and lacks and not table.rules.label_column:
         return _columns.column_of_classes(others, table.columns, known.folders)
     return None
 
@@ -344,7 +344,7 @@ def _label(
     table: Table, others: Header, patient: int | None, known: _Known, notes: list[str]
 ) -> int | None:
     """Returns the column of classes, by its header or else by its values."""
-    rules, columns, at = RULES.get(), table.columns, table.at
+    rules, columns, at = table.rules, table.columns, table.at
     if rules.label_column:
         return _columns.named_column(others, LABEL, rules.label_column, "site.label_column", at)
     others = {n: s for n, s in others.items() if not _columns.is_numbered_split(s, columns[n])}
@@ -414,7 +414,11 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     """Returns the images that a table lists, with its class, patient and split for each."""
     (label, patient, split, _), columns = roles, table.columns
     entries: _Entries = {}
-    strangers, conflict, refusal = [], None, _error_kind(split, has_patients=patient is not None)
+    strangers, conflict, refusal = (
+        [],
+        None,
+        _error_kind(table.rules, split, has_patients=patient is not None),
+    )
     notes += table.remarks
     for row, (line, files) in enumerate(zip(table.lines, table.images, strict=True)):
         cell = columns[table.place][row]
@@ -434,7 +438,7 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
         if (earlier := entries.setdefault(entry.inside, entry)) != entry:
             message = f"`{cell}` is listed twice, with different classes, patients or splits"
             conflict = refusal(message=message, at=line, hint="keep one row for each image")
-            if (earlier.patient, earlier.is_test) != (who, is_test) or RULES.get().needs_labels:
+            if (earlier.patient, earlier.is_test) != (who, is_test) or table.rules.needs_labels:
                 raise conflict
     if conflict:  # the patients are still valid
         notes.append(f"warning: the images are read without classes: {conflict}")
@@ -444,8 +448,10 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
         one for one in kinds if (same := number(one.rstrip("."))) != one and same in kinds
     ):
         message = f"the class `{typos[0]}` is another spelling of `{number(typos[0].rstrip('.'))}`"
-        if RULES.get().needs_labels:
-            ask(ChoiceError(message=message, at=table.at, hint="give each class one name"))
+        if table.rules.needs_labels:
+            table.rules.ask(
+                ChoiceError(message=message, at=table.at, hint="give each class one name")
+            )
     if several := sorted(kind for kind in kinds if "|" in kind):
         notes.append(f"each combination of labels, such as `{several[0]}`, is a class of its own")
     used = {"files": table.place, "classes": label, "patients": patient}
@@ -463,12 +469,11 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     return entries
 
 
-def _error_kind(split: int | None, *, has_patients: bool) -> type[DataError]:
+def _error_kind(rules: Rules, split: int | None, *, has_patients: bool) -> type[DataError]:
     """Returns the error for a faulty table, given the index of its split column.
 
     A run without classes can ignore such a table, unless it would then train on test images, or
     not know its patients.
     """
-    rules = RULES.get()
     is_needed = has_patients and rules.together in ("auto", "patient") and rules.asks
     return ChoiceError if is_needed or (split is not None and rules.split != "none") else DataError

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from p2pgan.data.images._rules import RULES, ChoiceError, ask
+from p2pgan.data.images._rules import ChoiceError
 from p2pgan.data.images._splits import Folders, Place, are_few, places_of
 from p2pgan.data.images._words import common_folders, is_filler, is_id, side_of
 from p2pgan.data.images.tree import ImageEntry, ImageTree, loose, plain
@@ -21,9 +21,9 @@ def placed(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> ImageTre
     Raises:
         ChoiceError: if the folders have two plausible readings.
     """
-    rules, classes = RULES.get(), {*map(plain, agreed)}
+    rules, classes = tree.rules, {*map(plain, agreed)}
     counts = Counter(file.inside[:-1] for file in tree.files)
-    places = places_of(counts, classes, tree.root)
+    places = places_of(tree.rules, counts, classes, tree.root)
     places = _unwrapped(places, counts, classes, [] if tree.is_disc else notes)
     marks = [places[file.inside[:-1]].is_test for file in tree.files]
     if not any(marks) and rules.split == "auto":
@@ -65,7 +65,7 @@ def _private_marks(
     Raises:
         ChoiceError: if that holds out other images than `marks`, which rest on all folders.
     """
-    chosen, sides = RULES.get().split, {}
+    chosen, sides = tree.rules.split, {}
     for path in places:
         names = [*path]
         if labels := [depth for depth, name in enumerate(path) if plain(name) in classes]:
@@ -182,8 +182,8 @@ def layout_warnings(tree: ImageTree) -> list[str]:
             f"warning: {len(tree.strays):,} images, such as `{'/'.join(tree.strays[0].stored)}`, "
             "lie outside the folders of the splits or classes, and are left out"
         )
-    if tree.split_files and RULES.get().split == "auto" and not any(f.is_test for f in tree.files):
-        ask(
+    if tree.split_files and tree.rules.split == "auto" and not any(f.is_test for f in tree.files):
+        tree.rules.ask(
             ChoiceError(
                 message=f"found no test images in {names_text(tree.split_files, 3)}, although the "
                 "name suggests a split",
@@ -200,7 +200,7 @@ def check_shared_classes(tree: ImageTree) -> None:
     sides = [{file.label for file in tree.files if bool(file.is_test) == side} for side in (0, 1)]
     training, tests = ({*map(loose, names)} for names in sides)
     are_apart = min(len(training), len(tests)) > 1 and not training & tests
-    if are_apart and RULES.get().split != "none" and not all(map(is_id, tree.names)):
+    if are_apart and tree.rules.split != "none" and not all(map(is_id, tree.names)):
         raise DataError(
             message=f"the training folders ({names_text(sides[0], 2)}) and the test folders "
             f"({names_text(sides[1], 2)}) share no name, so they do not seem to be classes",

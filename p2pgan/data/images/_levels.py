@@ -13,7 +13,7 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.config._windows import CT_WINDOWS, Window, window_of
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
 
@@ -139,9 +139,9 @@ def is_blank(pixels: ImagesU8) -> bool:
     return not np.ptp(pixels) or shown <= _stray_pixels(pixels.size)
 
 
-def shown(values: Values, levels: Levels) -> tuple[ImagesU8, tuple[str, ...]]:
+def shown(rules: Rules, values: Values, levels: Levels) -> tuple[ImagesU8, tuple[str, ...]]:
     """Converts an image to 8 bits; returns it with the keys of the notes for the user."""
-    (black, white), notes = window_for(levels)
+    (black, white), notes = window_for(rules, levels)
     if values.dtype.kind == "f" and not np.isfinite(values).all():
         notes += ("not finite",)
     with np.errstate(over="ignore"):  # the lowest float is a common fill value
@@ -149,9 +149,8 @@ def shown(values: Values, levels: Levels) -> tuple[ImagesU8, tuple[str, ...]]:
     return np.rint(np.nan_to_num(scaled).clip(0, 255)).astype(np.uint8), notes
 
 
-def window_for(levels: Levels) -> tuple[Window, tuple[str, ...]]:
+def window_for(rules: Rules, levels: Levels) -> tuple[Window, tuple[str, ...]]:
     """Returns the window of an image's stored values, and the keys of the notes for the user."""
-    rules = RULES.get()
     windows = rules.plan.windows if rules.plan and rules.window != "each" else {}
     if levels.kind == "windowed":
         return Window(0, 1), ()

@@ -14,7 +14,7 @@ from functools import lru_cache
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._rules import ChoiceError
 from p2pgan.data.images._sequences import sequence_in, without_sequence
 from p2pgan.data.images._words import common_folders, is_filler, side_of, split_words, words_of
 from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
@@ -106,7 +106,7 @@ def paired(tree: ImageTree) -> ImageTree:
     if lone:
         remarks.append(f"warning: found no image for {_some(lone, 'mask')}")
     bare = [file for file in tree.files if file.inside not in pairs]
-    if RULES.get().missing_masks != "skip":
+    if tree.rules.missing_masks != "skip":
         covered = {inside[:depth] for inside in pairs for depth in range(len(inside))}
         bare = [file for file in bare if _is_in_bare_tests(file, covered)]
     if bare:
@@ -146,7 +146,7 @@ def check_complete(tree: ImageTree) -> list[str]:
     """
     if not (bare := [file for file in tree.files if file.inside not in tree.pairs]):
         return []
-    if RULES.get().missing_masks == "empty" and not tree.masks:
+    if tree.rules.missing_masks == "empty" and not tree.masks:
         return [f"taken to show no label, as there is no mask: {_some(bare, 'image')}"]
     lone = f", and no image for {_some(tree.masks, 'mask')}" if tree.masks else ""
     other = "`--set site.missing_masks=empty` if they show no label"

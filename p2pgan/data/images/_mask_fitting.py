@@ -29,7 +29,7 @@ from p2pgan.data.images._mask_pixels import (
 from p2pgan.data.images._mask_strays import EDGE, without_strays
 from p2pgan.data.images._mask_survey import APART, MaskSurvey, channels_of
 from p2pgan.data.images._pages import Geometry, Page
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
 from p2pgan.text.wording import count_text, names_text
@@ -63,8 +63,8 @@ Notes = tuple[str, ...]
 class MaskReader:
     """Reads the masks of one site by what the run's settings say of their values."""
 
-    def __init__(self, survey: MaskSurvey, meaning: Meaning) -> None:
-        self._survey, self._meaning = survey, meaning
+    def __init__(self, rules: Rules, survey: MaskSurvey, meaning: Meaning) -> None:
+        self._rules, self._survey, self._meaning = rules, survey, meaning
         labeled = {
             value_of(text): number
             for number, label in enumerate(meaning.labels, 1)
@@ -82,7 +82,7 @@ class MaskReader:
         self._shades = [0, *survey.solids]
         """The values of the regions in soft masks, beginning with the background."""
         grounds = [one for one in survey.solids if self._numbers.get(self._nearest(one)) == 0]
-        if decoding().background and grounds:
+        if decoding(rules).background and grounds:
             black = [0] * (0 in self._numbers or SOFT + "0" in survey.marks)
             self._shades = [*dict.fromkeys([*grounds, *black, *survey.solids])]
 
@@ -108,7 +108,7 @@ class MaskReader:
         joined: list[ImagesU8] = []
         notes = [set[str]() for _ in pages]
         for path in masks:
-            for place, plane in enumerate(_planes_for(image, pages, path, read)):
+            for place, plane in enumerate(_planes_for(self._rules, image, pages, path, read)):
                 own_HW = self._numbered(plane, str(path), notes[place])
                 own_HW = _upright(own_HW, plane, pages[place].geometry, notes[place])
                 _check_size(own_HW, pages[place].geometry, image, path)
@@ -224,9 +224,9 @@ def _gaps_to_line(colors_N3: np.ndarray, value: int, ground: int) -> np.ndarray:
     return np.where(np.abs(own_N - brightness) < np.abs(own_N), gaps_N, np.inf)
 
 
-def mask_reader(survey: MaskSurvey, say: Say) -> MaskReader:
+def mask_reader(rules: Rules, survey: MaskSurvey, say: Say) -> MaskReader:
     """Returns the reader of a site's masks, and warns if their numbers have two readings."""
-    meaning = RULES.get().mask_meaning
+    meaning = rules.mask_meaning
     labels = meaning.labels or tuple(agreed_labels(survey.marks, meaning))
     if survey.may_count and len(labels) > 1 and REST not in meaning.background:
         say(
@@ -244,11 +244,11 @@ def mask_reader(survey: MaskSurvey, say: Say) -> MaskReader:
             f"warning: the values {names_text(strays)} occur only as specks or soft edges in a few "
             "masks, and get those of their surroundings; list any that are labels in `mask_labels`"
         )
-    return MaskReader(survey, meaning._replace(labels=labels))
+    return MaskReader(rules, survey, meaning._replace(labels=labels))
 
 
 def _planes_for(
-    image: Path, pages: Sequence[Page], mask: Path, read: Callable[[Path], bytes]
+    rules: Rules, image: Path, pages: Sequence[Page], mask: Path, read: Callable[[Path], bytes]
 ) -> list[Plane]:
     """Returns a plane of the file `mask` for each page of its image."""
     if is_volume(image) != is_volume(mask):
@@ -259,7 +259,7 @@ def _planes_for(
             slices = _nifti.label_slices(read(mask), read(image), pages[0].notes)
             planes = [Plane(one) for one in numbers(slices)]
         else:
-            planes = planes_of(mask, read(mask))
+            planes = planes_of(rules, mask, read(mask))
     if len(planes) != len(pages):
         noun = "slice" if is_volume(mask) else "page"
         raise DataError(

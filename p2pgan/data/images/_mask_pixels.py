@@ -16,7 +16,7 @@ from PIL import Image, ImageOps
 from p2pgan.config._mask_labels import REST
 from p2pgan.data.images import _nifti, _tiff, dicom
 from p2pgan.data.images._pages import UNREADABLE, frames_of, orientation_of
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.archive import HEAD_BYTES, refuse_pointer
 from p2pgan.errors import DataError
 
@@ -59,8 +59,8 @@ class Decoding(NamedTuple):
     """Whether a palette keeps its colors although several entries have the same."""
 
 
-def decoding() -> Decoding:
-    meaning = RULES.get().mask_meaning
+def decoding(rules: Rules) -> Decoding:
+    meaning = rules.mask_meaning
     grounds = [*map(value_of, meaning.background_values)] or [0]
     chooses_indices = meaning.has_indices and REST in meaning.background
     names_colors = any("#" in label for label in meaning.labels)
@@ -110,7 +110,7 @@ def is_volume(path: Path) -> bool:
     return path.name.lower().endswith(_nifti.SUFFIXES)
 
 
-def planes_of(path: Path, content: bytes) -> list[Plane]:
+def planes_of(rules: Rules, path: Path, content: bytes) -> list[Plane]:
     """Returns a mask's pages, or a whole volume as one plane of stacked slices.
 
     Call it within `reading`.
@@ -123,23 +123,23 @@ def planes_of(path: Path, content: bytes) -> list[Plane]:
         return [Plane(numbers(page)) for page in pages]
     with Image.open(io.BytesIO(content)) as opened:
         is_lossy = opened.format in ("JPEG", "MPO", "AVIF") or b"VP8 " in content[12:40]
-        return [_plane(frame)._replace(is_lossy=is_lossy) for frame in frames_of(opened)]
+        return [_plane(rules, frame)._replace(is_lossy=is_lossy) for frame in frames_of(opened)]
 
 
-def _plane(frame: Image.Image) -> Plane:
+def _plane(rules: Rules, frame: Image.Image) -> Plane:
     is_upright = orientation_of(frame) != 1
     frame.load()
     with suppress(*UNREADABLE):
         ImageOps.exif_transpose(frame, in_place=True)
     if frame.mode == "P":
-        return _of_palette(frame)._replace(is_upright=is_upright)
+        return _of_palette(rules, frame)._replace(is_upright=is_upright)
     if len(frame.getbands()) == 1:
         values = np.asarray(frame.convert("L") if frame.mode == "1" else frame)
         return Plane(numbers(values), is_upright=is_upright)
-    return _of_colors(np.asarray(frame.convert("RGBA")))._replace(is_upright=is_upright)
+    return _of_colors(rules, np.asarray(frame.convert("RGBA")))._replace(is_upright=is_upright)
 
 
-def _of_palette(frame: Image.Image) -> Plane:
+def _of_palette(rules: Rules, frame: Image.Image) -> Plane:
     """Returns a palette's indices, unless only their colors can be meant.
 
     A program that shrinks files orders their palettes at will, so that black may have any index.
@@ -149,19 +149,19 @@ def _of_palette(frame: Image.Image) -> Plane:
     colors = np.zeros(256, np.int32)
     colors[: len(listed)] = packed(listed)
     used = np.flatnonzero(np.bincount(indices_HW.ravel()))
-    if len({*colors[used].tolist()}) < len(used) and not decoding().keeps_colors:
+    if len({*colors[used].tolist()}) < len(used) and not decoding(rules).keeps_colors:
         return Plane(indices_HW)
-    is_reordered = (colors[used[used > 0]] == 0).any() and not decoding().keeps_indices
+    is_reordered = (colors[used[used > 0]] == 0).any() and not decoding(rules).keeps_indices
     if colors.max() < COLOR or is_reordered:
         return Plane(colors[indices_HW])
     palette = {index: int(colors[index]) for index in used.tolist()}
     return Plane(indices_HW, palette, is_packed=len(listed) == len(used))
 
 
-def _of_colors(pixels_HW4: npt.NDArray[Any]) -> Plane:
+def _of_colors(rules: Rules, pixels_HW4: npt.NDArray[Any]) -> Plane:
     """Returns the values of RGBA pixels, where transparency is background."""
     values_HW, alpha_HW = packed(pixels_HW4[..., :3]), pixels_HW4[..., 3]
-    background = decoding().background
+    background = decoding(rules).background
     if not np.ptp(alpha_HW):
         is_clear = not alpha_HW.any() and not np.ptp(values_HW)
         return Plane(np.full_like(values_HW, background) if is_clear else values_HW)

@@ -6,6 +6,7 @@ The facts about each file are cached, so that only new files are opened at the n
 import json
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,7 +33,7 @@ from p2pgan.data.images._mask_pixels import (
     value_of,
 )
 from p2pgan.data.images._mask_strays import Held, meant_values
-from p2pgan.data.images._rules import PROGRESS, RULES, threads, with_progress
+from p2pgan.data.images._rules import PROGRESS, Rules, with_progress
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.cache import private
 from p2pgan.data.images.tree import ImageEntry, ImageTree
@@ -115,9 +116,9 @@ class MaskSurvey:
         return plane.is_lossy or is_blended
 
 
-def of_arrays(masks: Iterable[Values], at: str) -> MaskSurvey:
+def of_arrays(rules: Rules, masks: Iterable[Values], at: str) -> MaskSurvey:
     """Surveys arrays of masks, each `[M, H, W]`."""
-    return _survey([_facts(Plane(row)) for part in masks for row in part], {}, at)
+    return _survey(rules, [_facts(Plane(row)) for part in masks for row in part], {}, at)
 
 
 def of_files(tree: ImageTree, kept: Path | None) -> MaskSurvey:
@@ -130,26 +131,31 @@ def of_files(tree: ImageTree, kept: Path | None) -> MaskSurvey:
     cache, known = kept and kept / "masks.values", _Known()
     with suppress(OSError, msgspec.DecodeError):
         known = msgspec.msgpack.decode(cache.read_bytes(), type=_Known) if cache else known
-    way = repr(decoding())
+    way = repr(decoding(tree.rules))
     names = {file: "/".join((way, *file.stored)) for file in files}
     fresh = {names[f]: known[names[f]] for f in files if known.get(names[f], [()])[0] == f.stamp}
     if new := [file for file in files if names[file] not in fresh]:
-        found = zip(new, _of_new_files(tree.root, new), strict=True)
+        found = zip(new, _of_new_files(tree.rules, tree.root, new), strict=True)
         fresh |= {names[file]: (file.stamp, facts) for file, facts in found}
     if cache and fresh != known:
         with suppress(DataError), made_whole(cache, DataError) as part, private(part) as out:
             out.write(msgspec.msgpack.encode(fresh))
     facts = [one for file in files for one in fresh[names[file]][1]]
-    return _survey(facts, _label_names(tree), str(tree.root))
+    return _survey(tree.rules, facts, _label_names(tree), str(tree.root))
 
 
-def _of_new_files(root: Path, files: Sequence[ImageEntry]) -> list[tuple[_Facts, ...]]:
+def _of_new_files(
+    rules: Rules, root: Path, files: Sequence[ImageEntry]
+) -> list[tuple[_Facts, ...]]:
     place = archive_of(root)
-    with Archive(place) if place else nullcontext() as archive, threads(_THREADS) as pool:
+    with (
+        Archive(place) if place else nullcontext() as archive,
+        ThreadPoolExecutor(_THREADS) as pool,
+    ):
 
         def facts(file: ImageEntry) -> tuple[_Facts, ...]:
             with reading(path := root.joinpath(*file.inside)):
-                planes = planes_of(path, content_of(path, archive))
+                planes = planes_of(rules, path, content_of(path, archive))
                 return tuple(_facts(plane, is_exact=is_volume(path)) for plane in planes)
 
         say = PROGRESS.get() or (lambda _: None)
@@ -236,7 +242,7 @@ def _rounded(value: int) -> int:
     return int(packed(color))
 
 
-def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurvey:
+def _survey(rules: Rules, facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurvey:
     varied = [one for one in facts if one.count > 1 and not one.is_lossy]
     blended = [one for one in varied if one.blends]
     has_blends = len({value for one in blended for value in one.blends}) >= _BLENDS_MIN
@@ -246,10 +252,10 @@ def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurv
         (soft if one.is_lossy or (is_blended and one.count > 1) else exact).append(one)
     solids = _solids(soft, at)
     found = {marks.SOFT + text_of(value) for value in solids}
-    others = marks.unlabeled_values(RULES.get().mask_meaning)
+    others = marks.unlabeled_values(rules.mask_meaning)
     if 0 not in others and any(0 in one.sizes for one in soft):
         found.add(marks.SOFT + "0")
-    absent = set() if soft else _absent(exact)
+    absent = set() if soft else _absent(rules, exact)
     meant, strays = _meant_and_strays(exact, {*others, *names}, solids)
     exact = [one.without(others, meant) for one in exact]
     values = {value for one in exact for value in one.sizes}
@@ -278,12 +284,12 @@ def _survey(facts: Sequence[_Facts], names: dict[int, str], at: str) -> MaskSurv
     return MaskSurvey(frozenset(found | absent), is_blended, solids, may_count, meant, strays)
 
 
-def _absent(exact: Sequence[_Facts]) -> set[str]:
+def _absent(rules: Rules, exact: Sequence[_Facts]) -> set[str]:
     """Returns the marks of the values that the settings name in vain, as far as that is known.
 
     Labels count only with `rest`, since a mistyped one otherwise leaves a value that is refused.
     """
-    labels, background, void = RULES.get().mask_meaning
+    labels, background, void = rules.mask_meaning
     chosen = [value for label in labels for value in values_of(label) if REST in background]
     if not all(one.highest in one.sizes for one in exact):
         return set()

@@ -20,7 +20,7 @@ from PIL import Image
 
 from p2pgan.data.images import _nifti, dicom
 from p2pgan.data.images._pages import UNREADABLE
-from p2pgan.data.images._rules import RULES, ChoiceError, ask
+from p2pgan.data.images._rules import ChoiceError
 from p2pgan.data.images._words import MASK, is_filler, is_id, own_words, split_words, words_of
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.decode import SUFFIXES
@@ -68,7 +68,7 @@ def without_masks(tree: ImageTree) -> ImageTree:
     Raises:
         ChoiceError: if some files may be masks as well as a class.
     """
-    if RULES.get().keep_masks or not tree.files:
+    if tree.rules.keep_masks or not tree.files:
         return tree
     with _looks(tree) as look:
         if _are_drawings(tree, look):
@@ -95,7 +95,7 @@ def check_listed_classes(tree: ImageTree, agreed: Sequence[str]) -> None:
 
     With a table, the images need not lie in the folders of their classes.
     """
-    if not (agreed and tree.masks) or tree.tables or tree.other_tables or RULES.get().labels:
+    if not (agreed and tree.masks) or tree.tables or tree.other_tables or tree.rules.labels:
         return
     masks, images = (
         {plain(name) for path in {file.inside[:-1] for file in files} for name in path}
@@ -112,7 +112,7 @@ def check_listed_classes(tree: ImageTree, agreed: Sequence[str]) -> None:
 
 def _are_drawings(tree: ImageTree, look: _Look) -> bool:
     """Returns whether the files named as masks are the class `mask` among drawings."""
-    if not tree.masks or RULES.get().is_private:
+    if not tree.masks or tree.rules.is_private:
         return False
     named, others = ({file.inside[:-1] for file in files} for files in (tree.masks, tree.files))
     own = {name for path in others for name in path} - {name for path in named for name in path}
@@ -197,7 +197,9 @@ class _Search:
             if len(images) == len(paired) and all(images):
                 both = zip(paired, filter(None, images), strict=True)
                 doubts = [_Pair(mask, image, is_only=False) for mask, image in both]
-                ask(self._choice("some files are named as masks, but have many shades", doubts))
+                self._tree.rules.ask(
+                    self._choice("some files are named as masks, but have many shades", doubts)
+                )
             return []
         pairs = [p for file in paired if not self._is_shaded(file) and (p := self._pair(file))]
         if 2 * len(pairs) <= len(paired) or not self._are_masks(kind, pairs):
@@ -218,7 +220,7 @@ class _Search:
         return [file for file in kind if not self._is_shaded(file)]
 
     def _refuse_if_private(self, pairs: Sequence[_Pair]) -> None:
-        if RULES.get().is_private:
+        if self._tree.rules.is_private:
             message = "a private run judges each file on its own, so it cannot pair masks"
             raise self._choice(message, pairs)
 

@@ -12,7 +12,7 @@ import numpy as np
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import _levels
 from p2pgan.data.images._deep_frames import DicomFrame, leveled_frame
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.dicom import UnreadableError
 
 SUFFIXES: Final = (".nii", ".nii.gz")
@@ -48,14 +48,13 @@ def _has_labels(volume: np.ndarray) -> bool:
     return bool(is_flat) or len(np.unique(volume)) <= _MASK_SHADES
 
 
-def slices(content: bytes) -> Iterator[DicomFrame]:
+def slices(rules: Rules, content: bytes) -> Iterator[DicomFrame]:
     """Yields the 2D slices of a NIfTI file as 8-bit images, in the plane that the rules choose.
 
     Raises:
         UnreadableError: if the file is damaged, or holds no grayscale volume.
     """
     volume, sizes, notes = _opened(content)
-    rules = RULES.get()
     scanned = PLANES[np.argmax(sizes)] if max(sizes) >= _THICK * sorted(sizes)[1] else "any"
     plane = "axial" if scanned == "any" else scanned
     if 1 in volume.shape:  # it is a single slice
@@ -73,7 +72,9 @@ def slices(content: bytes) -> Iterator[DicomFrame]:
             notes += ("labels",)
     across, down = (size for name, size in zip(PLANES, sizes, strict=True) if name != plane)
     for values in np.moveaxis(volume, PLANES.index(plane), 0):
-        frame = leveled_frame(values.T[::-1, ::-1], levels or _levels.measured(values), notes=notes)
+        frame = leveled_frame(
+            rules, values.T[::-1, ::-1], levels or _levels.measured(values), notes=notes
+        )
         blank = ("blank",) if _levels.is_blank(frame.values) else ()
         yield replace(frame, aspect=down / across, notes=frame.notes + blank, plane=scanned)
 

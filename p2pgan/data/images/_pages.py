@@ -15,7 +15,7 @@ from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.data.images import _nifti, _tiff, dicom
 from p2pgan.data.images._deep_color import deep_color_frames, has_deep_color
 from p2pgan.data.images._deep_frames import DicomFrame, measured_frame, no_data_of
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.archive import HEAD_BYTES
 from p2pgan.data.types import ImagesU8
 
@@ -90,30 +90,32 @@ class Page:
     geometry: Geometry = Geometry()  # noqa: RUF009 - immutable
 
 
-def scans_of(path: Path, file: IO[bytes]) -> Iterator[DicomFrame] | None:
+def scans_of(rules: Rules, path: Path, file: IO[bytes]) -> Iterator[DicomFrame] | None:
     """Returns the frames of a DICOM, NIfTI, scientific TIFF or 16-bit color file, or `None`."""
     file.seek(0)
     if path.name.lower().endswith(_nifti.SUFFIXES):
-        return _nifti.slices(file.read())
+        return _nifti.slices(rules, file.read())
     head = file.read(HEAD_BYTES)
     file.seek(0)
     if dicom.is_dicom(head):
-        return dicom.frames(file)
-    if _tiff.is_tiff(head) and (frames := _tiff.frames(file)):
+        return dicom.frames(rules, file)
+    if _tiff.is_tiff(head) and (frames := _tiff.frames(rules, file)):
         return iter(frames)
-    return _deep_color(file) if head[:2] in _DEEP_STARTS else None
+    return _deep_color(rules, file) if head[:2] in _DEEP_STARTS else None
 
 
-def _deep_color(file: IO[bytes]) -> Iterator[DicomFrame] | None:
+def _deep_color(rules: Rules, file: IO[bytes]) -> Iterator[DicomFrame] | None:
     file.seek(0)
     with Image.open(file) as opened:
         pages = {frame.tell(): has_deep_color(frame) for frame in frames_of(opened)}
         aspect = pixel_aspect(opened) if all(pages.values()) else 1
     file.seek(0)
-    return deep_color_frames(file, [*pages], aspect) if all(pages.values()) else None
+    return deep_color_frames(rules, file, [*pages], aspect) if all(pages.values()) else None
 
 
-def byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 1) -> Page:
+def byte_page(
+    rules: Rules, image: Image.Image, shape: tuple[int, int, int], aspect: float = 1
+) -> Page:
     channels, height, width = shape
     notes: tuple[str, ...] = ()
     if image.has_transparency_data:
@@ -127,7 +129,7 @@ def byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 1
     image = image.convert(MODES[channels])
     if len(image.getcolors(4) or ()) > 1:
         notes += ("mask",)
-    resized, lost, placement = resized_image(image, (width, height), aspect)
+    resized, lost, placement = resized_image(rules, image, (width, height), aspect)
     pixels = resized.reshape(height, width, channels).transpose(2, 0, 1)
     return Page(pixels, notes=notes + lost, geometry=Geometry(image.size[::-1], placement))
 
@@ -144,7 +146,7 @@ def _is_transparency(pixels_HW4: ImagesU8) -> bool:
 
 
 def resized_image(
-    image: Image.Image, size: tuple[int, int], aspect: float
+    rules: Rules, image: Image.Image, size: tuple[int, int], aspect: float
 ) -> tuple[npt.NDArray[Any], tuple[str, ...], Placement]:
     """Fits an image to the run's proportions and squeezes it to `size`; also returns notes.
 
@@ -152,7 +154,6 @@ def resized_image(
     report stretching, padding and heavy cropping.
     """
     notes: tuple[str, ...] = ()
-    rules = RULES.get()
     if is_oblong(aspect):
         sides = image.width * max(1, 1 / aspect), image.height * max(1, aspect)
         image = image.resize((round(sides[0]), round(sides[1])), _FILTER)
@@ -214,10 +215,10 @@ def pixel_aspect(frame: Image.Image) -> float:
     return 1.0
 
 
-def deep_frame(frame: Image.Image) -> DicomFrame:
+def deep_frame(rules: Rules, frame: Image.Image) -> DicomFrame:
     """Returns a gray image of more than 8 bits in 8 bits, by the run's window."""
     no_data = no_data_of(getattr(frame, "tag_v2", {}))
-    return measured_frame(np.asarray(frame), no_data, is_negative=_is_negative(frame))
+    return measured_frame(rules, np.asarray(frame), no_data, is_negative=_is_negative(frame))
 
 
 def _is_negative(frame: Image.Image) -> bool:

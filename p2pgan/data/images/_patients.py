@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images._words import is_id
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.owners import Owner, owners_of
@@ -63,12 +63,12 @@ def grouped(path: Path | str, found: FittedImages, together: str, say: Say) -> G
         names, sources = _by_ids(found, guesses=False)
         if together == "auto":
             names, sources = _with_guesses(path, found, (names, sources))
-        together = _resolved(path, together, names, say)
+        together = _resolved(found.rules, path, together, names, say)
         is_single = together == "none" and _largest(names) > 1
         if is_single:
             return Groups(together, names, sources, is_divided=True)
     else:
-        names = [_group(file, together) for file in found.files]
+        names = [_group(found.rules, file, together) for file in found.files]
         sources = [_source(*pair, together) for pair in zip(found.files, names, strict=True)]
         if together == "folder" and 1 < len({*names}) < len({file.label for file in found.files}):
             say(
@@ -93,7 +93,7 @@ Ids = tuple[list[str], list[str]]
 
 
 def _by_ids(found: FittedImages, *, guesses: bool) -> Ids:
-    rules, tags = RULES.get(), found.patients or [""] * len(found.files)
+    rules, tags = found.rules, found.patients or [""] * len(found.files)
     ids = {tag for tag in tags if tag and not tag.startswith(("file", "study"))}
     if len(ids) == 1 and not rules.is_private:  # anonymized scans may all have one id
         ids = set()
@@ -121,20 +121,20 @@ def _with_guesses(path: Path | str, found: FittedImages, certain: Ids) -> Ids:
     Raises:
         ChoiceError: if it would, since ignoring them could then give a patient away.
     """
-    rules, guessed = RULES.get(), _by_ids(found, guesses=True)
+    rules, guessed = found.rules, _by_ids(found, guesses=True)
     pairs = zip(guessed[0], certain[0], strict=True)
     doubtful = [name if name != known else "" for name, known in pairs]
     if _largest(doubtful) < 2:
         return certain
     least = rules.least if rules.least > 1 else _MANY
-    fewest, most = (_counts(found.files, names) for names, _ in (guessed, certain))
+    fewest, most = (_counts(found.rules, found.files, names) for names, _ in (guessed, certain))
     short = {label for label in most if fewest[label] < least <= most[label]}
     at_stake = {
         name
         for name, file in zip(doubtful, found.files, strict=True)
         if name and file.label * rules.spares_classes in short
     }
-    if 2 * len(divided := _divided(found.files, doubtful)) > len({*doubtful} - {""}):
+    if 2 * len(divided := _divided(found.rules, found.files, doubtful)) > len({*doubtful} - {""}):
         at_stake |= divided
     if not at_stake:
         return guessed if max(fewest.values(), default=0) >= least else certain
@@ -153,9 +153,9 @@ def _with_guesses(path: Path | str, found: FittedImages, certain: Ids) -> Ids:
     )
 
 
-def _counts(files: Sequence[ImageEntry], names: Sequence[str]) -> Counter[str]:
+def _counts(rules: Rules, files: Sequence[ImageEntry], names: Sequence[str]) -> Counter[str]:
     """Counts the groups of the training images, in each class that the limit holds for."""
-    by_class, has_marks = RULES.get().spares_classes, RULES.get().split != "none"
+    by_class, has_marks = rules.spares_classes, rules.split != "none"
     groups = {
         (file.label * by_class, name or place)
         for place, (file, name) in enumerate(zip(files, names, strict=True))
@@ -164,17 +164,17 @@ def _counts(files: Sequence[ImageEntry], names: Sequence[str]) -> Counter[str]:
     return Counter(label for label, _ in groups)
 
 
-def _divided(files: Sequence[ImageEntry], names: Sequence[str]) -> set[str]:
+def _divided(rules: Rules, files: Sequence[ImageEntry], names: Sequence[str]) -> set[str]:
     """Returns the groups that the data's own split has on both sides."""
     sides = defaultdict[str, set[bool]](set)
     for file, name in zip(files, names, strict=True):
-        sides[name].add(bool(file.is_test) and RULES.get().split != "none")
+        sides[name].add(bool(file.is_test) and rules.split != "none")
     return {name for name, own in sides.items() if name and len(own) > 1}
 
 
 def shared_tests(found: FittedImages, groups: Groups, say: Say) -> list[int]:
     """Returns the places of the marked test images to leave out, as their patient is trained on."""
-    both = set() if groups.is_divided else _divided(found.files, groups.names)
+    both = set() if groups.is_divided else _divided(found.rules, found.files, groups.names)
     pairs = enumerate(zip(found.files, groups.names, strict=True))
     if places := [place for place, (file, name) in pairs if file.is_test and name in both]:
         say(
@@ -185,14 +185,14 @@ def shared_tests(found: FittedImages, groups: Groups, say: Say) -> list[int]:
     return places
 
 
-def _resolved(path: Path | str, together: str, names: list[str], say: Say) -> str:
+def _resolved(rules: Rules, path: Path | str, together: str, names: list[str], say: Say) -> str:
     """Returns whether images are grouped by their ids (`patient`) or not (`none`)."""
     largest = _largest(names)
     if together == "patient" and not largest:
         hint = "list the patients in a table with `--labels FILE`, or change `site.together`"
         raise DataError(message="found no patient ids to group by", at=str(path), hint=hint)
     # In a private run, no patient's number of images may decide about the others.
-    if together == "patient" or (largest and RULES.get().is_private):
+    if together == "patient" or (largest and rules.is_private):
         return "patient"
     if largest > 1 and len(names) - largest < TEST_MIN:
         say("warning: training and test images come from the same single patient or volume")
@@ -204,10 +204,9 @@ def _largest(names: Sequence[str]) -> int:
     return max(Counter(filter(None, names)).values(), default=0)
 
 
-def _group(file: ImageEntry, together: str) -> str:
+def _group(rules: Rules, file: ImageEntry, together: str) -> str:
     """Returns the name of an image's group by its folder or file name, or "" if it has none."""
     if together == "folder":
-        rules = RULES.get()
         is_top = not rules.needs_labels and file.label in file.inside[:-1]
         if is_top and (is_id(file.label) or (rules.is_private and not file.others)):
             return file.label

@@ -5,8 +5,8 @@ run derives no window or plane, because they would let one image change the othe
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import accumulate
 from pathlib import Path
@@ -15,7 +15,7 @@ from typing import Final
 from p2pgan.config._sample_form import RATIO_MAX, SQUARE, ratio_of, sample_size
 from p2pgan.config._windows import CT_WINDOWS, PLANES, Plan, Window, window_of
 from p2pgan.data.images import _levels
-from p2pgan.data.images._rules import RULES, changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._survey import FEW_SHARE, Findings
 from p2pgan.data.images._units import units_misfits
 from p2pgan.data.images.arrays import ArrayPart
@@ -53,6 +53,8 @@ class Reading:
     """A data set's plan, with the facts that it rests on."""
 
     found: Findings
+    rules: Rules
+    """The run's rules, with `plan` in them."""
     plan: Plan
     """What the images are read by."""
     given: Plan | None
@@ -61,41 +63,26 @@ class Reading:
     """The plan that these images alone would get."""
 
 
-@contextmanager
 def planned(
-    places: Sequence[Place], store: Path | None, shape: tuple[int, int, int]
-) -> Iterator[Reading]:
-    """Within the `with` block, the images at all `places` are read by one plan.
+    rules: Rules, places: Sequence[Place], store: Path | None, shape: tuple[int, int, int]
+) -> Reading:
+    """Returns the one plan for the images at all `places`, with the rules that read them by it.
 
     Raises:
         DataError: if the images need different plans, and no setting chooses one.
     """
-    rules, found = RULES.get(), Findings()
+    found = Findings()
     for place in places:
         with suppress(DataError):  # reading the images reports it
-            source = images_at(place) if isinstance(place, Path) else Arrays(place)
-            found += findings_of(source, store, counts_color=shape[0] == 1)
+            source = images_at(rules, place) if isinstance(place, Path) else Arrays(place)
+            found += findings_of(rules, source, store, counts_color=shape[0] == 1)
     at = ", ".join(str(place) for place in places[:3] if isinstance(place, Path)) or "data"
-    derived, given = _derived(found, at), rules.plan or Plan({})
+    derived, given = _derived(rules, found, at), rules.plan or Plan({})
     plan = Plan({**derived.windows, **given.windows}, given.plane or derived.plane)
-    with changed_rules(plan=plan):
-        yield Reading(found, plan, rules.plan, derived)
+    return Reading(found, rules._replace(plan=plan), plan, rules.plan, derived)
 
 
-@contextmanager
-def unless_planned(
-    places: Sequence[Place], store: Path | None, shape: tuple[int, int, int]
-) -> Iterator[None]:
-    """Like `planned`, for the readers that may be called outside a run."""
-    if RULES.get().plan is not None:
-        yield
-        return
-    with planned(places, store, shape):
-        yield
-
-
-def _derived(found: Findings, at: str) -> Plan:
-    rules = RULES.get()
+def _derived(rules: Rules, found: Findings, at: str) -> Plan:
     if rules.is_private:
         return Plan({})
     windows, plane, given = {}, "", rules.plan or Plan({})
@@ -145,8 +132,8 @@ def pixel_lines(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     """Returns the plan's lines on size, color, gray levels and slices, each with its setting."""
     found = reading.found
     lines = [
-        f"size: {_size_text(found, shape)} (`size`, `site.aspect`)",
-        f"color: {_color_text(found, shape[0])} (`site.color`)",
+        f"size: {_size_text(reading.rules, found, shape)} (`size`, `site.aspect`)",
+        f"color: {_color_text(reading.rules, found, shape[0])} (`site.color`)",
         f"gray levels: {_levels_text(reading)}{_negatives_text(found)} (`site.window`)",
     ]
     if found.planes or found.slice_planes:
@@ -154,18 +141,18 @@ def pixel_lines(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     return lines
 
 
-def _size_text(found: Findings, shape: tuple[int, int, int]) -> str:
-    height, width = sample_size(shape, RULES.get().aspect)
+def _size_text(rules: Rules, found: Findings, shape: tuple[int, int, int]) -> str:
+    height, width = sample_size(shape, rules.aspect)
     text = f"{width} x {height}"
     if (height, width) != shape[1:]:
         text += f", which the networks see squeezed to {shape[2]} x {shape[1]}"
-    text += f"; the median sides are {found.shape[2]} x {found.shape[1]}"
+    text += f"; the median sides are {found.shape(rules)[2]} x {found.shape(rules)[1]}"
     if not 1 / RATIO_MAX < ratio_of(found.aspect) < RATIO_MAX:
         return f"{text}, and no aspect can go beyond {found.aspect}"
     return text if found.aspect == SQUARE else f"{text}, and the median aspect is {found.aspect}"
 
 
-def _color_text(found: Findings, channels: int) -> str:
+def _color_text(rules: Rules, found: Findings, channels: int) -> str:
     if not found.colored:
         some = "no image has color" + (" beyond small marks" if found.marked else "")
     elif channels == 1 or found.colored <= max(20, FEW_SHARE * found.sizes.total()):
@@ -175,9 +162,10 @@ def _color_text(found: Findings, channels: int) -> str:
     else:
         some = "many images have color"
     name = "gray" if channels == 1 else "color"
-    if RULES.get().color != "auto":
+    if rules.color != "auto":
         return f"{name}, as set; {some}"
-    return f"{name}, as {some}" if found.shape[0] == channels else f"{name}, as the model; {some}"
+    is_own = found.shape(rules)[0] == channels
+    return f"{name}, as {some}" if is_own else f"{name}, as the model; {some}"
 
 
 def window_text(window: Window) -> str:
@@ -193,7 +181,7 @@ def _kinds(reading: Reading) -> list[str]:
 
 
 def _levels_text(reading: Reading) -> str:
-    rules, parts = RULES.get(), []
+    rules, parts = reading.rules, []
     if not (kinds := _kinds(reading)):
         return "as stored, in 8 bits"
     if given := window_of(rules.window):
@@ -226,7 +214,7 @@ def _reason(reading: Reading, kind: str, window: Window) -> str:
 
 
 def _plane_text(reading: Reading) -> str:
-    axis, planes, plane = RULES.get().axis, reading.found.planes, reading.plan.plane
+    axis, planes, plane = reading.rules.axis, reading.found.planes, reading.plan.plane
     if axis in PLANES:
         return f"{axis}, as set"
     if not planes and (axis == "each" or not plane):
@@ -244,14 +232,14 @@ def _plane_text(reading: Reading) -> str:
 
 def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     """Returns warnings about how the images differ from the plan, and about idle settings."""
-    found, rules, lines = reading.found, RULES.get(), []
-    total, (_, height, width) = found.sizes.total(), found.shape
+    found, rules, lines = reading.found, reading.rules, []
+    total, (channels, height, width) = found.sizes.total(), found.shape(rules)
     if shape[0] == 1 and (tinted := found.colored + found.marked) and rules.color != "gray":
-        remedy = "; with `site.color=color`, a new run keeps it" if found.shape[0] == 1 else ""
+        remedy = "; with `site.color=color`, a new run keeps it" if channels == 1 else ""
         lines.append(
             f"{tinted:,} of {total:,} files lose their color, as the model is gray{remedy}"
         )
-    lines += units_misfits(found.levels, total)
+    lines += units_misfits(rules, found.levels, total)
     if shape[0] == 3 and 0 < found.colored <= FEW_SHARE * total and rules.color == "auto":
         lines.append(
             f"only {found.colored:,} of {total:,} files have color; with `site.color=gray`, a new "
@@ -274,7 +262,7 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
         )
     if rules.window != "auto" and not found.levels:
         lines.append("`site.window` has no effect, as no image has more than 8 bits")
-    lines += _window_misfits(found) + _float_misfits(reading)
+    lines += _window_misfits(rules, found) + _float_misfits(reading)
     if rules.axis != "auto" and not (found.planes or found.slice_planes):
         lines.append("`site.axis` has no effect, as no file is a volume or declares its plane")
     if rules.channels and not found.with_channels:
@@ -282,9 +270,9 @@ def misfits(reading: Reading, shape: tuple[int, int, int]) -> list[str]:
     return [f"warning: {line}" for line in lines]
 
 
-def _window_misfits(found: Findings) -> list[str]:
+def _window_misfits(rules: Rules, found: Findings) -> list[str]:
     """Returns a line if the window that the user set is in other units than some images."""
-    name, total = RULES.get().window, found.sizes.total()
+    name, total = rules.window, found.sizes.total()
     if (window := window_of(name)) is None:
         return []
     others = [file for file in found.levels if not any(o.kind == "ct" or o.may_be_ct for o in file)]

@@ -8,11 +8,10 @@ import os
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import numpy as np
 
@@ -81,40 +80,20 @@ class Rules(NamedTuple):
         about = repr((*rules, self.is_private and not self.has_whole_files))
         return hashlib.sha256(about.encode()).hexdigest()[:8]
 
+    def ask(self, question: ChoiceError) -> None:
+        """Raises `question`, unless the images have been trained on, so that it comes too late."""
+        if self.asks:
+            raise question
 
-RULES: Final[ContextVar[Rules]] = ContextVar("rules", default=Rules())  # noqa: B039 - immutable
-
-
-@contextmanager
-def changed_rules(**changes: Any) -> Iterator[None]:
-    """Within the `with` block, images are read with some other `Rules`."""
-    token = RULES.set(RULES.get()._replace(**changes))
-    try:
-        yield
-    finally:
-        RULES.reset(token)
-
-
-def ask(question: ChoiceError) -> None:
-    """Raises `question`, unless the images have been trained on, so that it comes too late."""
-    if RULES.get().asks:
-        raise question
-
-
-def threads(count: int | None) -> ThreadPoolExecutor:
-    """Returns a pool of `count` threads that use the caller's image reading settings (`RULES`)."""
-    return ThreadPoolExecutor(count, initializer=RULES.set, initargs=(RULES.get(),))
-
-
-@contextmanager
-def unless_unused(notes: list[str]) -> Iterator[None]:
-    """Turns an error about labels into a warning in `notes`, if the run needs no labels."""
-    try:
-        yield
-    except DataError as error:
-        if RULES.get().needs_labels or isinstance(error, ChoiceError):
-            raise
-        notes.append(f"warning: the images are read without classes: {error}")
+    @contextmanager
+    def unless_unused(self, notes: list[str]) -> Iterator[None]:
+        """Turns an error about labels into a warning in `notes`, if the run needs no labels."""
+        try:
+            yield
+        except DataError as error:
+            if self.needs_labels or isinstance(error, ChoiceError):
+                raise
+            notes.append(f"warning: the images are read without classes: {error}")
 
 
 def _in_memory(shape: tuple[int, ...]) -> ImagesU8:
@@ -125,15 +104,15 @@ def _in_memory(shape: tuple[int, ...]) -> ImagesU8:
     return np.empty(shape, np.uint8)
 
 
-def room_for(shape: tuple[int, ...]) -> ImagesU8:
+def room_for(shape: tuple[int, ...], folder: Path | None = None) -> ImagesU8:
     """Allocates an uninitialized uint8 array for images.
 
-    A large array is memory-mapped to a temporary file, so that the system can page it out.
+    A large array is memory-mapped to a temporary file in `folder`, so that it can be paged out.
 
     Raises:
         DataError: if there is not enough memory or disk space.
     """
-    size, folder = math.prod(shape), RULES.get().scratch
+    size = math.prod(shape)
     try:
         if folder is None or size <= _IN_MEMORY_BYTES:
             return _in_memory(shape)

@@ -12,7 +12,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images._words import is_everyday, is_filler, own_words, side_of, split_words
 from p2pgan.data.images.tree import loose, plain
 from p2pgan.text.wording import names_text
@@ -64,7 +64,7 @@ class _Folder:
 
 
 def places_of(
-    counts: Mapping[Folders, int], classes: Collection[str], root: Path
+    rules: Rules, counts: Mapping[Folders, int], classes: Collection[str], root: Path
 ) -> dict[Folders, Place]:
     """Returns the place of each folder in `counts`, which has the numbers of images by folder.
 
@@ -80,13 +80,14 @@ def places_of(
             folder.total += count
             folder = folder.below.setdefault(name, _Folder(path[:depth]))
         folder.own, folder.total = count, folder.total + count
-    return dict(_Search(classes, root).places(top, Place()))
+    return dict(_Search(rules, classes, root).places(top, Place()))
 
 
 @dataclass
 class _Search:
     """A walk through the folders that decides which of them are splits."""
 
+    rules: Rules
     classes: Collection[str]
     root: Path
 
@@ -123,7 +124,7 @@ class _Search:
         }
         for name in _repeated_as_classes(folder, sides):
             del sides[name]
-        if (chosen := RULES.get().split) in folder.below:
+        if (chosen := self.rules.split) in folder.below:
             sides = dict.fromkeys(sides, False) | {chosen: True}
         elif {*map(split_words, folder.below)} == {("dev",), ("test",)}:
             # A model is developed on the one, and then tested on the other.
@@ -143,7 +144,7 @@ class _Search:
     def _alone(self, folder: _Folder, sides: Mapping[str, bool], is_test: bool | None) -> _Splits:
         """Decides about subfolders that all name one side, as in `train/train`."""
         splits: _Splits = {name: (sides[name], ()) for name in sides}
-        if RULES.get().split in sides:
+        if self.rules.split in sides:
             return splits
         if any(own_words(name) and (name,) != folder.path[-1:] for name in sides):
             return {}
@@ -156,7 +157,7 @@ class _Search:
     ) -> _Splits:
         """Decides about a folder such as `test` that has no `train` beside it."""
         below, alone = folder.below[name], others[0] if len(others) == 1 else ""
-        is_chosen, is_plain = name == RULES.get().split, not own_words(name)
+        is_chosen, is_plain = name == self.rules.split, not own_words(name)
         if below.branches & {*map(loose, others)}:  # `cats`, `dogs` and `test/cats`
             return {name: (True, ())}
         if not is_chosen and _is_opposite(alone, name):
@@ -171,7 +172,7 @@ class _Search:
             is_no_class = is_plain and split_words(name) != (name.lower(),)  # as `test_images`
             if is_chosen or is_mirror or is_no_class:
                 return {name: (True, ()), alone: (False, ())} if alone else {name: (True, ())}
-        is_open = is_plain and is_test is None and RULES.get().split == "auto"
+        is_open = is_plain and is_test is None and self.rules.split == "auto"
         if is_open and (is_mirror or not is_everyday(name)):
             raise ChoiceError(
                 message=f"cannot tell whether `{name}`, beside {names_text(others, 3)}, holds "
@@ -207,7 +208,7 @@ class _Search:
         has_tests = any(side for side, _ in splits.values())
         if not count or are_few(count, folder.total) or (are_unlabeled and has_tests):
             return True
-        if RULES.get().split != "auto" or not (has_tests or others):
+        if self.rules.split != "auto" or not (has_tests or others):
             return False
         hint = "move them into one of these folders, or set `site.split=none` to use all images"
         if name := min(others, default=""):

@@ -8,6 +8,7 @@ import re
 import struct
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -36,7 +37,7 @@ from p2pgan.data.images._pages import (
     scans_of,
     tag,
 )
-from p2pgan.data.images._rules import PROGRESS, RULES, changed_rules, threads, with_progress
+from p2pgan.data.images._rules import PROGRESS, Rules, with_progress
 from p2pgan.data.images._units import common_units
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import ArrayPart
@@ -135,10 +136,9 @@ class Findings:
         """The median proportions, as a value of `site.aspect`."""
         return aspect_text(median_high(self.ratios.elements()))
 
-    @property
-    def units(self) -> str | None:
+    def units(self, rules: Rules) -> str | None:
         """The value of `site.units` for these images, if they have common ones."""
-        return common_units(self.levels, self.sizes.total())
+        return common_units(rules, self.levels, self.sizes.total())
 
     @property
     def color_share(self) -> float:
@@ -148,10 +148,8 @@ class Findings:
         """Returns these findings as those of one whole site."""
         return replace(self, color_shares=[(self.sizes.total(), self.color_share)])
 
-    @property
-    def shape(self) -> tuple[int, int, int]:
+    def shape(self, rules: Rules) -> tuple[int, int, int]:
         """The number of channels that `site.color` and the images ask for, and the median size."""
-        rules = RULES.get()
         has_color = is_color_run(self.color_shares)
         if rules.is_private:
             has_color = self.colored > self.sizes.total() / 2
@@ -163,7 +161,7 @@ class Findings:
         return 3 if has_color else 1, int(height), int(width)
 
 
-def of_arrays(parts: Sequence[ArrayPart]) -> Findings:
+def of_arrays(rules: Rules, parts: Sequence[ArrayPart]) -> Findings:
     """Returns the facts about the arrays of a site."""
     found = Findings()
     for part in parts:
@@ -171,16 +169,16 @@ def of_arrays(parts: Sequence[ArrayPart]) -> Findings:
         found.sizes[height, width] += count
         found.ratios[width / height] += count
         if channels >= 3 and count:
-            colored, marked = _color_shares(part.images)
+            colored, marked = _color_shares(rules, part.images)
             found.colored += round(count * colored)
             found.marked += round(count * marked)
         found.levels += [(row,) for row in part.levels]
     return found.as_site()
 
 
-def _color_shares(images: ImagesU8) -> tuple[float, float]:
+def _color_shares(rules: Rules, images: ImagesU8) -> tuple[float, float]:
     """Returns the shares of an array's RGB images that have color, and only colored marks."""
-    if RULES.get().is_private:
+    if rules.is_private:
         return 1, 0
     rows = stream(0, EVERYONE, "images").permutation(len(images))[:_ROWS_SEEN]
     seen = [color_of(Image.fromarray(images[row, :3].transpose(1, 2, 0))) for row in rows]
@@ -194,20 +192,20 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
     Gray images are often stored in color, so pixels decide about color. Once many files have shown
     some, the others are taken at their word, unless `counts_color` asks for the exact number.
     """
-    with changed_rules(plan=None):
-        cache = kept and kept / f"{RULES.get().decoding}.facts"
-        known = _read(cache)
-        enough = max(min(_MANY, len(tree.files) / 2), FEW_COLORED * len(tree.files))
-        if counts_color or RULES.get().is_private:
-            enough = len(tree.files)
-        found, fresh = Findings(), _Known()
-        steps = with_progress(
-            _all_facts(tree, known, enough), len(tree.files), PROGRESS.get() or silent, "surveyed"
-        )
-        for file, facts in steps:
-            if facts is not None and facts.height and facts.width:
-                fresh[_name(file)] = file.stamp, facts
-                _add(found, file, facts)
+    tree = tree.with_rules(plan=None)
+    cache = kept and kept / f"{tree.rules.decoding}.facts"
+    known = _read(cache)
+    enough = max(min(_MANY, len(tree.files) / 2), FEW_COLORED * len(tree.files))
+    if counts_color or tree.rules.is_private:
+        enough = len(tree.files)
+    found, fresh = Findings(), _Known()
+    steps = with_progress(
+        _all_facts(tree, known, enough), len(tree.files), PROGRESS.get() or silent, "surveyed"
+    )
+    for file, facts in steps:
+        if facts is not None and facts.height and facts.width:
+            fresh[_name(file)] = file.stamp, facts
+            _add(found, file, facts)
     if cache and fresh != known:
         with suppress(DataError), made_whole(cache, DataError) as part, private(part) as out:
             out.write(msgspec.msgpack.encode(fresh))
@@ -252,19 +250,24 @@ def _all_facts(
     with (
         Archive(packed) if packed else nullcontext() as archive,
         dicom.without_warnings(),
-        threads(CORES) as pool,
+        ThreadPoolExecutor(CORES) as pool,
     ):
         for first in range(0, len(tree.files), step):
             files = tree.files[first : first + step]
             tasks = [files[place : place + _AT_ONCE] for place in range(0, len(files), _AT_ONCE)]
-            survey = partial(_some_facts, tree.root, archive, known, colored <= enough)
+            survey = partial(_some_facts, tree.rules, tree.root, archive, known, colored <= enough)
             results = [facts for some in pool.map(survey, tasks) for facts in some]
             colored += sum(bool(facts and facts.has_color) for facts in results)
             yield from zip(files, results, strict=True)
 
 
 def _some_facts(
-    root: Path, archive: Archive | None, known: _Known, looks: bool, files: Sequence[ImageEntry]
+    rules: Rules,
+    root: Path,
+    archive: Archive | None,
+    known: _Known,
+    looks: bool,
+    files: Sequence[ImageEntry],
 ) -> list[_Facts | None]:
     """Returns the facts about some files; `None` for those that reading will report."""
     results = []
@@ -276,7 +279,7 @@ def _some_facts(
                 suppress(DataError, dicom.UnreadableError, dicom.PassedOverError, *UNREADABLE),
                 _opened(path, archive) as content,
             ):
-                facts = _facts(path, content, looks)
+                facts = _facts(rules, path, content, looks)
         results.append(facts)
     return results
 
@@ -287,14 +290,14 @@ def _opened(path: Path, archive: Archive | None) -> IO[bytes]:
     return io.BytesIO(archive.read(path.relative_to(archive.path).parts))
 
 
-def _facts(path: Path, file: IO[bytes], looks: bool) -> _Facts:
+def _facts(rules: Rules, path: Path, file: IO[bytes], looks: bool) -> _Facts:
     # A PNG file's header says all that is needed in a tenth of the time that Pillow takes.
     head = file.read(_HEAD_BYTES).ljust(_PNG.size)
     start, width, height, bits, color = _PNG.unpack_from(head)
     is_plain_png = start == _PNG_START and not _UNUSUAL_PNG.search(head)
     if is_plain_png and bits <= 8 and (color == 0 or (color == 2 and not looks)):
         return _Facts(height, width, False if color == 0 else None)
-    if (scans := scans_of(path, file)) is not None:
+    if (scans := scans_of(rules, path, file)) is not None:
         return _of_scans(scans)
     levels, has_color, has_marks = list[Levels](), False, False
     with Image.open(file) as opened:
@@ -304,7 +307,7 @@ def _facts(path: Path, file: IO[bytes], looks: bool) -> _Facts:
             width, height = height, width
         for frame in frames_of(opened):
             if frame.mode in DEEP_MODES:
-                levels += filter(None, [deep_frame(frame).levels])
+                levels += filter(None, [deep_frame(rules, frame).levels])
             elif frame.mode not in ("1", "L", "LA") and not has_color:
                 if not looks and opened.format != "TIFF":
                     return _Facts(height, width, None, aspect=aspect)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pgan.data.images._columns import FILE, LABEL, PATIENT, column_key, number
-from p2pgan.data.images._rules import RULES, ChoiceError
+from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images._words import side_of, split_words
 from p2pgan.data.images.archive import refuse_pointer
 from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
@@ -36,6 +36,7 @@ class UnrelatedError(DataError):
 class Table:
     """The rows of a table file, or of several with one header, and the images that they name."""
 
+    rules: Rules
     files: list[Inside]
     at: str
     header: list[str]
@@ -85,6 +86,7 @@ class TableReader:
     """Reads the tables of one folder of images."""
 
     def __init__(self, tree: ImageTree) -> None:
+        self._rules = tree.rules
         self._root, self._files = tree.root, (*tree.files, *tree.strays)
         self._names: dict[tuple[Inside, str], _Names] = {}
 
@@ -98,7 +100,7 @@ class TableReader:
         refuse_pointer(content, at)
         text, scopes = decode(content, at, DataError), [*self._scopes(inside)]
         if suffix == ".json":
-            rows = _json_rows(text, at)
+            rows = _json_rows(self._rules, text, at)
         elif suffix == ".jsonl":
             rows = _json_lines(text, at)
         else:
@@ -107,8 +109,8 @@ class TableReader:
             return None
         for scope in scopes[:-1]:
             with suppress(UnrelatedError):
-                return _matched(rows, self._names_in(*scope), inside, at)
-        return _matched(rows, self._names_in(*scopes[-1]), inside, at)
+                return _matched(self._rules, rows, self._names_in(*scope), inside, at)
+        return _matched(self._rules, rows, self._names_in(*scopes[-1]), inside, at)
 
     def find(self, inside: Inside, content: bytes) -> Table | None:
         """Returns the table in a file that may be about anything, if it names the images.
@@ -170,20 +172,20 @@ class TableReader:
         return [Row(0, ["file"]), *(Row(n, [line]) for n, line in lines)]
 
 
-def _matched(rows: list[Row], names: "_Names", inside: Inside, at: str) -> Table:
+def _matched(rules: Rules, rows: list[Row], names: "_Names", inside: Inside, at: str) -> Table:
     """Finds the header of some rows, and the images that they name."""
     width = max((len(row.cells) for row in rows), default=0)
-    header, rows = _header(rows, width, names, at)
+    header, rows = _header(rules, rows, width, names, at)
     columns = [[(row.cells[n:] or [""])[0] for row in rows] for n in range(width)]
     place, remarks = _file_column(header, columns, names, at), list[str]()
     are_foreign = _foreign_rows(columns[place], names, remarks)
     found = zip(map(names.find, columns[place]), are_foreign, strict=True)
     images = [[] if is_foreign and len(files) == 1 else files for files, is_foreign in found]
     lines = [f"{at}: line {row.line}" for row in rows]
-    return Table([inside], at, header, columns, place, lines, images, remarks)
+    return Table(rules, [inside], at, header, columns, place, lines, images, remarks)
 
 
-def _json_rows(text: str, at: str) -> list[Row] | None:
+def _json_rows(rules: Rules, text: str, at: str) -> list[Row] | None:
     """Converts a StyleGAN `dataset.json` to rows of file name and label.
 
     Returns `None` if the file seems to come from another tool.
@@ -196,7 +198,7 @@ def _json_rows(text: str, at: str) -> list[Row] | None:
             rows = [["file", "label"], *([str(name), str(label)] for name, label in pairs)]
             if all(isinstance(label, int | str) for _, label in pairs):
                 return [Row(1, cells) for cells in rows]
-        elif RULES.get().labels is None:
+        elif rules.labels is None:
             return None
     except (ValueError, TypeError, KeyError):
         pass
@@ -293,11 +295,11 @@ def _foreign_rows(paths: list[str], names: _Names, notes: list[str]) -> list[boo
     return [folder in foreign for folder in above]
 
 
-def _header(rows: list[Row], width: int, names: _Names, at: str) -> tuple[list[str], list[Row]]:
+def _header(
+    rules: Rules, rows: list[Row], width: int, names: _Names, at: str
+) -> tuple[list[str], list[Row]]:
     """Returns the column names and the data rows. Rows above the header are ignored."""
-    given = {
-        column_key(name) for name in (RULES.get().label_column, RULES.get().patient_column) if name
-    }
+    given = {column_key(name) for name in (rules.label_column, rules.patient_column) if name}
 
     def known(row: Row) -> int:
         keys = [*map(column_key, row.cells)] if len(row.cells) > 1 else []

@@ -18,7 +18,7 @@ from PIL import Image, ImageSequence, UnidentifiedImageError
 
 from p2pgan.data.images._deep_frames import DicomFrame, measured_frame, no_data_of
 from p2pgan.data.images._levels import BLANK, Values
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, UnreadableError
 from p2pgan.errors import ConfigError
 
@@ -69,7 +69,7 @@ def encoded_color(values_3HW: Values) -> bytes:
     return file.getvalue()
 
 
-def frames(file: IO[bytes]) -> list[DicomFrame] | None:
+def frames(rules: Rules, file: IO[bytes]) -> list[DicomFrame] | None:
     """Returns the images of a scientific TIFF file, or `None` for one that Pillow should read.
 
     Raises:
@@ -89,7 +89,7 @@ def frames(file: IO[bytes]) -> list[DicomFrame] | None:
             scans = [one for one in stacks if not _is_aside(one)] or stacks
             problem = _HAS_ASIDE if len(scans) < len(stacks) else problem
             stacks = scans if problem or any(map(_is_scientific, scans)) else []
-            return [frame for one in stacks for frame in _frames(one, file)] or None
+            return [frame for one in stacks for frame in _frames(rules, one, file)] or None
     except (UnreadableError, MemoryError):
         raise
     except Exception as error:  # noqa: BLE001 - tifffile raises many kinds for damaged files
@@ -182,7 +182,7 @@ def _sides(stack: Any) -> tuple[int, int]:
     return page.imagelength, page.imagewidth
 
 
-def _frames(stack: Any, file: IO[bytes]) -> list[DicomFrame]:
+def _frames(rules: Rules, stack: Any, file: IO[bytes]) -> list[DicomFrame]:
     page, axes, sides = stack.keyframe, _axes(stack), _sides(stack)
     if math.prod(sides) > FRAME_PIXELS_MAX or stack.nbytes > _SERIES_BYTES_MAX:
         got = f"a stack of more than 4 GiB, or of more than {FRAME_PIXELS_MAX:,} pixels a page"
@@ -194,16 +194,16 @@ def _frames(stack: Any, file: IO[bytes]) -> list[DicomFrame]:
     channels = math.prod(stack.shape[axis] for axis in last[2:])
     images = values.reshape(-1, *sides, channels)
     notes: tuple[str, ...] = ()
-    if page.photometric == _RGB and "C" not in axes and not RULES.get().channels:
+    if page.photometric == _RGB and "C" not in axes and not rules.channels:
         images = images[..., :3]
     elif images.shape[3] > 1:
-        images, notes = _chosen_channels(images), ("channels",)
+        images, notes = _chosen_channels(rules, images), ("channels",)
     if images.shape[3] == 1:
         images = images[..., 0]
     if images.dtype == np.uint8:
         return [DicomFrame(np.ascontiguousarray(image), notes=notes) for image in images]
     no_data = no_data_of({tag.code: tag.value for tag in page.tags.values()})
-    frames = [measured_frame(image, no_data, notes=notes) for image in images]
+    frames = [measured_frame(rules, image, no_data, notes=notes) for image in images]
     if "channels" in notes and images.ndim == 4:
         brightest = np.max([frame.values.max(axis=(0, 1)) for frame in frames], axis=0)
         has_content = images.max(axis=(0, 1, 2)) > images.min(axis=(0, 1, 2))
@@ -227,10 +227,10 @@ def _decoded(stack: Any, file: IO[bytes]) -> Values:
         raise
 
 
-def _chosen_channels(images_MHWC: Values) -> Values:
+def _chosen_channels(rules: Rules, images_MHWC: Values) -> Values:
     """Returns the channels that `site.channels` names: one as gray, or more as red, green, blue."""
     count = images_MHWC.shape[3]
-    chosen = RULES.get().channels or range(1, count + 1)
+    chosen = rules.channels or range(1, count + 1)
     if len(chosen) > 3 or max(chosen) > count:
         hint = f"choose one to three of them, as in `--set site.channels=1,{count}`"
         raise UnreadableError(f"an image of {count} channels", hint)

@@ -12,7 +12,7 @@ from p2pgan.config._sample_form import Units, units_of
 from p2pgan.config._windows import Plan, window_of
 from p2pgan.data.images import _levels, _tiff
 from p2pgan.data.images._levels import Levels, Values
-from p2pgan.data.images._rules import RULES, changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.text.escaping import shell_word
 
 _AGREEING_SHARE: Final = 0.95
@@ -22,21 +22,22 @@ _SIGNED: Final = {339: 2}
 """TIFF's tag for the sample format, with its value for signed integers."""
 
 
-def common_units(files: Sequence[Sequence[Levels]], total: int) -> str | None:
+def common_units(rules: Rules, files: Sequence[Sequence[Levels]], total: int) -> str | None:
     """Returns the value of `site.units`, or `None` if a gray level stands for no single value.
 
     `files` has the measures of those of the `total` files that have more than 8 bits.
     """
-    units = _private_units(files, total) if RULES.get().is_private else _measured(files, total)
+    units = (
+        _private_units(rules, files, total) if rules.is_private else _measured(rules, files, total)
+    )
     return str(units) if units and units_of(str(units)) else None
 
 
-def units_misfits(files: Sequence[Sequence[Levels]], total: int) -> list[str]:
+def units_misfits(rules: Rules, files: Sequence[Sequence[Levels]], total: int) -> list[str]:
     """Returns a line for the images' owner if they are not stored in the run's `site.units`."""
-    rules = RULES.get()
     if not files or (wanted := units_of(rules.units)) is None:
         return []
-    found = _measured(files, total)
+    found = _measured(rules, files, total)
     # Floats hold whole numbers too.
     if found and str(wanted) in (str(found), str(found._replace(are_floats=True))):
         return []
@@ -50,13 +51,12 @@ def units_misfits(files: Sequence[Sequence[Levels]], total: int) -> list[str]:
     return [line]
 
 
-def _measured(files: Sequence[Sequence[Levels]], total: int) -> Units | None:
+def _measured(rules: Rules, files: Sequence[Sequence[Levels]], total: int) -> Units | None:
     """Returns the stored values that nearly all files have for black and white."""
-    rules = RULES.get()
     windows = {} if rules.is_private else _levels.agreed(files)
     windows |= rules.plan.windows if rules.plan else {}
-    with changed_rules(plan=Plan(windows)):
-        of_files = [{*map(_units_of_image, file)} for file in files]
+    rules = rules._replace(plan=Plan(windows))
+    of_files = [{_units_of_image(rules, one) for one in file} for file in files]
     votes = Counter(own.pop() for own in of_files if len(own) == 1)
     for units, count in votes.most_common(1):
         if units and count >= _AGREEING_SHARE * total:
@@ -64,9 +64,9 @@ def _measured(files: Sequence[Sequence[Levels]], total: int) -> Units | None:
     return None
 
 
-def _private_units(files: Sequence[Sequence[Levels]], total: int) -> Units | None:
+def _private_units(rules: Rules, files: Sequence[Sequence[Levels]], total: int) -> Units | None:
     """Returns the units that `site.window` and most files' headers give, whatever the pixels."""
-    window = window_of(RULES.get().window)
+    window = window_of(rules.window)
     if window is None or 2 * len(files) <= total:
         return None
     are_negatives = 2 * sum(file[0].is_negative for file in files) > total
@@ -74,8 +74,8 @@ def _private_units(files: Sequence[Sequence[Levels]], total: int) -> Units | Non
     return Units(black, white, are_floats=abs(white - black) < _levels.WHITES[0])
 
 
-def _units_of_image(levels: Levels) -> Units | None:
-    window = levels.declared if levels.kind == "windowed" else _levels.window_for(levels)[0]
+def _units_of_image(rules: Rules, levels: Levels) -> Units | None:
+    window = levels.declared if levels.kind == "windowed" else _levels.window_for(rules, levels)[0]
     if window is None:
         return None
     black, white = reversed(window) if levels.is_negative else window

@@ -19,14 +19,7 @@ import numpy.typing as npt
 from p2pgan.config._windows import Plan, Window
 from p2pgan.data.images import _levels
 from p2pgan.data.images._levels import WHITES
-from p2pgan.data.images._rules import (
-    RULES,
-    ChoiceError,
-    ask,
-    changed_rules,
-    room_for,
-    unless_unused,
-)
+from p2pgan.data.images._rules import ChoiceError, Rules, room_for
 from p2pgan.data.images.archive import refuse_pointer_file
 from p2pgan.data.images.tree import TESTS, TRAINING
 from p2pgan.data.types import ImagesU8
@@ -87,13 +80,14 @@ class _Key:
         return cls(part, "_".join(word for word in words if word != part))
 
 
-def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
+def read_arrays(rules: Rules, path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     """Returns the images of a file by split, and the names of ignored arrays.
 
     Raises:
         DataError: if it cannot be read, holds no images, or is ambiguous.
     """
-    arrays = arrays_of(path)
+    # The images are copied to the scratch folder, so a mapped file may change later.
+    arrays = arrays_of(path, is_mapped=rules.scratch is not None)
     if path.suffix.lower() == ".npy" or set(arrays) <= {"arr_0", "arr_1"}:
         names = ("images", "labels")  # as `np.savez(file, images, labels)` leaves them
         arrays = dict(zip(names, arrays.values(), strict=False))
@@ -126,7 +120,7 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
         count, shape = len(arrays[name]), arrays[name].shape
         is_alone = len(images) == 1 and not labels  # labels would confirm the number of images
         if is_alone and len(shape) == 3 and shape[0] == shape[1] != shape[2]:
-            ask(
+            rules.ask(
                 ChoiceError(
                     message=f"cannot tell which axis of `{name}`, {_times(arrays[name])}, counts "
                     "the images",
@@ -139,11 +133,11 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
         alike = [ends[other] for other in images if arrays[other].dtype == arrays[name].dtype]
         lowest, highest = float(np.min(alike)), float(np.max(alike))
         named: Sequence[str] = ()
-        with unless_unused(notes):
+        with rules.unless_unused(notes):
             named = label_names(arrays, labels, count, path, classes) if labels else ()
         splits.append(
             replace(
-                scaled_part(ordered[name], (lowest, highest), f"`{name}` in {path}"),
+                scaled_part(rules, ordered[name], (lowest, highest), f"`{name}` in {path}"),
                 labels=named,
                 masks=arrays[masks] if masks else None,
                 groups=label_names(arrays, groups, count, path) if groups else (),
@@ -151,13 +145,13 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
             )
         )
     bare = [name for name, part in zip(images, splits, strict=True) if not part.labels]
-    if len(labeled := _without_unlabeled_tests(splits)) < len(splits):
+    if len(labeled := _without_unlabeled_tests(rules, splits)) < len(splits):
         count = sum(len(part.images) for part in splits if not part.labels)
         note = (
             f"warning: {count:,} test images, such as `{bare[0]}`, have no class and are left out"
         )
         splits, bare = [replace(part, notes=[note]) for part in labeled], []
-    with unless_unused(notes):
+    with rules.unless_unused(notes):
         if 0 < len(bare) < len(splits):
             raise DataError(
                 message=f"`{bare[0]}` has no labels, but other splits do",
@@ -169,38 +163,39 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     return splits, Counter({f"`{name}`": 1 for name in arrays if name not in used})
 
 
-def _without_unlabeled_tests(parts: list[ArrayPart]) -> list[ArrayPart]:
+def _without_unlabeled_tests(rules: Rules, parts: list[ArrayPart]) -> list[ArrayPart]:
     """Leaves out test images without labels, if the run needs labels and all others have them."""
     labeled = [part for part in parts if part.labels]
-    is_wanted = RULES.get().needs_labels and labeled
+    is_wanted = rules.needs_labels and labeled
     return labeled if is_wanted and all(part.labels or part.is_test for part in parts) else parts
 
 
-def scaled_part(array: npt.NDArray[Any], ends: tuple[float, float], at: str) -> ArrayPart:
+def scaled_part(
+    rules: Rules, array: npt.NDArray[Any], ends: tuple[float, float], at: str
+) -> ArrayPart:
     """Returns an array as 8-bit images, and keeps its values for a plan if they had to be scaled.
 
     Raises:
         DataError: if its values are on no usual scale, and no setting names their window.
     """
-    rules = RULES.get()
     if array.dtype == bool or (array.dtype == np.uint8 and ends[1] > 1):
-        return ArrayPart(as_bytes(array, *ends, at), ())
+        return ArrayPart(as_bytes(rules, array, *ends, at), ())
     step = max(1, _AT_ONCE // array[0].size)
     rows = (array[first : first + step] for first in range(0, len(array), step))
     levels = [one for some in rows for one in _levels.measured_rows(some.reshape(len(some), -1))]
     part = ArrayPart(np.empty(0, np.uint8), (), source=array, levels=levels)
     try:
-        return replace(part, images=as_bytes(array, *ends, at))
+        return replace(part, images=as_bytes(rules, array, *ends, at))
     except DataError as error:
         windows = _levels.agreed([levels])
         if rules.plan and rules.plan.windows.keys() >= windows.keys():
-            return replace(part, images=scaled_by_plan(part)[0])
+            return replace(part, images=scaled_by_plan(rules, part)[0])
         is_usual = np.isfinite(ends).all() and all(map(_is_usual, windows, windows.values()))
         if rules.window == "auto" and not is_usual:
             hint = "name the values of black and white, as in `--set site.window=-3..3`"
             raise error.changed(hint=hint) from None
-        with changed_rules(plan=Plan(windows)):
-            return replace(part, images=scaled_by_plan(part)[0])
+        rules = rules._replace(plan=Plan(windows))
+        return replace(part, images=scaled_by_plan(rules, part)[0])
 
 
 def _is_usual(kind: str, window: Window) -> bool:
@@ -209,26 +204,26 @@ def _is_usual(kind: str, window: Window) -> bool:
     return kind == "ct" or window in ((0, 1), (-1, 1), (0, WHITES[0]))
 
 
-def scaled_by_plan(part: ArrayPart) -> tuple[ImagesU8, list[tuple[str, ...]]]:
+def scaled_by_plan(rules: Rules, part: ArrayPart) -> tuple[ImagesU8, list[tuple[str, ...]]]:
     """Returns a part's images as the plan scales them, and the keys of each image's notes."""
-    source, rules = part.source, RULES.get()
+    source = part.source
     if source is None:
         return part.images, [()] * len(part.images)
     if source.dtype == np.uint8 and rules.is_private:
         return np.ascontiguousarray(source), [()] * len(source)
-    pixels, notes = room_for(source.shape), []
+    pixels, notes = room_for(source.shape, rules.scratch), []
     for place, levels in enumerate(part.levels):
-        pixels[place], keys = _levels.shown(source[place], levels)
+        pixels[place], keys = _levels.shown(rules, source[place], levels)
         notes.append(keys)
     return pixels, notes
 
 
-def arrays_of(path: Path) -> dict[str, npt.NDArray[Any]]:
+def arrays_of(path: Path, *, is_mapped: bool = False) -> dict[str, npt.NDArray[Any]]:
     """Reads all arrays of a file by name, without unpickling."""
     refuse_pointer_file(path)
     try:
         if path.suffix.lower() == ".npy":
-            if RULES.get().scratch:  # the images are copied there, so the file may change later
+            if is_mapped:
                 return {"images": np.asarray(np.lib.format.open_memmap(path, mode="c"))}
             with path.open("rb") as file:
                 return {"images": np.lib.format.read_array(file, allow_pickle=False)}
@@ -282,15 +277,17 @@ def ends_of(array: npt.NDArray[Any], at: str) -> tuple[float, float]:
     return float(array.min()), float(array.max())
 
 
-def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> ImagesU8:
+def as_bytes(
+    rules: Rules, array: npt.NDArray[Any], lowest: float, highest: float, at: str
+) -> ImagesU8:
     """Rescales pixel values to uint8, guessing their scale from the lowest and highest value."""
     offset, white = range_of(lowest, highest, is_float=array.dtype.kind == "f", at=at)
-    if array.dtype == np.uint8 and (white == WHITES[0] or RULES.get().is_private):
+    if array.dtype == np.uint8 and (white == WHITES[0] or rules.is_private):
         return np.ascontiguousarray(array)
-    pixels = room_for(array.shape)
-    if RULES.get().is_private and len(array) > 1 and array.dtype.kind != "f":
+    pixels = room_for(array.shape, rules.scratch)
+    if rules.is_private and len(array) > 1 and array.dtype.kind != "f":
         for one, into in zip(array[:, None], pixels[:, None], strict=True):
-            into[:] = as_bytes(one, *ends_of(one, at), at)
+            into[:] = as_bytes(rules, one, *ends_of(one, at), at)
         return pixels
     step = max(1, _AT_ONCE // array[0].size)
     for first in range(0, len(array), step):

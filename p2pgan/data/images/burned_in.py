@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from p2pgan.data.images._rules import RULES, ChoiceError, ask
+from p2pgan.data.images._rules import ChoiceError
 from p2pgan.data.images._splits import are_few
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.tree import plain
@@ -34,7 +34,7 @@ def without_text(path: Path, found: FittedImages, say: Say, *, shows: bool) -> F
     Raises:
         ChoiceError: if there are many, and the setting does not say what becomes of them.
     """
-    choice, kinds = RULES.get().burned_in_text, {}
+    choice, kinds = found.rules.burned_in_text, {}
     for place, (file, notes) in enumerate(zip(found.files, found.notes, strict=True)):
         if _SCREEN.search(plain("/".join(file.inside))):
             kinds[place] = _KINDS["screen"]
@@ -59,5 +59,5 @@ def without_text(path: Path, found: FittedImages, say: Say, *, shows: bool) -> F
     if shows:
         say(f"warning: a run on these images would be refused: {question}")
     else:
-        ask(question)
+        found.rules.ask(question)
     return found

@@ -21,7 +21,7 @@ import numpy as np
 from platformdirs import user_cache_path
 
 from p2pgan._system.secret_files import keep_secret
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.decode import DIGEST_BYTES
 from p2pgan.data.types import ImagesU8
@@ -255,13 +255,12 @@ def _entries(file: IO[bytes], image_bytes: int) -> dict[tuple[str, ...], tuple[F
     return entries
 
 
-def shape_name(shape: tuple[int, int, int], masks: str = "") -> str:
+def shape_name(rules: Rules, shape: tuple[int, int, int], masks: str = "") -> str:
     """Returns the name of the cache file for this image shape and the current reading rules.
 
     `masks` says how masks are read, if the cache holds them.
     """
     assert math.prod(shape) > 0
-    rules = RULES.get()
     name = "x".join(map(str, shape)) + f"-{rules.fit}"
     if rules.aspect:
         name += f"-{rules.aspect.replace(':', 'to')}"

@@ -23,7 +23,7 @@ from p2pgan.data.images._pages import (
     pixel_aspect,
     scans_of,
 )
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.archive import HEAD_BYTES, refuse_pointer
 from p2pgan.errors import DataError
 
@@ -64,7 +64,9 @@ class ImageFile:
     pages: tuple[Page, ...]
 
 
-def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = None) -> ImageFile:
+def read_image(
+    rules: Rules, path: Path, shape: tuple[int, int, int], content: bytes | None = None
+) -> ImageFile:
     """Decodes every image of a file, rotates it by its EXIF tag, and fits it to a shape.
 
     Each page of a TIFF file and each frame of a DICOM file is an image. An animation gives only its
@@ -84,7 +86,7 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
             digest = hashlib.file_digest(file, "sha256").digest()[:DIGEST_BYTES]
             file.seek(0)
             refuse_pointer(head := file.read(HEAD_BYTES), path)
-            return ImageFile(digest, _pages(path, file, shape, digest.hex()))
+            return ImageFile(digest, _pages(rules, path, file, shape, digest.hex()))
     except dicom.UnreadableError as error:
         got, hint = error.args
     except UNREADABLE as error:
@@ -97,16 +99,18 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
     )
 
 
-def _pages(path: Path, file: IO[bytes], shape: tuple[int, int, int], name: str) -> tuple[Page, ...]:
-    if (scans := scans_of(path, file)) is None:
+def _pages(
+    rules: Rules, path: Path, file: IO[bytes], shape: tuple[int, int, int], name: str
+) -> tuple[Page, ...]:
+    if (scans := scans_of(rules, path, file)) is None:
         with Image.open(file) as opened:
-            pages = [_page(frame, shape) for frame in frames_of(opened)]
+            pages = [_page(rules, frame, shape) for frame in frames_of(opened)]
             if opened.format not in ("TIFF", "MPO") and getattr(opened, "is_animated", False):
                 pages = [replace(pages[0], notes=(*pages[0].notes, "animated"))]
         return _as_one(pages, name)
     pages = []
     for frame in scans:
-        page = byte_page(Image.fromarray(frame.values), shape, frame.aspect)
+        page = byte_page(rules, Image.fromarray(frame.values), shape, frame.aspect)
         if frame.region:
             page = _with_geometry(page, sides=frame.sides, region=frame.region)
         pages.append(replace(page, notes=page.notes + frame.notes, patient=frame.patient))
@@ -122,14 +126,14 @@ def _as_one(pages: list[Page], name: str) -> tuple[Page, ...]:
     return tuple(replace(page, patient=page.patient or f"file {name}") for page in pages)
 
 
-def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
+def _page(rules: Rules, frame: Image.Image, shape: tuple[int, int, int]) -> Page:
     channels, height, width = shape
     stored = frame.size
     # Decode no more pixels of a JPEG file than resizing can use.
     frame.draft(MODES[channels], (2 * max(height, width),) * 2)
     is_drafted, orientation = (
         frame.size != stored,
-        orientation_of(frame) if RULES.get().masks else 1,
+        orientation_of(frame) if rules.masks else 1,
     )
     aspect = pixel_aspect(frame)
     frame.load()
@@ -137,11 +141,11 @@ def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
     with suppress(*UNREADABLE):
         ImageOps.exif_transpose(frame, in_place=True)
     if frame.mode in DEEP_MODES:
-        leveled = deep_frame(frame)
-        page = byte_page(Image.fromarray(leveled.values), shape, aspect)
+        leveled = deep_frame(rules, frame)
+        page = byte_page(rules, Image.fromarray(leveled.values), shape, aspect)
         page = replace(page, notes=page.notes + leveled.notes)
     else:
-        page = byte_page(frame, shape, aspect)
+        page = byte_page(rules, frame, shape, aspect)
     if is_drafted:
         page = _with_geometry(page, sides=stored if orientation >= 5 else stored[::-1])
     return _with_geometry(page, orientation=orientation)

@@ -29,7 +29,7 @@ from p2pgan.data.images._deep_frames import (
     measured_frame,
     rounded_to_bytes,
 )
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._sequences import NOTE, sequence_in
 
 if TYPE_CHECKING:
@@ -134,7 +134,7 @@ def without_warnings() -> Iterator[None]:
         yield
 
 
-def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
+def frames(rules: Rules, file: IO[bytes]) -> Iterator[DicomFrame]:
     """Yields the images of a file, one at a time.
 
     Raises:
@@ -148,7 +148,7 @@ def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
         _check(tags)
         notes, patient = _about(tags)
         region, text = _scan_region(tags)
-        for number, whole in enumerate(_frames(tags)):
+        for number, whole in enumerate(_frames(rules, tags)):
             sides = whole.values.shape[:2]
             frame = replace(whole, values=whole.values[region], sides=sides, region=region)
             own = (*frame.notes, *notes, *text, *_slice_notes(tags, number, frame))
@@ -310,7 +310,7 @@ def _stored(tags: "Dataset") -> Iterator[Values]:
         yield pixel_array(tags, index=number)
 
 
-def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
+def _frames(rules: Rules, tags: "Dataset") -> Iterator[DicomFrame]:
     from pydicom.pixels import apply_color_lut
 
     is_negative = tags.PhotometricInterpretation == "MONOCHROME1"
@@ -320,14 +320,14 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
             yield DicomFrame(rounded_to_bytes(colours / (255 if colours.max() <= 255 else 65_535)))
             continue
         if stored.ndim == 3 and tags.BitsStored > 8:
-            yield measured_frame(stored)
+            yield measured_frame(rules, stored)
             continue
         if stored.ndim == 3:
             yield DicomFrame(rounded_to_bytes(stored / (2**tags.BitsStored - 1)))
             continue
         values = _rescaled(stored, tags, number)
         if stored.dtype != np.uint8 or values is not stored:
-            yield _deep_frame(stored, values, tags, number)
+            yield _deep_frame(rules, stored, values, tags, number)
             continue
         shown = _windowed(values, _of_frame(tags, number, "FrameVOILUTSequence"))
         if shown is None:
@@ -335,7 +335,9 @@ def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
         yield DicomFrame(rounded_to_bytes(1 - shown if is_negative else shown))
 
 
-def _deep_frame(stored: Values, values: Values, tags: "Dataset", number: int) -> DicomFrame:
+def _deep_frame(
+    rules: Rules, stored: Values, values: Values, tags: "Dataset", number: int
+) -> DicomFrame:
     """Returns a gray frame of more than 8 bits; `values` are its pixels in physical units.
 
     Hounsfield units mean the same in every file, so CT takes the data set's window. Other
@@ -344,13 +346,13 @@ def _deep_frame(stored: Values, values: Values, tags: "Dataset", number: int) ->
     display = _of_frame(tags, number, "FrameVOILUTSequence")
     is_negative = tags.PhotometricInterpretation == "MONOCHROME1"
     is_ct = tags.get("Modality") == "CT" and (values is not stored or stored.dtype.kind == "i")
-    keeps_window = not is_ct and window_of(RULES.get().window) is None
+    keeps_window = not is_ct and window_of(rules.window) is None
     if keeps_window and (shown := _windowed(values, display)) is not None:
         is_curved = display.get("VOILUTSequence") or display.get("VOILUTFunction") == "SIGMOID"
         levels = _levels.Levels(
             "windowed", 0, 1, declared=None if is_curved else _declared(display)
         )
-        return leveled_frame(shown, levels, is_negative=is_negative)
+        return leveled_frame(rules, shown, levels, is_negative=is_negative)
     if (padding := _value(tags, "PixelPaddingValue")) is not None:
         is_padding = stored == np.array(padding).astype(stored.dtype)
         if not is_padding.all():
@@ -362,7 +364,7 @@ def _deep_frame(stored: Values, values: Values, tags: "Dataset", number: int) ->
         levels = _levels.measured(values, is_float=not is_whole)
         if tags.get("Modality") not in (None, "", "CT", "OT"):
             levels = _levels.Levels("integers" if is_whole else "floats", levels.low, levels.high)
-    return leveled_frame(values, levels, is_negative=is_negative)
+    return leveled_frame(rules, values, levels, is_negative=is_negative)
 
 
 def _declared(tags: "Dataset") -> Window | None:

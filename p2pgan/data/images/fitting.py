@@ -6,6 +6,7 @@ Threads suffice, since Pillow releases the GIL.
 import math
 from collections import Counter
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -25,7 +26,7 @@ from p2pgan.data.images._mask_fitting import MaskReader
 from p2pgan.data.images._mask_pixels import Values
 from p2pgan.data.images._mask_survey import content_of
 from p2pgan.data.images._pages import Geometry, byte_page
-from p2pgan.data.images._rules import PROGRESS, RULES, room_for, threads, with_progress
+from p2pgan.data.images._rules import PROGRESS, Rules, room_for, with_progress
 from p2pgan.data.images._sequences import Sequences
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import ArrayPart, scaled_by_plan
@@ -113,6 +114,7 @@ class FittedImages:
     """Pixel digest of each image."""
     damaged: Sequence[DataError]
     """The errors of unreadable files, which are skipped."""
+    rules: Rules
     passed_over: Counter[str] = field(default_factory=Counter)
     """Files that turned out to have nothing to train on, by kind."""
     notes: Sequence[tuple[str, ...]] = ()
@@ -159,7 +161,7 @@ class FittedImages:
     @property
     def remarks(self) -> list[str]:
         """Messages that tell the user how pixel values were interpreted, to reveal mistakes."""
-        lines, plan = [], RULES.get().plan
+        lines, plan = [], self.rules.plan
         has_windows = plan is not None and bool(plan.windows)
         brightest = self.pixels.max(axis=(1, 2, 3))
         if (dark := int((brightest < DARK).sum())) == len(brightest):
@@ -178,7 +180,9 @@ class FittedImages:
         for key in ("mask", "labels", "empty"):
             if len(marked[key]) == len(brightest):  # then they are meant to be so
                 marked[key] = []
-        lines += _plane_warnings({name: len(marked[name]) for name in PLANES if marked[name]})
+        lines += _plane_warnings(
+            self.rules, {name: len(marked[name]) for name in PLANES if marked[name]}
+        )
         for key in _NOTES:
             if places := marked[key]:
                 name = "/".join(self.files[places[0]].stored)
@@ -187,9 +191,8 @@ class FittedImages:
         return lines
 
 
-def _plane_warnings(slices: Mapping[str, int]) -> list[str]:
+def _plane_warnings(rules: Rules, slices: Mapping[str, int]) -> list[str]:
     """Returns a warning if the slices, counted by plane, are not all in the run's plane."""
-    rules = RULES.get()
     if rules.axis != "auto" or not slices:
         return []
     counts = ", ".join(f"{count:,} {plane}" for plane, count in slices.items())
@@ -225,7 +228,7 @@ def fitted(
     If a `cache` file is given, unchanged images are read from it, and it is updated. It holds the
     `masks` as a further channel. `say` gets progress messages, and any failure to write the cache.
     """
-    rows = _Rows((shape[0] + bool(masks), *shape[1:]), len(tree.files))
+    rows = _Rows(tree.rules, (shape[0] + bool(masks), *shape[1:]), len(tree.files))
     with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree, shape, masks) as decode:
         new = [file for file in tree.files if kept.read(file.stored, file.stamp) is None]
         decoded = _decoded(decode, new, PROGRESS.get() or say)
@@ -252,14 +255,17 @@ def fitted(
 def _with_masks_apart(both: FittedImages) -> FittedImages:
     """Moves the last channel to `masks`. Images are copies whatever their masks are."""
     count, channels, *sides = both.pixels.shape
-    pixels, masks = room_for((count, channels - 1, *sides)), room_for((count, *sides))
+    pixels, masks = (
+        room_for((count, channels - 1, *sides), both.rules.scratch),
+        room_for((count, *sides), both.rules.scratch),
+    )
     pixels[:], masks[:] = both.pixels[:, :-1], both.pixels[:, -1]
     return replace(both, pixels=pixels, masks=masks, digests=[*map(digest_of, pixels)])
 
 
 def _without_skipped(images: FittedImages) -> FittedImages:
     """Removes blank slices, localizers, and slices in another plane than `site.axis` names."""
-    rules, kinds = RULES.get(), {}
+    rules, kinds = images.rules, {}
     if not rules.keep_blank:
         kinds["blank"] = "blank slices"
     if rules.axis in PLANES:
@@ -273,18 +279,20 @@ def _without_skipped(images: FittedImages) -> FittedImages:
     return images.without(skipped)
 
 
-def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> FittedImages:
+def fitted_arrays(
+    rules: Rules, parts: Sequence[ArrayPart], shape: tuple[int, int, int]
+) -> FittedImages:
     """Resizes images that are in memory, as `fitted` does for files."""
-    pixels = room_for((sum(len(part.images) for part in parts), *shape))
+    pixels = room_for((sum(len(part.images) for part in parts), *shape), rules.scratch)
     notes: list[tuple[str, ...]] = []
     files: list[ImageEntry] = []
     keys: list[bytes] = []
     geometries: list[Geometry] = []
     for part in parts:
         first = len(files)
-        images, scaling = scaled_by_plan(part)
+        images, scaling = scaled_by_plan(rules, part)
         keys += [digest_of(image) for image in images]
-        fitting, own = _fit_all(images, pixels[first : first + len(images)])
+        fitting, own = _fit_all(rules, images, pixels[first : first + len(images)])
         geometries += own
         notes += [one + other for one, other in zip(scaling, fitting, strict=True)]
         for place in range(len(part.images)):
@@ -294,7 +302,7 @@ def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> Fi
             files.append(ImageEntry(inside, (0, 0, 0), label, part.is_test, (group,), group))
     digests = [digest_of(image) for image in pixels]
     return FittedImages(
-        pixels, files, keys, digests, damaged=(), notes=notes, geometries=geometries
+        pixels, files, keys, digests, damaged=(), rules=rules, notes=notes, geometries=geometries
     )
 
 
@@ -302,7 +310,10 @@ def with_array_masks(
     found: FittedImages, values: Sequence[Values], reader: MaskReader, at: str
 ) -> FittedImages:
     """Adds the masks to the result of `fitted_arrays`, given those of each part."""
-    masks, notes = room_for((len(found.pixels), *found.pixels.shape[2:])), [*found.notes]
+    masks, notes = (
+        room_for((len(found.pixels), *found.pixels.shape[2:]), found.rules.scratch),
+        [*found.notes],
+    )
     for place, row in enumerate(row for part in values for row in part):
         where = f"mask {place} of {at}"
         masks[place], own = reader.of_array(row, found.geometries[place], masks.shape[1:], where)
@@ -310,10 +321,12 @@ def with_array_masks(
     return replace(found, masks=masks, notes=notes, geometries=())
 
 
-def _fit_all(images: ImagesU8, into: ImagesU8) -> tuple[list[tuple[str, ...]], list[Geometry]]:
+def _fit_all(
+    rules: Rules, images: ImagesU8, into: ImagesU8
+) -> tuple[list[tuple[str, ...]], list[Geometry]]:
     notes: list[tuple[str, ...]] = [()] * len(images)
     geometries = [Geometry()] * len(images)
-    if images.shape == into.shape and ratio_of(RULES.get().aspect) == 1:
+    if images.shape == into.shape and ratio_of(rules.aspect) == 1:
         into[:] = images
         return notes, geometries
     channels, height, width = into.shape[1:]
@@ -322,18 +335,18 @@ def _fit_all(images: ImagesU8, into: ImagesU8) -> tuple[list[tuple[str, ...]], l
         for place in range(first, min(first + ARRAYS_AT_ONCE, len(images))):
             image = images[place].transpose(1, 2, 0)
             opened = Image.fromarray(image[..., 0] if image.shape[2] == 1 else image)
-            page = byte_page(opened, (channels, height, width))
+            page = byte_page(rules, opened, (channels, height, width))
             into[place], notes[place], geometries[place] = page.pixels, page.notes, page.geometry
 
-    with threads(CORES) as pool:
+    with ThreadPoolExecutor(CORES) as pool:
         list(pool.map(fit_some, range(0, len(images), ARRAYS_AT_ONCE)))
     return notes, geometries
 
 
-def tests_first(pixels: ImagesU8, is_test: npt.NDArray[np.bool_]) -> int:
+def tests_first(rules: Rules, pixels: ImagesU8, is_test: npt.NDArray[np.bool_]) -> int:
     """Moves test images to the front, in place and in order; returns their count."""
     first = int(is_test.sum())
-    tests = room_for((first, *pixels.shape[1:]))
+    tests = room_for((first, *pixels.shape[1:]), rules.scratch)
     pixels.take(np.flatnonzero(is_test), axis=0, out=tests, mode="clip")  # "raise" would buffer
     training = np.flatnonzero(~is_test)
     for place in range(len(training) - 1, -1, -1):
@@ -349,8 +362,9 @@ Decoded = tuple[FileEntry, ImagesU8] | DataError | str
 class _Rows:
     """A growing array of images."""
 
-    def __init__(self, shape: tuple[int, int, int], images: int) -> None:
-        self._pixels = room_for((images, *shape))
+    def __init__(self, rules: Rules, shape: tuple[int, int, int], images: int) -> None:
+        self._rules = rules
+        self._pixels = room_for((images, *shape), rules.scratch)
         self._files: list[ImageEntry] = []
         self._damaged: list[DataError] = []
         self._passed_over = Counter[str]()
@@ -366,7 +380,9 @@ class _Rows:
         """Returns a writable view for the next `images` images, enlarging the array if needed."""
         first = len(self._files)
         if first + images > len(self._pixels):
-            more = room_for((max(first + images, 2 * first), *self._pixels.shape[1:]))
+            more = room_for(
+                (max(first + images, 2 * first), *self._pixels.shape[1:]), self._rules.scratch
+            )
             more[:first], self._pixels = self.pixels, more
         return self._pixels[first : first + images]
 
@@ -390,7 +406,7 @@ class _Rows:
     def result(self) -> FittedImages:
         pages = [page for entry in self.entries for page in entry.pages]
         keys = [one.digest + n.to_bytes(4) for one in self.entries for n in range(len(one.pages))]
-        if RULES.get().is_private:
+        if self._rules.is_private:
             # A file's digest covers all its pages, so one page would change the others' keys.
             keys = [page.digest for page in pages]
         return FittedImages(
@@ -399,6 +415,7 @@ class _Rows:
             keys=keys,
             digests=[page.digest for page in pages],
             damaged=self._damaged,
+            rules=self._rules,
             passed_over=self._passed_over,
             notes=[page.notes for page in pages],
             patients=[page.patient for page in pages],
@@ -410,7 +427,7 @@ def _decoded(
 ) -> Generator[Decoded]:
     """Decodes files in a thread pool, yielding in order and reporting progress."""
     Image.init()  # not by all threads at once
-    pool = threads(CORES)
+    pool = ThreadPoolExecutor(CORES)
     try:
         some = (files[n : n + _FILES_AT_ONCE] for n in range(0, len(files), _FILES_AT_ONCE))
         done = (each for part in some for each in pool.map(decode, part))
@@ -440,7 +457,9 @@ def _decode(
     path, read = tree.root.joinpath(*file.inside), partial(content_of, archive=archive)
     try:
         decoded = (
-            read_image(path, shape) if archive is None else read_image(path, shape, read(path))
+            read_image(tree.rules, path, shape)
+            if archive is None
+            else read_image(tree.rules, path, shape, read(path))
         )
     except dicom.PassedOverError as kind:
         return str(kind)

@@ -16,7 +16,7 @@ from p2pgan.data.images._layout import placed
 from p2pgan.data.images._mask_files import check_complete, named_masks, paired
 from p2pgan.data.images._mask_pixels import Values, array_planes
 from p2pgan.data.images._masks import without_masks
-from p2pgan.data.images._rules import RULES, ChoiceError, changed_rules
+from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart, read_arrays
 from p2pgan.data.images.cache import private_folder
@@ -41,7 +41,7 @@ class Arrays:
     passed_over_text: str = ""
 
 
-def images_at(path: Path) -> ImageTree | Arrays:
+def images_at(rules: Rules, path: Path) -> ImageTree | Arrays:
     """Returns a listing of the image files at `path`, or loaded arrays if it holds arrays.
 
     `path` may be a folder, an archive, a NumPy file, or a copy of MNIST or CIFAR-10.
@@ -49,25 +49,24 @@ def images_at(path: Path) -> ImageTree | Arrays:
     Raises:
         DataError: if it cannot be read.
     """
-    if path.is_file() and path.suffix.lower() in ARRAYS:
-        _refuse_split_column(path)
-        parts, others = read_arrays(path)
+    if _is_array_file(path):
+        _refuse_split_column(rules, path)
+        parts, others = read_arrays(rules, path)
         return Arrays(parts, f"passed over: {', '.join(sorted(others))}" if others else "")
-    if RULES.get().masks:
-        return paired(_with_masks_known(path))
-    tree = images_below(path)
+    if rules.masks:
+        return paired(_with_masks_known(rules, path))
+    tree = images_below(rules, path)
     # Too few to train on: a data set may come with a picture of itself.
     if len(tree.files) < IMAGES_MIN and (published := published_in(path)):
-        _refuse_split_column(path)
+        _refuse_split_column(rules, path)
         beside = f"passed over: {len(tree.files)} image files" if tree.files else ""
         return Arrays(_published_parts(*published), beside)
     return without_masks(tree)
 
 
-def _with_masks_known(path: Path) -> ImageTree:
+def _with_masks_known(rules: Rules, path: Path) -> ImageTree:
     """Lists the images and masks at `path`. Only if no name tells them apart does the content."""
-    with changed_rules(keep_masks=True):
-        tree = named_masks(images_below(path))
+    tree = replace(named_masks(images_below(rules._replace(keep_masks=True), path)), rules=rules)
     try:
         return tree if tree.masks else without_masks(tree)
     except ChoiceError as error:
@@ -87,24 +86,26 @@ def array_masks(parts: Sequence[ArrayPart], at: str) -> list[Values]:
     return [array_planes(masks, shape, f"the masks of {at}") for masks, shape in given]
 
 
-def mask_marks(place: Path | Sequence[ArrayPart]) -> frozenset[str]:
+def mask_marks(rules: Rules, place: Path | Sequence[ArrayPart]) -> frozenset[str]:
     """Returns what the masks at a place hold, or raises `DataError` if they cannot be read."""
-    return _mask_marks(_source(place), str(place) if isinstance(place, Path) else "data")
+    return _mask_marks(
+        rules, _source(rules, place), str(place) if isinstance(place, Path) else "data"
+    )
 
 
-def _mask_marks(source: ImageTree | Arrays, at: str = "data") -> frozenset[str]:
+def _mask_marks(rules: Rules, source: ImageTree | Arrays, at: str = "data") -> frozenset[str]:
     if isinstance(source, Arrays):
-        return _mask_survey.of_arrays(array_masks(source.parts, at), at).marks
+        return _mask_survey.of_arrays(rules, array_masks(source.parts, at), at).marks
     with suppress(DataError):  # a stray picture needs no mask
         source = placed(source, (), [])
     check_complete(source)
-    kept = kept_folder(RULES.get().scratch, source.root, lambda _: None)
+    kept = kept_folder(rules.scratch, source.root, lambda _: None)
     return _mask_survey.of_files(source, kept).marks
 
 
-def _refuse_split_column(path: Path) -> None:
+def _refuse_split_column(rules: Rules, path: Path) -> None:
     """Raises `DataError` if `site.split` names a column, since the arrays at `path` have none."""
-    if (column := RULES.get().split) not in ("auto", "none"):
+    if (column := rules.split) not in ("auto", "none"):
         raise DataError(
             message=f"no table has a column `{column}`, because {path} holds arrays",
             at="site.split",
@@ -176,39 +177,50 @@ class Survey(NamedTuple):
         return self._replace(shape=other.shape, aspect=other.aspect, units=other.units)
 
 
-def survey_sites(places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
+def survey_sites(rules: Rules, places: Sequence[Path | Sequence[ArrayPart]]) -> list[Survey]:
     """Surveys each readable site. All get the shape of their images taken together."""
     surveys, found = [], _survey.Findings()
     for place in places:
         with suppress(DataError):
-            source = _source(place)
-            if (own := findings_of(source, RULES.get().scratch)).sizes:
-                marks = _mask_marks(source) if RULES.get().masks else frozenset[str]()
+            source = _source(rules, place)
+            if (own := findings_of(rules, source, rules.scratch)).sizes:
+                marks = _mask_marks(rules, source) if rules.masks else frozenset[str]()
                 found += own
                 labels, count = _labels(source), own.sizes.total()
                 surveys.append(
-                    Survey(own.shape, labels, count, color_share=own.color_share, mask_marks=marks)
+                    Survey(
+                        own.shape(rules),
+                        labels,
+                        count,
+                        color_share=own.color_share,
+                        mask_marks=marks,
+                    )
                 )
     if not surveys:
         return []
-    together = Survey(found.shape, Counter(), aspect=found.aspect, units=found.units)
+    together = Survey(found.shape(rules), Counter(), aspect=found.aspect, units=found.units(rules))
     return [one._in_form_of(together) for one in surveys]
 
 
-def _source(place: Path | Sequence[ArrayPart]) -> ImageTree | Arrays:
+def _source(rules: Rules, place: Path | Sequence[ArrayPart]) -> ImageTree | Arrays:
     if not isinstance(place, Path):
         return Arrays(place)
-    with changed_rules(needs_labels=True), suppress(DataError):
-        return images_at(place)
-    with changed_rules(needs_labels=False):
-        return images_at(place)
+    if _is_array_file(place):
+        with suppress(DataError):
+            return images_at(rules._replace(needs_labels=True), place)
+        rules = rules._replace(needs_labels=False)
+    return images_at(rules, place)
+
+
+def _is_array_file(path: Path) -> bool:
+    return path.is_file() and path.suffix.lower() in ARRAYS
 
 
 def findings_of(
-    source: ImageTree | Arrays, store: Path | None, *, counts_color: bool = False
+    rules: Rules, source: ImageTree | Arrays, store: Path | None, *, counts_color: bool = False
 ) -> _survey.Findings:
     if isinstance(source, Arrays):
-        return _survey.of_arrays(source.parts)
+        return _survey.of_arrays(rules, source.parts)
     with suppress(DataError):  # a stray picture has no say in the plan
         source = placed(source, (), [])
     kept = kept_folder(store, source.root, lambda _: None)
@@ -219,14 +231,14 @@ def _labels(source: ImageTree | Arrays) -> Counter[str]:
     if isinstance(source, Arrays):
         return Counter(label for part in source.parts for label in part.labels)
     # Reading the images reports an error, unless `classes` settles it.
-    with changed_rules(needs_labels=True), suppress(DataError):
-        tree = with_classes(source, (), [])
+    with suppress(DataError):
+        tree = with_classes(source.with_rules(needs_labels=True), (), [])
         if not (are_ids(tree) or are_patients(tree)):
             return Counter(file.label for file in tree.files if file.label)
     return Counter()
 
 
-def class_names(path: Path) -> list[str]:
+def class_names(rules: Rules, path: Path) -> list[str]:
     """Returns the class names of the image files at `path`, without decoding; none for arrays."""
-    source = images_at(path)
+    source = images_at(rules, path)
     return [] if isinstance(source, Arrays) else list(with_classes(source, (), []).names)

@@ -16,14 +16,14 @@ from fnmatch import fnmatchcase
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from PIL import Image
 
 from p2pgan.data.images import _nifti, dicom
 from p2pgan.data.images._pages import UNREADABLE
-from p2pgan.data.images._rules import RULES
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._words import MASK, common_folders, is_list_name, side_of, speaks_of_tests
 from p2pgan.data.images.archive import (
     FETCH,
@@ -156,6 +156,7 @@ class ImageTree:
     """A listing of the image files in a folder or an archive, including subfolders."""
 
     root: Path
+    rules: Rules
     files: tuple[ImageEntry, ...]
     """In the order of their names, those of a folder before those of its subfolders."""
     passed_over: Counter[str] = field(default_factory=Counter)
@@ -177,6 +178,10 @@ class ImageTree:
     pairs: Mapping[tuple[str, ...], tuple[ImageEntry, ...]] = field(default_factory=dict)
     """The masks of each image by its path, in a run that reads them."""
 
+    def with_rules(self, **changes: Any) -> "ImageTree":
+        """Returns this listing, to be read by other `rules` from here on."""
+        return replace(self, rules=self.rules._replace(**changes))
+
     @property
     def names(self) -> tuple[str, ...]:
         """The class names in natural order."""
@@ -197,6 +202,7 @@ class ImageTree:
 class _Listing:
     """Collects image files and counts skipped files while a folder tree is traversed."""
 
+    rules: Rules
     files: list[ImageEntry] = field(default_factory=list)
     others: Counter[str] = field(default_factory=Counter)
     discs: set[tuple[str, ...]] = field(default_factory=set)
@@ -218,7 +224,7 @@ class _Listing:
         not by name.
         """
         name = file.inside[-1]
-        suffix, rules = _suffix(name), RULES.get()
+        suffix, rules = _suffix(name), self.rules
         is_volume = suffix in _nifti.SUFFIXES and _nifti.is_installed()
         if patterns := {one for one in rules.skip if _matches(file.inside, one)}:
             self.matched |= patterns
@@ -227,7 +233,7 @@ class _Listing:
             self.others["contact sheet"] += 1
         elif _TABLE.fullmatch(name):
             self.tables.append((file.inside, read()))
-        elif (is_volume or suffix in SUFFIXES) and _is_mask(file, read):
+        elif (is_volume or suffix in SUFFIXES) and _is_mask(self.rules, file, read):
             self.others["masks"] += 1
             self.masks.append(file)
         elif name.upper() == DISC:
@@ -299,10 +305,11 @@ class _Listing:
         # Unpacking and packing again leaves `scans/scans/`.
         wrapping = tuple(takewhile(lambda name: is_archive and name == common[0], common))
         is_disc = bool({(), wrapping} & discs)
-        idle = (one for one in RULES.get().skip if one not in self.matched)
+        idle = (one for one in self.rules.skip if one not in self.matched)
         warnings = (f"warning: `{one}` in `site.skip` matches no file" for one in idle)
         return ImageTree(
             root,
+            self.rules,
             tuple(files),
             self.others,
             is_disc,
@@ -326,12 +333,12 @@ def _matches(inside: tuple[str, ...], pattern: str) -> bool:
     return len(parts) <= len(names) and all(map(fnmatchcase, names, parts))
 
 
-def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
+def _is_mask(rules: Rules, file: ImageEntry, read: Callable[[], bytes]) -> bool:
     """Returns whether a file is a segmentation mask, judging by both its path and its pixels.
 
     The path alone is not enough: a folder `with_mask/` may hold photos of faces.
     """
-    rules, path = RULES.get(), "/".join(file.inside)
+    path = "/".join(file.inside)
     if rules.keep_masks:
         return False
     if _DECLARED_MASK.search(path):
@@ -352,7 +359,7 @@ def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
     return _KNOWN_MASKS[key]
 
 
-def images_below(root: Path) -> ImageTree:
+def images_below(rules: Rules, root: Path) -> ImageTree:
     """Lists the image files of a folder and all its subfolders, without assigning classes.
 
     Args:
@@ -360,7 +367,7 @@ def images_below(root: Path) -> ImageTree:
     Raises:
         DataError: if it or a subfolder cannot be read.
     """
-    listing = _Listing()
+    listing = _Listing(rules)
     if root.name.upper() == DISC and root.is_file():
         root = root.parent
     if archive := archive_of(root):
@@ -481,7 +488,7 @@ def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
         DataError: if the subfolders are ambiguous, or an image is in none of the `agreed` classes.
     """
     files = list(tree.files)
-    if RULES.get().needs_labels:
+    if tree.rules.needs_labels:
         files = _without_unlabeled_tests(files, agreed)
     if agreed:
         names = {plain(name): name for name in agreed}

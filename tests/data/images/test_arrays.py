@@ -6,6 +6,7 @@ from typing import Any
 import numpy as np
 import pytest
 
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.arrays import read_arrays
 from p2pgan.errors import DataError
 
@@ -22,7 +23,7 @@ def write(folder: Path, **arrays: Any) -> Path:
 
 def complaint(path: Path) -> str:
     with pytest.raises(DataError) as caught:
-        read_arrays(path)
+        read_arrays(Rules(), path)
     assert "\n" not in str(caught.value)
     return str(caught.value)
 
@@ -42,7 +43,7 @@ def complaint(path: Path) -> str:
 )
 def test_every_usual_range_is_read_as_bytes(tmp_path: Path, images: np.ndarray) -> None:
     np.save(tmp_path / "images.npy", images)
-    ((part,), passed_over) = read_arrays(tmp_path / "images.npy")
+    ((part,), passed_over) = read_arrays(Rules(), tmp_path / "images.npy")
     assert part.images.shape == (6, 1, 10, 12)
     assert np.abs(part.images[:, 0].astype(int) - LEVELS).max() <= 1
     assert not passed_over
@@ -57,7 +58,7 @@ def test_a_range_that_may_be_anything_is_refused(tmp_path: Path, values: np.ndar
 def test_channels_may_be_before_or_behind(tmp_path: Path, channels: int) -> None:
     first = np.repeat(LEVELS[:, None], channels, axis=1)
     for images in (first, first.transpose(0, 2, 3, 1)):
-        ((part,), _) = read_arrays(write(tmp_path, x=images))
+        ((part,), _) = read_arrays(Rules(), write(tmp_path, x=images))
         assert (part.images == first).all()
 
 
@@ -78,7 +79,9 @@ def test_a_shape_that_may_be_anything_is_refused(tmp_path: Path, shape: tuple[in
 def test_parts_and_labels_are_known_by_their_names(tmp_path: Path, names: tuple[str, ...]) -> None:
     labels = np.array([[0], [1], [7], [0]])
     arrays = (LEVELS[:4], labels, LEVELS[4:], labels[:2])
-    parts, passed_over = read_arrays(write(tmp_path, **dict(zip(names, arrays, strict=True))))
+    parts, passed_over = read_arrays(
+        Rules(), write(tmp_path, **dict(zip(names, arrays, strict=True)))
+    )
     assert [(len(part.images), part.is_test) for part in parts] == [(4, False), (2, True)]
     assert [part.labels for part in parts] == [["0", "1", "7", "0"], ["0", "1"]]
     assert not passed_over
@@ -86,7 +89,7 @@ def test_parts_and_labels_are_known_by_their_names(tmp_path: Path, names: tuple[
 
 def test_arrays_without_names_are_images_and_labels(tmp_path: Path) -> None:
     np.savez(tmp_path / "images.npz", LEVELS, np.arange(6))
-    ((part,), _) = read_arrays(tmp_path / "images.npz")
+    ((part,), _) = read_arrays(Rules(), tmp_path / "images.npz")
     assert (part.labels, part.is_test) == (list("012345"), None)
 
 
@@ -99,7 +102,7 @@ def test_classes_and_groups_have_names(tmp_path: Path) -> None:
         patients=list("aabbcc"),
         ages=[1, 2, 3, 4, 5, 6],
     )
-    ((part,), passed_over) = read_arrays(path)
+    ((part,), passed_over) = read_arrays(Rules(), path)
     assert part.labels == ["covid", "normal", "normal", "covid", "covid", "covid"]
     assert part.groups == list("aabbcc")
     assert list(passed_over) == ["`ages`"]
@@ -135,23 +138,25 @@ def test_a_damaged_file_is_named(tmp_path: Path, name: str, share: float) -> Non
 
 def test_parts_have_one_white(tmp_path: Path) -> None:
     deep = (RAMP * 4095).astype(np.uint16)
-    (training, tests), _ = read_arrays(write(tmp_path, x_train=deep, x_test=deep[:1]))
+    (training, tests), _ = read_arrays(Rules(), write(tmp_path, x_train=deep, x_test=deep[:1]))
     assert (tests.images == training.images[:1]).all()
 
 
 def test_a_part_without_labels_is_not_of_the_first_class(tmp_path: Path) -> None:
     path = write(tmp_path, x_train=LEVELS, y_train=[0, 1] * 3, x_test=LEVELS)
-    (part,), _ = read_arrays(path)
+    (part,), _ = read_arrays(Rules(), path)
     assert (part.is_test, "`x_test`" in part.notes[0]) == (False, True)
     assert "`x_train`" in complaint(write(tmp_path, x_train=LEVELS, x_test=LEVELS, y_test=[0] * 6))
 
 
 def test_names_of_files_are_no_classes(tmp_path: Path) -> None:
     names = [f"patient{number}.png" for number in range(6)]
-    (part,), passed_over = read_arrays(write(tmp_path, x=LEVELS, y=[0, 1] * 3, names=names))
+    (part,), passed_over = read_arrays(
+        Rules(), write(tmp_path, x=LEVELS, y=[0, 1] * 3, names=names)
+    )
     assert (set(part.labels), list(passed_over)) == ({"0", "1"}, ["`names`"])
 
 
 def test_names_of_classes_may_be_bytes(tmp_path: Path) -> None:
-    (part,), _ = read_arrays(write(tmp_path, x=LEVELS, y=[0, 1] * 3, classes=[b"a", b"b"]))
+    (part,), _ = read_arrays(Rules(), write(tmp_path, x=LEVELS, y=[0, 1] * 3, classes=[b"a", b"b"]))
     assert set(part.labels) == {"a", "b"}

@@ -10,7 +10,7 @@ from PIL import Image
 from p2pgan.config.run import RunConfig
 from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.images import fitting
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.cache import (
     Cache,
     FileEntry,
@@ -42,9 +42,9 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Names of the files that are decoded from now on."""
     names: list[str] = []
 
-    def counted(path: Path, shape: tuple[int, int, int]) -> ImageFile:
+    def counted(rules: Rules, path: Path, shape: tuple[int, int, int]) -> ImageFile:
         names.append(path.name)
-        return read_image(path, shape)
+        return read_image(rules, path, shape)
 
     monkeypatch.setattr(fitting, "read_image", counted)
     return names
@@ -207,9 +207,8 @@ def test_a_cache_is_deleted_if_it_is_unreadable_or_one_of_its_files_has_changed(
 def test_every_rule_that_changes_the_pixels_has_a_cache_of_its_own():
     changes = {"fit": "pad", "aspect": "4:3", "window": "lung", "axis": "coronal", "channels": (1,)}
     changes |= {"is_private": True}
-    names = {shape_name((1, 8, 8)), shape_name((3, 8, 8))}
+    names = {shape_name(Rules(), (1, 8, 8)), shape_name(Rules(), (3, 8, 8))}
     for name, value in changes.items():
-        with changed_rules(**{name: value}):
-            own = shape_name((1, 8, 8))
+        own = shape_name(Rules(**{name: value}), (1, 8, 8))
         assert own not in names, name
         names.add(own)

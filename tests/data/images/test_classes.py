@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from p2pgan.data.images._classes import are_patients, spellings_of, with_classes
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.errors import DataError
 
@@ -25,9 +25,8 @@ FLAT, VIEWS = "cat dog owl", "cat/left dog/left owl/right"
 )
 def test_top_folders_are_patients_unless_their_subfolders_can_be(folders, rules, expected):
     files = (ImageEntry((*one.split("/"), "0.png"), (0, 0, 0)) for one in folders.split())
-    tree = with_classes(ImageTree(Path("pets"), tuple(files)), (), [])
-    with changed_rules(**{"together": "folder"} | rules):
-        assert are_patients(tree) == expected
+    tree = with_classes(ImageTree(Path("pets"), Rules(), tuple(files)), (), [])
+    assert are_patients(tree.with_rules(**{"together": "folder"} | rules)) == expected
 
 
 def test_a_tables_label_must_be_a_class_of_the_run_up_to_the_encoding_of_accents():

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from p2pgan.data.images._copies import copied_tests, with_near_copies
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.fitting import FittedImages, silent
 from p2pgan.data.images.tree import ImageEntry
 
@@ -12,11 +12,11 @@ IMAGES = np.random.default_rng(0).integers(20, 230, (6, 3, 32, 32), dtype=np.uin
 CHECKERS = np.indices((32, 32)).sum(0) % 2 * 2 - 1
 
 
-def found_of(images, tests=0):
+def found_of(images, tests=0, **rules):
     """The first `tests` images are marked as test images."""
     files = [ImageEntry((f"{n}.png",), (0, 0, 0), "", n < tests) for n in range(len(images))]
     pixels = np.array(images, np.uint8)
-    return FittedImages(pixels, files, [], [one.tobytes() for one in pixels], [])
+    return FittedImages(pixels, files, [], [one.tobytes() for one in pixels], [], Rules(**rules))
 
 
 @pytest.mark.parametrize(
@@ -56,6 +56,5 @@ def test_copies_are_held_out_up_to_half_of_the_images_and_cause_a_warning_beyond
 def test_a_marked_test_image_that_is_trained_on_is_left_out_unless_privacy_needs_it(
     rules, groups, left_out
 ):
-    found = found_of(IMAGES[[0, 1, 2, 3, 1, 4]], tests=3)
-    with changed_rules(**rules):
-        assert copied_tests("scans", found, groups, silent) == left_out
+    found = found_of(IMAGES[[0, 1, 2, 3, 1, 4]], tests=3, **rules)
+    assert copied_tests("scans", found, groups, silent) == left_out

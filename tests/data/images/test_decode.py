@@ -7,6 +7,7 @@ import pytest
 from PIL import Image, TiffImagePlugin
 
 from p2pgan.data.images._plan import planned
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.decode import read_image
 from p2pgan.data.images.fitting import fitted
 from p2pgan.data.images.tree import images_below
@@ -22,7 +23,7 @@ def ramp(white: float, kind: type = np.uint16) -> np.ndarray:
 
 def read_row(path: Path, shape: tuple[int, int, int] = GREY) -> list[int]:
     """The first row of the one image in a file."""
-    (page,) = read_image(path, shape).pages
+    (page,) = read_image(Rules(), path, shape).pages
     assert page.pixels.shape == shape
     row: list[int] = page.pixels[0, 0].tolist()
     return row
@@ -69,7 +70,7 @@ def test_what_is_transparent_is_white(
 def test_every_page_of_a_tiff_file_is_an_image(tmp_path: Path) -> None:
     slices = [Image.new("L", (16, 8), grey) for grey in (10, 20, 30)]
     slices[0].save(tmp_path / "volume.tif", save_all=True, append_images=slices[1:])
-    pages = read_image(tmp_path / "volume.tif", GREY).pages
+    pages = read_image(Rules(), tmp_path / "volume.tif", GREY).pages
     assert [page.pixels[0, 0, 0] for page in pages] == [10, 20, 30]
 
 
@@ -80,7 +81,7 @@ def test_a_thumbnail_or_a_mask_in_a_tiff_file_is_no_page(tmp_path, subfile, gray
             Image.new("L", (16, 8), gray).save(file, "TIFF", tiffinfo={254: kind})
             file.newFrame()
     assert [
-        page.pixels[0, 0, 0] for page in read_image(tmp_path / "slide.tif", GREY).pages
+        page.pixels[0, 0, 0] for page in read_image(Rules(), tmp_path / "slide.tif", GREY).pages
     ] == grays
 
 
@@ -100,7 +101,7 @@ def test_a_large_photo_is_much_like_itself_decoded_whole(tmp_path: Path) -> None
     large.save(tmp_path / "photo.jpg", quality=95)
     large.save(tmp_path / "photo.png")
     read = [
-        read_image(tmp_path / f"photo.{suffix}", (3, 32, 32)).pages[0].pixels.astype(int)
+        read_image(Rules(), tmp_path / f"photo.{suffix}", (3, 32, 32)).pages[0].pixels.astype(int)
         for suffix in ("jpg", "png")
     ]
     assert np.abs(read[0] - read[1]).mean() < 2
@@ -109,7 +110,7 @@ def test_a_large_photo_is_much_like_itself_decoded_whole(tmp_path: Path) -> None
 def test_files_with_the_same_bytes_have_the_same_digest(tmp_path: Path) -> None:
     for name, grey in (("a", 1), ("b", 1), ("c", 2)):
         Image.new("L", (8, 8), grey).save(tmp_path / f"{name}.png")
-    a, b, c = (read_image(tmp_path / f"{name}.png", GREY).digest for name in "abc")
+    a, b, c = (read_image(Rules(), tmp_path / f"{name}.png", GREY).digest for name in "abc")
     assert a == b != c
 
 
@@ -119,9 +120,9 @@ def read(folder, *highest, lowest=0):
         kind = np.float32 if isinstance(value, float) else np.uint16
         ramp = np.linspace(lowest, value, 64).reshape(8, 8).astype(kind)
         Image.fromarray(ramp).save(folder / f"{number}.tif")
-    with planned([folder], None, (1, 8, 8)):
-        found = fitted(images_below(folder), (1, 8, 8))
-        return found.pixels.max(axis=(1, 2, 3)).tolist(), " ".join(found.remarks)
+    rules = planned(Rules(), [folder], None, (1, 8, 8)).rules
+    found = fitted(images_below(rules, folder), (1, 8, 8))
+    return found.pixels.max(axis=(1, 2, 3)).tolist(), " ".join(found.remarks)
 
 
 @pytest.mark.parametrize("white", [1.0, 255.0])
@@ -138,7 +139,7 @@ def test_a_nearly_black_image_stays_so(tmp_path, kind):
 def test_the_pages_of_a_file_belong_together(tmp_path):
     first, second = (Image.new("L", (4, 4), gray) for gray in (1, 2))
     first.save(path := tmp_path / "a.tif", save_all=True, append_images=[second])
-    one, other = read_image(path, GREY).pages
+    one, other = read_image(Rules(), path, GREY).pages
     assert one.patient == other.patient != ""
 
 

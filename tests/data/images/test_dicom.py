@@ -10,6 +10,7 @@ from PIL import Image
 
 from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.images import dicom
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.decode import read_image
 from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
@@ -60,7 +61,7 @@ def encapsulated(syntax, content):
 @pytest.fixture
 def shown(tmp_path):
     def read(made, shape=SHAPE):
-        pages = read_image(save(tmp_path / "scan.dcm", made), shape).pages
+        pages = read_image(Rules(), save(tmp_path / "scan.dcm", made), shape).pages
         return np.ravel([page.pixels for page in pages]).astype(int)
 
     return read
@@ -191,7 +192,7 @@ def test_reports_masks_and_names_in_pixels_are_counted(tmp_path):
 def test_a_file_that_ends_early_is_an_error(tmp_path, lost):
     content = save(tmp_path / "a.dcm", scan()).read_bytes()
     with pytest.raises(DataError, match="DICOM file"):
-        read_image(tmp_path / "a.dcm", SHAPE, content[:-lost])
+        read_image(Rules(), tmp_path / "a.dcm", SHAPE, content[:-lost])
 
 
 @pytest.mark.parametrize("tags", [{"NumberOfFrames": 10**6}, {"Rows": 60_000, "Columns": 60_000}])
@@ -222,7 +223,7 @@ def test_without_the_extra_it_is_named(tmp_path, monkeypatch):
 def frames_of(made):
     made.save_as(file := io.BytesIO(), enforce_file_format=True)
     file.seek(0)
-    return [*dicom.frames(file)]
+    return [*dicom.frames(Rules(), file)]
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.data.images import fitting
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.tree import ImageEntry
 
@@ -16,22 +16,24 @@ from p2pgan.data.images.tree import ImageEntry
 @given(st.lists(st.booleans(), max_size=20))
 def test_test_images_move_to_the_front_in_order(flags):
     pixels = np.arange(len(flags), dtype=np.uint8).reshape(-1, 1, 1, 1)
-    assert fitting.tests_first(pixels, np.array(flags, dtype=bool)) == sum(flags)
+    assert fitting.tests_first(Rules(), pixels, np.array(flags, dtype=bool)) == sum(flags)
     assert pixels.ravel().tolist() == sorted(range(len(flags)), key=lambda i: not flags[i])
 
 
 def test_arrays_keep_order_and_labels_across_threads():
     greys = np.arange(fitting.ARRAYS_AT_ONCE + 5, dtype=np.uint8)
     part = ArrayPart(np.tile(greys[:, None, None, None], (1, 1, 6, 8)), list(map(str, greys)))
-    found = fitting.fitted_arrays([part], (3, 4, 4))
+    found = fitting.fitted_arrays(Rules(), [part], (3, 4, 4))
     assert np.array_equal(found.pixels, np.tile(greys[:, None, None, None], (1, 3, 4, 4)))
     assert [file.label for file in found.files] == part.labels
 
 
-def images_of(ranges, **more):
+def images_of(ranges, axis="auto", **more):
     """Returns images of two pixels, named by their places."""
     files = [ImageEntry((f"{place}.png",), (0, 0, 0)) for place in range(len(ranges))]
-    return fitting.FittedImages(np.uint8(ranges)[:, None, None], files, (), (), (), **more)
+    return fitting.FittedImages(
+        np.uint8(ranges)[:, None, None], files, (), (), (), Rules(axis=axis), **more
+    )
 
 
 def test_removed_images_take_their_facts_along_and_are_counted_and_shown():
@@ -49,9 +51,8 @@ def test_flat_and_blank_images_are_named():
 
 @pytest.mark.parametrize(("axis", "count"), [("auto", 1), ("each", 0)])
 def test_mixed_planes_get_a_warning_unless_the_user_chose_them(axis, count):
-    images = images_of([(0, 255)] * 3, notes=[("axial",), ("coronal",), ("axial",)])
-    with changed_rules(axis=axis):
-        assert ["1 coronal, 2 axial" in line for line in images.remarks] == [True] * count
+    images = images_of([(0, 255)] * 3, axis, notes=[("axial",), ("coronal",), ("axial",)])
+    assert ["1 coronal, 2 axial" in line for line in images.remarks] == [True] * count
 
 
 @pytest.mark.parametrize(
@@ -63,6 +64,7 @@ def test_mixed_planes_get_a_warning_unless_the_user_chose_them(axis, count):
     ],
 )
 def test_a_tall_image_is_fitted_as_the_setting_says(fit, row, notes):
-    with changed_rules(fit=fit):
-        found = fitting.fitted_arrays([ArrayPart(np.full((1, 1, 8, 4), 200, "u1"), [])], (1, 4, 4))
+    found = fitting.fitted_arrays(
+        Rules(fit=fit), [ArrayPart(np.full((1, 1, 8, 4), 200, "u1"), [])], (1, 4, 4)
+    )
     assert (found.pixels[0, 0].tolist(), found.notes) == ([row] * 4, [notes])

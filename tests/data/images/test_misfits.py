@@ -1,13 +1,14 @@
 """What the user is told about a plan, and about images that do not suit it."""
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
 from p2pgan.config._windows import Plan, Window
 from p2pgan.data.images._levels import Levels
 from p2pgan.data.images._plan import Reading, misfits, pixel_lines
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._survey import Findings
 
 GRAY, COLOR = (1, 32, 32), (3, 32, 32)
@@ -17,7 +18,7 @@ DEEP = {"levels": [[Levels("integers", 5, 900)]] * 3}
 
 def reading(given=None, derived=NONE, **facts):
     found = Findings(Counter({(20, 30): 100}), ratios=Counter({1.5: 100}), **facts)
-    return Reading(found, given or derived, given, derived)
+    return Reading(found, Rules(), given or derived, given, derived)
 
 
 @pytest.mark.parametrize(
@@ -41,8 +42,8 @@ def reading(given=None, derived=NONE, **facts):
     ],
 )
 def test_a_setting_that_does_not_suit_the_images_gets_one_warning(read, shape, rules, words):
-    with changed_rules(**rules):
-        assert [words in line for line in misfits(read, shape)] == [True] * bool(words)
+    read = replace(read, rules=Rules(**rules))
+    assert [words in line for line in misfits(read, shape)] == [True] * bool(words)
 
 
 @pytest.mark.parametrize(
@@ -81,5 +82,5 @@ def test_images_that_would_get_another_plan_on_their_own_say_so(read, words):
     ],
 )
 def test_each_line_of_the_plan_gives_its_reason(read, rules, words):
-    with changed_rules(**rules):
-        assert words in "\n".join(pixel_lines(read, GRAY))
+    read = replace(read, rules=Rules(**rules))
+    assert words in "\n".join(pixel_lines(read, GRAY))

@@ -5,7 +5,7 @@ import pytest
 
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.images._patients import Groups, grouped, tell
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._sparing import Sparing, with_enough_tests
 from p2pgan.data.images._words import may_be_patients
 from p2pgan.data.images.fitting import FittedImages, silent
@@ -13,26 +13,21 @@ from p2pgan.data.images.tree import ImageEntry
 from p2pgan.errors import DataError
 
 
-def groups(tags, together):
+def groups(tags, together, **rules):
     """Returns the groups of images, given the patient ids in their DICOM tags."""
     files = [ImageEntry((f"{n}.dcm",), (0, 0, 0), "", None, (), "") for n in range(len(tags))]
-    found = FittedImages(np.zeros((len(tags), 1, 1, 1)), files, [], [], [], patients=tags)
+    found = FittedImages(
+        np.zeros((len(tags), 1, 1, 1)), files, [], [], [], Rules(**rules), patients=tags
+    )
     return grouped("scans", found, together, silent)
 
 
-@pytest.fixture
-def private():
-    with changed_rules(is_private=True):
-        yield
-
-
-@pytest.mark.usefixtures("private")
 @pytest.mark.parametrize("together", ["auto", "patient"])
 def test_with_privacy_one_more_patient_changes_no_other_image_s_group(together):
     tags = ["a"] * 12 + ["b"] * 12 + ["c"] * 12
-    whole = groups(tags, together)
+    whole = groups(tags, together, is_private=True)
     for count in (12, 24):
-        fewer = groups(tags[:count], together)
+        fewer = groups(tags[:count], together, is_private=True)
         assert (fewer.names, fewer.unit) == (whole.names[:count], whole.unit)
 
 
@@ -102,7 +97,13 @@ def groups_at(paths, together, tags=None, patient=""):
     parts = [tuple(path.split("/")) for path in paths]
     files = [ImageEntry(one, (0, 0, 0), "", None, one[:-1], patient) for one in parts]
     found = FittedImages(
-        np.zeros((len(files), 1, 1, 1)), files, [], [], [], patients=tags or [""] * len(files)
+        np.zeros((len(files), 1, 1, 1)),
+        files,
+        [],
+        [],
+        [],
+        Rules(),
+        patients=tags or [""] * len(files),
     )
     return grouped("scans", found, together, silent)
 

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from pydicom import Dataset, uid
 
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.fitting import fitted
 from p2pgan.data.images.tree import images_below
 from tests.data.formats import dicom
@@ -25,7 +26,7 @@ def screen(folder, modality="US", **tags):
     values = np.full((2, 24, 24), 255, np.uint16)
     values[:, 6:22, 4:20] = SCAN
     dicom(folder / "a.dcm", values, modality, WindowCenter=128, WindowWidth=256, **tags)
-    found = fitted(images_below(folder), SHAPE)
+    found = fitted(images_below(Rules(), folder), SHAPE)
     return found.pixels, found.notes[0]
 
 

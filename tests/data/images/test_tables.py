@@ -3,6 +3,7 @@
 import pytest
 
 from p2pgan.data.images import _columns, _tables
+from p2pgan.data.images._rules import Rules
 from p2pgan.errors import DataError
 
 
@@ -15,12 +16,12 @@ def test_a_number_that_a_spreadsheet_reformatted_is_restored(cell, expected):
 
 
 def test_stylegan_labels_become_rows():
-    rows = _tables._json_rows('{"labels": [["a.png", 3]]}', "dataset.json")
+    rows = _tables._json_rows(Rules(), '{"labels": [["a.png", 3]]}', "dataset.json")
     assert [row.cells for row in rows] == [["file", "label"], ["a.png", "3"]]
 
 
 @pytest.mark.parametrize("text", ["{", "[]", '{"labels": null}', '{"labels": [["a", [0, 1]]]}'])
 def test_other_json_is_refused_with_its_place(text):
     with pytest.raises(DataError) as caught:
-        _tables._json_rows(text, "dataset.json")
+        _tables._json_rows(Rules(), text, "dataset.json")
     assert caught.value.at == "dataset.json"

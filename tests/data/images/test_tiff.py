@@ -5,7 +5,7 @@ import pytest
 import tifffile
 
 from p2pgan.data.images import _tiff
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.decode import read_image
 from p2pgan.errors import DataError
 
@@ -13,8 +13,9 @@ VALUES = np.random.default_rng(0).integers(0, 256, (3, 16, 16, 5), dtype=np.uint
 
 
 def pages(path, **rules):
-    with changed_rules(**rules):
-        return np.array([page.pixels[0] for page in read_image(path, (1, 16, 16)).pages])
+    return np.array(
+        [page.pixels[0] for page in read_image(Rules(**rules), path, (1, 16, 16)).pages]
+    )
 
 
 @pytest.mark.parametrize("values", [VALUES[0], VALUES])
@@ -81,8 +82,7 @@ def test_a_scan_that_cannot_be_decoded_does_not_bring_its_label(tmp_path, monkey
 
 def test_two_chosen_channels_become_red_and_green_in_their_order(tmp_path):
     tifffile.imwrite(path := tmp_path / "a.tif", VALUES[0])
-    with changed_rules(channels=(5, 2)):
-        (page,) = read_image(path, (3, 16, 16)).pages
+    (page,) = read_image(Rules(channels=(5, 2)), path, (3, 16, 16)).pages
     assert np.array_equal(page.pixels, [VALUES[0, ..., 4], VALUES[0, ..., 1], np.zeros((16, 16))])
     with pytest.raises(DataError, match="5 channels"):
         pages(path, channels=(6,))

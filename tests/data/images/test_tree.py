@@ -5,17 +5,17 @@ from pathlib import Path
 import pytest
 
 from p2pgan.data.images._classes import with_classes
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.tree import ImageTree, images_below
 from p2pgan.errors import DataError
 
 
-def tree(root: Path, *files: str) -> ImageTree:
+def tree(root: Path, *files: str, **rules) -> ImageTree:
     for file in files:
         path = root / file
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()
-    return images_below(root)
+    return images_below(Rules(**rules), root)
 
 
 def classified(tree: ImageTree, agreed: tuple[str, ...] = ()) -> ImageTree:
@@ -121,7 +121,7 @@ def test_a_folder_that_links_to_itself_is_read_once(tmp_path: Path) -> None:
 def test_a_file_is_no_folder(tmp_path: Path, name: str, hint: str) -> None:
     (tmp_path / name).touch()
     with pytest.raises(DataError, match=hint):
-        images_below(tmp_path / name)
+        images_below(Rules(), tmp_path / name)
 
 
 @pytest.mark.parametrize("parts", ["seg_train seg_test", "train2017 val2017", "train eval"])
@@ -156,8 +156,7 @@ PETS = ("cats/bad1.png", "cats/good.png", "dogs/bad2.png", "dogs/cats/bad3.png")
 def test_a_skip_pattern_with_a_slash_starts_at_the_top_and_others_match_anywhere(
     tmp_path, pattern, skipped
 ):
-    with changed_rules(skip=(pattern,)):
-        found = tree(tmp_path, *PETS)
+    found = tree(tmp_path, *PETS, skip=(pattern,))
     assert [place for place, file in enumerate(PETS) if file not in classes(found)] == skipped
     assert found.passed_over.total() == len(skipped)
     assert any("matches no file" in line for line in found.remarks) == (not skipped)
@@ -179,8 +178,7 @@ def test_links_that_lead_nowhere_are_counted(tmp_path):
 
 @pytest.mark.parametrize("keep_masks", [False, True])
 def test_declared_masks_are_left_out_unless_they_are_kept(tmp_path, keep_masks):
-    with changed_rules(keep_masks=keep_masks):
-        found = tree(tmp_path, "imagesTr/0.png", "labelsTr/0.png")
+    found = tree(tmp_path, "imagesTr/0.png", "labelsTr/0.png", keep_masks=keep_masks)
     assert (len(found.files), len(found.masks)) == ((2, 0) if keep_masks else (1, 1))
 
 

@@ -8,7 +8,7 @@ import tifffile
 
 from p2pgan.config._sample_form import Units
 from p2pgan.data.images._levels import Levels
-from p2pgan.data.images._rules import changed_rules
+from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._units import common_units, encoded, in_units
 
 
@@ -39,6 +39,6 @@ def test_a_tiff_file_keeps_the_values_and_their_type(channels, kind):
 @pytest.mark.parametrize(("is_negative", "ends"), [(False, (10, 900)), (True, (900, 10))])
 def test_a_private_run_has_the_units_of_its_window_if_most_files_are_deep(is_negative, ends):
     files = [[Levels("integers", 0, 4000, is_negative=is_negative)]] * 2
-    with changed_rules(is_private=True, window="10..900"):
-        assert common_units(files, 3) == str(Units(*ends, False))
-        assert common_units(files, 4) is None
+    rules = Rules(is_private=True, window="10..900")
+    assert common_units(rules, files, 3) == str(Units(*ends, False))
+    assert common_units(rules, files, 4) is None
