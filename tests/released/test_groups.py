@@ -19,6 +19,7 @@ from p2pgan.run.results.saved import Run
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done
 from tests.released.archives import unpack
+from tests.released.killed import make_room
 
 
 @pytest.fixture(autouse=True)
@@ -33,6 +34,7 @@ def next_edition(iterations, data=None):
     lines = (done(f"keys new {site} --host 127.0.0.1:{port} --out {site}") for site, port in sites)
     Path("moved.txt").write_text("".join(lines))
     done(f"overlay new group.json --add moved.txt -i {iterations} --out group.json")
+    assert not make_room("a", 8, "run-a")  # it was killed once while it converted its folder
     for reserved in held:
         reserved.close()
 

@@ -7,9 +7,7 @@ import itertools
 import os
 import re
 import shutil
-from contextlib import ExitStack, suppress
 from pathlib import Path
-from unittest import mock
 
 import numpy as np
 import pytest
@@ -26,6 +24,7 @@ from p2pgan.stored.studies import study_in
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done, p2pgan
 from tests.released.archives import unpack
+from tests.released.killed import make_room
 
 FOLDERS = {"a": "a", "b": "study"}
 
@@ -40,15 +39,21 @@ def contents(folder):
     return {path.relative_to(folder): path.read_bytes() for path in paths}
 
 
-def go_on(options, folders=FOLDERS):
-    """Trains the study's next edition with the founder at a free port, and returns the outputs."""
+def go_on(options):
+    """Trains the study's next edition with the founder at a free port, and returns the outputs.
+
+    Both sites have been killed once, `a` while it copied its run and `b` while it deleted it.
+    """
     (held,), (port,) = reserve_ports(1)
-    Path("a.txt").write_text(done(f"keys new a --host 127.0.0.1:{port} --out {folders['a']}/keys"))
-    done(f"overlay new {folders['b']} --add a.txt -i 4 --out group.json {options}")
+    Path("a.txt").write_text(done(f"keys new a --host 127.0.0.1:{port} --out a/keys"))
+    done(f"overlay new study --add a.txt -i 4 --out group.json {options}")
+    assert not make_room("a", 1, "a")
+    assert not make_room("b", 6, "study")
+    assert not Path("study/run.toml").exists()
     held.close()
 
     def start(site):
-        own = ("--data", f"images/{site}", "--out", folders[site])
+        own = ("--data", f"images/{site}", "--out", FOLDERS[site])
         return node_start("--overlay", "group.json", *own)
 
     with start("a") as a, start("b") as b:
@@ -111,32 +116,6 @@ def test_a_study_of_a_read_only_model_goes_on_with_a_new_generator(tmp_path):
     assert contents("study/earlier/edition-1/study") == record
     done("sample study/earlier/edition-1 --count 4 --out kept.npy")
     np.testing.assert_allclose(np.load("kept.npy"), np.load("study.npy"), atol=1e-3)
-
-
-class Killed(BaseException):
-    """The end of a process, which no handler of errors sees."""
-
-
-def make_room(site, steps):
-    """Converts a site's folder, and returns whether that took fewer than `steps` changes."""
-    left = itertools.count(steps, -1)
-
-    def or_killed(function):
-        def step(*arguments, **named):
-            if next(left) <= 0:  # a killed process does not clean up either
-                raise Killed
-            return function(*arguments, **named)
-
-        return step
-
-    edition = EditionAtSite(files.read("group.json"), site, Path("run"))
-    with suppress(Killed), ExitStack() as patches:
-        patches.enter_context(mock.patch.object(os, "fsync"))
-        for name in ("link", "replace", "rename", "unlink", "rmdir"):
-            patches.enter_context(mock.patch.object(os, name, or_killed(getattr(os, name))))
-        edition.make_room()
-        return True
-    return False
 
 
 @pytest.mark.slow
