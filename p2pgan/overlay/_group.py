@@ -15,12 +15,15 @@ from p2pgan.overlay import files
 from p2pgan.overlay.addresses import address_at, host_of
 from p2pgan.overlay.graph import Overlay, RawGraph, RawNode, assemble, json_text
 from p2pgan.overlay.resolve import file_of, is_family
-from p2pgan.stored.settings import current
+from p2pgan.stored.settings import FORMAT, check_format, current
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import names_text
 
 SETTINGS: Final = "group_settings"
 """The attribute of the graph that has the settings, as nested tables."""
+
+_FORMAT: Final = "group_format"
+"""The attribute of the graph that has the version of the file."""
 
 
 def listed_in(spec: str) -> Overlay | None:
@@ -60,6 +63,7 @@ def check_callable(group: Overlay) -> None:
 
 def settings_in(overlay: Overlay, at: str) -> Mapping[str, Any]:
     """Returns the settings of a group. Raises `OverlayError` if they are no table."""
+    check_format(overlay.graph.graph.get(_FORMAT), at)
     tables = overlay.graph.graph[SETTINGS]
     if not isinstance(tables, dict):
         raise OverlayError(
@@ -86,7 +90,7 @@ def value_text(value: object) -> str:
 def as_group(overlay: Overlay, settings: Mapping[str, Any]) -> Overlay:
     """Returns a copy of `overlay` that holds these settings."""
     graph = nx.Graph(overlay.graph)
-    graph.graph[SETTINGS] = dict(settings)
+    graph.graph |= {SETTINGS: dict(settings), _FORMAT: FORMAT}
     return Overlay(overlay.name, graph)
 
 

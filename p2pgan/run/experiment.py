@@ -205,6 +205,8 @@ class Experiment(RunPlan):
             hint = f"give the path of a checkpoint file, such as {example}"
             if about_of(path) is not None:
                 hint = "copy `model`, `classes` and `train.conditional` from its run's `run.toml`"
+            elif path.is_file():
+                hint = error.hint or hint
             raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
         if self.model.sites:

@@ -8,7 +8,8 @@ from p2pgan.errors import ConfigError
 FORMAT: Final = 10
 """The version of a new run's folder, stored as `format` in the table `[run]` of `run.toml`.
 
-Up to 0.7.0, the setting `revision` held this number, from 1 to 9. Version 0.1.0 wrote neither.
+A group file has it as `group_format`. Up to 0.7.0, the setting `revision` held this number, from 1
+to 9. Version 0.1.0 wrote neither.
 """
 
 _TABLE_NODES_MAX: Final = 1000
@@ -27,6 +28,17 @@ def _whole(value: object, otherwise: int) -> int:
     return value if isinstance(value, int) else otherwise
 
 
+def check_format(found: object, at: str) -> None:
+    """Raises `ConfigError` if a file names a format that only a newer version writes."""
+    if _whole(found, FORMAT) > FORMAT:
+        raise ConfigError(
+            message=f"a newer version of p2pgan wrote this file, in format {found}; "
+            f"this one reads up to format {FORMAT}",
+            at=at,
+            hint="upgrade p2pgan",
+        )
+
+
 def current(tables: Mapping[str, Any], at: str = "run.toml") -> dict[str, Any]:
     """Returns the settings in a TOML file's tables as they are spelled today, without `[run]`.
 
@@ -34,13 +46,7 @@ def current(tables: Mapping[str, Any], at: str = "run.toml") -> dict[str, Any]:
         ConfigError: if a newer version wrote them.
     """
     revision = revision_of(tables)
-    if revision > FORMAT:
-        raise ConfigError(
-            message=f"a newer version of p2pgan wrote this file, in format {revision}; "
-            f"this one reads up to format {FORMAT}",
-            at=at,
-            hint="upgrade p2pgan",
-        )
+    check_format(revision, at)
     settings = {key: value for key, value in tables.items() if key not in ("run", "revision")}
     if "run" not in tables:
         return settings
