@@ -224,7 +224,7 @@ def new(
         return
 
     from p2pgan.cli import _group_file as group_file
-    from p2pgan.library._group_check import check_group
+    from p2pgan.library._group import check_group
 
     _check_json(out, format)
     changes = group_file.Changes(

@@ -1,25 +1,44 @@
 """The settings of a group file: which ones it may hold, and how a daemon takes them."""
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from p2pgan.config._mask_labels import MEANING_KEYS
+import numpy as np
+
+from p2pgan.config._mask_labels import ANY, MEANING_KEYS
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, RUN_TABLE, config_from, flat, read_tables
 from p2pgan.daemon.network._identity import KEYS_FOLDER
 from p2pgan.data.datasets import DATASETS, OWN
+from p2pgan.data.images.sources import Survey
 from p2pgan.data.types import Say
-from p2pgan.errors import ConfigError
+from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import model
+from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.overlay._group import is_group, listed_in, settings_in, settings_text
+from p2pgan.overlay import files
+from p2pgan.overlay._editions import history_of
+from p2pgan.overlay._group import check_callable, is_group, listed_in, settings_in, settings_text
+from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
+from p2pgan.run._inheritance import (
+    cannot_change,
+    check_unchanged,
+    renames_classes,
+    with_new_classes,
+)
+from p2pgan.run._resolver import resolve
+from p2pgan.run._situation import Situation
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.prepare import check_without_images
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import is_own
@@ -39,6 +58,15 @@ _UNSHARED: Final = {
     ("site.share_classes", "daemon.inherit", "daemon.tape_mb"): "each site chooses it for itself",
 }
 """Further settings and tables that a new file cannot get, and why. Stored files may have them."""
+
+_IMAGES: Final = 10_000
+
+_SITES: Final = [
+    Survey(shape, Counter(dict.fromkeys(classes, _IMAGES)), _IMAGES, mask_marks=frozenset({ANY}))
+    for shape in ((3, 64, 64), (1, 28, 28), (1, 8, 8))
+    for classes in ("ab", "")
+]
+"""Sites of every kind of image that leads to other defaults."""
 
 
 def new_settings(sources: Sources, *, has_sites: bool, has_hub: bool) -> dict[str, Any]:
@@ -100,7 +128,61 @@ def _own_choice(key: str, value: str) -> str:
         return f"own code as `{key}`"
     if key == "dataset" and value not in (OWN, *DATASETS):
         return f"a `dataset` other than {names_text([OWN, *DATASETS], 16)}"
+    if (key, value) == ("site.burned_in_text", "keep"):
+        return f"`{key}={value}`"
     return f"`{key}`" if key in _OF_ONE_SITE else ""
+
+
+def check_group(group: Overlay, last: Overlay | None) -> None:
+    """Raises the error with which nodes would refuse a group file, whatever their images are.
+
+    `last` is the edition that it was made from, if any.
+    """
+    check_callable(group)
+    tables, history = settings_in(group, group.name), history_of(group)
+    config = config_from(tables, at="the group's settings")
+    if last is not None and history.continues:
+        before = settings_in(last, last.name)
+        off = {"masks": False}
+        check_unchanged(off | flat(before), flat(tables))
+        was = config_from(before, at=last.name)
+        if was.privacy.is_on != config.privacy.is_on:
+            raise cannot_change("whether it has differential privacy", "privacy")
+        if was.dataset != config.dataset:
+            raise cannot_change("its data set", "dataset")
+        is_known = config.model and was.classes and not config.privacy.is_on
+        if is_known and not renames_classes(config, was.classes, config.classes):
+            with_new_classes(config, was.classes, config.classes)
+    with TemporaryDirectory() as folder:
+        files.write(group, path := Path(folder, "group.json"))
+        config, errors = with_settings(config, {"overlay": str(path)}), []
+        for site in _SITES if config.dataset == OWN else [None]:
+            try:
+                return _try(config, group, site)
+            except P2PGanError as error:
+                errors.append(error)
+    raise errors[0]
+
+
+def _try(config: RunConfig, group: Overlay, site: Survey | None) -> None:
+    run = Situation(
+        config=config,
+        given=flat(settings_in(group, group.name)),
+        way="daemon",
+        data_dir=data_dir(),
+        sites=[site] * len(group.nodes) if site else [],
+        has_met=site is not None,
+    )
+    resolved = resolve(run).run
+    check_without_images(resolved.config, [np.arange(_IMAGES)])
+    is_replayed = resolved.model.kind.traits.relays_rows and resolved.config.robust.is_trusting
+    if (kept := history_of(group).kept) and not is_replayed:
+        raise ConfigError(
+            message=f"cannot go on generating the images of {names_text(kept)}: that takes a "
+            "`joint-` model, and no robust rule",
+            at="--keep-images",
+            hint="leave it out, or let these images go with `--remove`",
+        )
 
 
 def terms_of(config: RunConfig) -> str:

@@ -22,10 +22,13 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.text.escaping import shell_word
 from p2pgan.user_code import is_own
 
+_TO_PATIENTS: Final = {("auto", "patient"), ("file", "patient")}
+"""The changes of `site.together` that cannot split a patient, whatever a site's files are like."""
+
 _IS_WEAKER: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "site.min_patients": lambda was, now: now < was,
     "site.small_groups": lambda was, now: now == "pool",
-    "site.together": lambda was, now: was != "none" and now in ("auto", "none", "file"),
+    "site.together": lambda was, now: was != "none" and (was, now) not in _TO_PATIENTS,
     "site.share_classes": lambda was, now: now,
     "score.shared": lambda was, now: now,
     "robust.guard": lambda was, now: was,

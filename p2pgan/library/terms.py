@@ -11,7 +11,7 @@ from p2pgan.library.site_notes import Note
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run._situation import has_own_images
 from p2pgan.text.escaping import printable
-from p2pgan.text.wording import names_text
+from p2pgan.text.wording import count_text, names_text
 from p2pgan.user_code import is_own
 
 
@@ -43,6 +43,7 @@ def terms(config: RunConfig, others: Collection[str]) -> list[str]:
         f"leaves this machine, for {sites}: {'; '.join(_sent(config))}",
         f"stays here: {kept}, patient ids, file names, paths and the log",
         _guarantee(config),
+        *_lowered_limits(config),
     ]
 
 
@@ -73,6 +74,13 @@ def _sent(config: RunConfig) -> Iterator[str]:
     if config.score.shared and not config.privacy.is_on:
         yield "blinded statistics of its test images"
     yield "its name, address, settings and progress"
+
+
+def _lowered_limits(config: RunConfig) -> Iterator[str]:
+    if (least := config.site.min_patients) < RunConfig().site.min_patients:
+        yield f"a class is learned from as few as {count_text(least, 'patient')}"
+    if config.site.together == "none":
+        yield "each image counts as a patient of its own"
 
 
 def _guarantee(config: RunConfig) -> str:

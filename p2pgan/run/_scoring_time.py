@@ -65,7 +65,7 @@ def scores_in_time(
 def fewer_scorings(
     experiment: Experiment, limit_s: float, given: Collection[str], *, is_one_node: bool = True
 ) -> dict[str, int]:
-    """Returns a lower `score.times` if daemons or a study need one. Previews come with the scores.
+    """Returns a lower `score.times` if daemons need one. Previews come with the scores.
 
     The last scores come after the limit, so all keep their samples and stay comparable.
 

@@ -131,6 +131,7 @@ def test_no_newcomer_takes_the_slot_of_an_earlier_site():
         ("--add sites.txt --remove a", "cannot both add and remove `a`"),
         ("--keep-images a", "with `--remove` too"),
         ("--remove a --keep-images a --set model=res-32", "takes a `joint-` model"),
+        ("--set site.burned_in_text=keep", "which each site chooses for itself"),
         ("--unset seed", "a setting of the group"),
         ("--sites e.txt", "`--add` takes only"),
     ],
@@ -254,6 +255,15 @@ def test_no_edition_weakens_a_site_that_has_not_agreed(weak, strong):
     begun()
 
 
+def test_a_site_must_agree_to_another_way_of_finding_its_patients():
+    done(f"{FIRST} {DIGITS}")
+    begun()
+    done(f"{NEXT} --fresh --set site.together=name:_")
+    with pytest.raises(P2PGanError, match=r"less protected.*name:_ instead of auto"):
+        begun()
+    begun("site.together=name:_")
+
+
 def test_a_site_that_resumes_keeps_the_budget_that_it_has_chosen():
     done(f"{FIRST} {DIGITS} -i 20 --set model=mlp-digits --set privacy.epsilon=3")
     begun("privacy.epsilon=1")
@@ -285,6 +295,9 @@ def test_the_terms_are_told_first_and_again_only_if_they_change():
     assert "terms" not in told()
     done(f"{NEXT} --fresh --add e.txt")
     assert "have changed:\n  leaves this machine, for `b`, `c`, `d` and `e`" in told()
+    done(f"{NEXT} --fresh --set site.min_patients=4")
+    begun("data=scans", "site.min_patients=4", said=(said := []))
+    assert "  a class is learned from as few as 4 patients" in said
 
 
 @pytest.mark.parametrize("mishap", ["other folder", "moved", "deleted"])
