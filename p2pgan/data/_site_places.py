@@ -1,8 +1,9 @@
-"""Finds each site's images in a folder of sites, or in a list of paths."""
+"""Finds the folder that `folder:PATH` names, and the images of each site of `sites:PATH`."""
 
 from collections import Counter
 from pathlib import Path
 
+from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.decode import SUFFIXES
@@ -56,3 +57,27 @@ def _listed_sites(text: str) -> list[tuple[str, Path]]:
         raise DataError(expected="a different path for each site", got=got, at="the list of sites")
     are_distinct = len({path.name for path in paths}) == len(paths)
     return [(path.name if are_distinct else str(path), path) for path in paths]
+
+
+def existing_folder(path: str, data_dir: Path) -> tuple[Path, str]:
+    """Returns where `folder:PATH` lies, and a note if it could lie in two places."""
+    place = folder_at(path, data_dir)
+    if not place.exists() and not archive_of(place):
+        raise MissingDataError(
+            message="no such folder",
+            got="no such folder",
+            at=path,
+            hint=""
+            if Path(path).expanduser().is_absolute()
+            else f"check the path; it is in neither the working directory nor `{data_dir}`",
+        )
+    note = ""
+    if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():
+        note = "the folder in the working directory, not the one among the data sets"
+    return place, note
+
+
+def folder_at(path: str, data_dir: Path) -> Path:
+    """Resolves a path in the working directory if it exists there, else in `data_dir`."""
+    here = Path(path).expanduser()
+    return here if here.exists() or archive_of(here) else data_dir / here

@@ -42,6 +42,9 @@ MEMORY = "memory"
 FOLDER_SHAPE = (3, 128, 128)
 """Default shape of a folder's images: CelebA's size in the thesis."""
 
+PER_IMAGE = ("images", "labels", "targets", "patients", "masks")
+"""The arrays of a `Dataset` with a row for each training image. Each has a twin `test_NAME`."""
+
 _DIGITS_TEST_IMAGES = 197
 """The size of the digits' test split. It leaves 1,600 for training: 16 for each of 100 nodes."""
 
@@ -124,14 +127,16 @@ class Dataset:
                 got=f"`{count}`",
                 at="images",
             )
-        chosen = np.sort(rng.permutation(len(self.images))[:count])
-        targets = None if self.targets is None else self.targets[chosen]
-        images, labels = self.images[chosen], self.labels[chosen]
-        patients = None if self.patients is None else self.patients[chosen]
-        masks = None if self.masks is None else self.masks[chosen]
-        return replace(
-            self, images=images, labels=labels, targets=targets, patients=patients, masks=masks
-        )
+        return self.subset(np.sort(rng.permutation(len(self.images))[:count]))
+
+    def subset(self, training: np.ndarray, tests: np.ndarray | slice = slice(None)) -> "Dataset":
+        """Returns a copy with only these training and test images, and all that goes with them."""
+        arrays: dict[str, Any] = {}
+        for name in PER_IMAGE:
+            for field, chosen in ((name, training), (f"test_{name}", tests)):
+                if (values := getattr(self, field)) is not None:
+                    arrays[field] = values[chosen]
+        return replace(self, **arrays)
 
 
 def load(name: str, data_dir: Path) -> Dataset:

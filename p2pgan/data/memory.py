@@ -19,7 +19,7 @@ from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import usual_store
 from p2pgan.data.own import OwnImages, own_of_arrays, own_of_examples, read_own, with_all_classes
 from p2pgan.data.streams import Stream
-from p2pgan.data.types import Say
+from p2pgan.data.types import Say, silent
 from p2pgan.errors import DataError
 
 Site = Sequence[ArrayPart] | Path | Examples
@@ -56,7 +56,7 @@ class MemoryImages:
             DataError: if there are too few images, or some have a class that the run does not have.
         """
         wanted = replace(wanted, classes=wanted.classes or self.classes)
-        images, report = {}, (lambda _: None) if self.streams else say
+        images, report = {}, silent if self.streams else say
         for node, site in self.sites.items():
             if isinstance(site, Path):
                 images[node] = read_own(site, wanted, store=usual_store(), say=say)

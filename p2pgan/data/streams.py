@@ -69,23 +69,11 @@ class Stream:
             return held
         return np.delete(np.arange(self.size), held)[self.part[0] :: self.part[1]]
 
-    def _batch(self, indices: np.ndarray) -> Any:
-        """Returns the examples of an indexed data set at these positions, as one batch."""
-        return next(iter(DataLoader(Subset(self.source, _Indices(indices)), len(indices))))
-
     def some(self, batch: int, count: int, *, is_held_out: bool) -> Iterator[Any]:
         """Returns the first batches, which hold about `count` examples."""
         size = getattr(self.source, "batch_size", None) or batch
         loader = replace(self, source=_spare(self.source)).loader(batch, is_held_out=is_held_out)
         return itertools.islice(loader, -(-count // size))
-
-
-def whole_batches(indices: np.ndarray, batch: int) -> np.ndarray:
-    """Trims `indices` to a multiple of the batch size, or repeats them if they fill no batch.
-
-    The user's step function can then rely on every batch being full.
-    """
-    return np.resize(indices, max(batch, len(indices) // batch * batch))
 
 
 def _spare(source: Any) -> Any:

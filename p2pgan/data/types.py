@@ -11,3 +11,7 @@ Indices = npt.NDArray[np.int64]
 
 Say = Callable[[str], None]
 """Prints a line on the image owner's terminal; it may name files."""
+
+
+def silent(line: str) -> None:
+    """Discards a line for the user."""

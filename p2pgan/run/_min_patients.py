@@ -13,7 +13,7 @@ import numpy as np
 
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.data._held_out import ImageSpec
+from p2pgan.data._held_out import ImageSpec, with_enough_tests
 from p2pgan.data._small_classes import (
     ALL_IMAGES,
     Census,
@@ -24,11 +24,9 @@ from p2pgan.data._small_classes import (
     patients_text,
 )
 from p2pgan.data.datasets import OWN, Dataset
-from p2pgan.data.images._sparing import with_enough_tests
-from p2pgan.data.images.fitting import silent
 from p2pgan.data.images.sources import survey_sites
 from p2pgan.data.own import OwnImages
-from p2pgan.data.types import Indices, Say
+from p2pgan.data.types import Indices, Say, silent
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import model
 from p2pgan.run._reading import (
@@ -279,29 +277,14 @@ def without_unlisted(
     large = trained_classes(config, own.dataset, names)
     if not large or {*large} & {*unlisted}:
         return None
-    data = with_enough_tests(_of_first_classes(own.dataset, len(config.classes)), lines.append)
+    data, count = own.dataset, len(config.classes)
+    data = data.subset(data.labels < count, data.test_labels < count)
+    data = with_enough_tests(replace(data, classes=count), lines.append)
     fewer = f"fewer than {patients_text(data, config.site.min_patients)}"
     lines += census_of(config, whole_shards(sites), names).table()
     for line in (*lines, _left_out_text(fewer, classes_text({"": unlisted})), _POOLING):
         say(line)
     return {site: OwnImages(data, config.classes)}, plan
-
-
-def _of_first_classes(data: Dataset, count: int) -> Dataset:
-    """Returns `data` with only the training and test images whose labels are below `count`."""
-    kept, tests = data.labels < count, data.test_labels < count
-    return replace(
-        data,
-        images=data.images[kept],
-        labels=data.labels[kept],
-        patients=None if data.patients is None else data.patients[kept],
-        test_images=data.test_images[tests],
-        test_labels=data.test_labels[tests],
-        test_patients=None if data.test_patients is None else data.test_patients[tests],
-        masks=None if data.masks is None else data.masks[kept],
-        test_masks=None if data.test_masks is None else data.test_masks[tests],
-        classes=count,
-    )
 
 
 def _left_out_text(fewer: str, listed: str) -> str:

@@ -4,13 +4,11 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from p2pgan.config._model_kind import model_kind
-from p2pgan.config._windows import COMMON_READING, plan_of
+from p2pgan.config._windows import plan_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
-from p2pgan.config.toml import value_of
 from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
 from p2pgan.data._briefing import plan_lines
@@ -43,16 +41,19 @@ def has_own(config: RunConfig) -> bool:
     return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
 
 
+def is_public(config: RunConfig) -> bool:
+    """Whether a run trains on a built-in data set."""
+    return config.dataset in DATASETS and config.data is None
+
+
 def has_secrets(config: RunConfig) -> bool:
     """Whether a run protects a user's images by differential privacy."""
-    is_public = config.dataset in DATASETS and config.data is None
-    return config.privacy.is_on and not is_public
+    return config.privacy.is_on and not is_public(config)
 
 
 def can_stretch(config: RunConfig) -> bool:
     """Whether `site.aspect` applies: a built-in generator learns a user's images."""
-    is_public = config.dataset in DATASETS and config.data is None
-    return not (is_public or is_own(config.model or "") or is_single(config.model))
+    return not (is_public(config) or is_own(config.model or "") or is_single(config.model))
 
 
 def asks_for_limit(config: RunConfig) -> bool:
@@ -67,10 +68,9 @@ def patient_limit(config: RunConfig) -> int:
     Unasked, it holds for every generator of a user's images. The examples of a user's `Task`
     cannot be counted.
     """
-    task, is_public = task_of(config.model), config.dataset in DATASETS and config.data is None
-    if task == "own":
+    if (task := task_of(config.model)) == "own":
         return 1
-    is_usual = model_kind(config.model).is_joint or not (is_public or task == "single")
+    is_usual = model_kind(config.model).is_joint or not (is_public(config) or task == "single")
     return config.site.min_patients if is_usual or asks_for_limit(config) else 1
 
 
@@ -172,14 +172,6 @@ def _read(
     if path := folder or config.data:
         return {"": read_own(Path(path).expanduser(), wanted, store=store, say=say)}
     return read_folders(_sites_path(config), wanted, store=store, say=say)
-
-
-def common_reading(config: RunConfig) -> dict[str, Any]:
-    """Returns the settings of a prepared run that make other sites read their images alike."""
-    values = {key: value_of(config, key) for key in COMMON_READING}
-    if channels := values.pop("site.channels"):  # or else a site with many may choose its own
-        values["site.channels"] = list(channels)
-    return values | {"site.plan": config.site.plan or ""}
 
 
 def wanted_shape(

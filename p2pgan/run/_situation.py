@@ -14,9 +14,8 @@ from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
 from p2pgan.config.training import SamplesConfig
-from p2pgan.data._places import folder_at
-from p2pgan.data._site_places import site_places
-from p2pgan.data.datasets import DATASETS, FOLDER, SITES, kind_of
+from p2pgan.data._site_places import folder_at, site_places
+from p2pgan.data.datasets import FOLDER, SITES, kind_of
 from p2pgan.data.examples import Examples
 from p2pgan.data.images import sources
 from p2pgan.data.images._classes import check_not_patients, with_classes
@@ -33,7 +32,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.overlay.schedules import schedule_of
 from p2pgan.run._inheritance import earlier_config
-from p2pgan.run._reading import held_images, reading_rules
+from p2pgan.run._reading import held_images, is_public, reading_rules
 from p2pgan.run.prepare import device_of, with_model
 from p2pgan.run.systems import system_of
 
@@ -250,7 +249,7 @@ class Situation:
 
 def has_own_images(config: RunConfig) -> bool:
     """Returns whether a run trains on a user's own images, and not on a public data set."""
-    return config.dataset not in DATASETS or config.data is not None
+    return not is_public(config)
 
 
 def surveys_of(config: RunConfig, data_dir: Path) -> list[Survey]:

@@ -8,7 +8,7 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 import numpy as np
@@ -17,8 +17,7 @@ from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.values import check
-from p2pgan.data._places import existing_folder, folder_at
-from p2pgan.data._site_places import site_places
+from p2pgan.data._site_places import existing_folder, folder_at, site_places
 from p2pgan.data.datasets import DATASETS, FOLDER, MEMORY, OWN, SITES, Dataset, kind_of, load
 from p2pgan.data.examples import read_examples
 from p2pgan.data.images._rules import room_for
@@ -30,12 +29,7 @@ from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import task_of
 from p2pgan.overlay.graph import composed
 from p2pgan.run._min_patients import without_unlisted
-from p2pgan.run._reading import (
-    check_labeled,
-    read_sites,
-    reading_rules,
-    wanted_shape,
-)
+from p2pgan.run._reading import check_labeled, read_sites, reading_rules, wanted_shape
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import SITE_SEPARATOR
 
@@ -117,18 +111,6 @@ def shared_images(
     if config.images is not None:
         dataset = whole.reduced(config.images, stream(config.seed, EVERYONE, "images"))
     return RunImages(dataset, whole, classes, plan=plan)
-
-
-def tell_of_shard(dataset: Dataset, shard: Indices, say: Say) -> None:
-    """Tells the user if a node trains on only a part (`shard`) of a `folder:` data set.
-
-    The user may have meant the whole folder as this node's private data.
-    """
-    if dataset.name == FOLDER and len(shard) < len(dataset.images):
-        say(
-            f"this node trains on {len(shard):,} of {len(dataset.images):,} images: `folder:` is "
-            "split into one shard per node; use `--data PATH` to train on all of them"
-        )
 
 
 def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
@@ -223,10 +205,14 @@ def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
     if len(forms) > 1 or len({d.targets is None for d in data}) > 1:
         message = f"the nodes' data differ in shape or type: {' versus '.join(sorted(forms))}"
         raise DataError(message=message, at="data", hint="convert all nodes' data to one format")
-    images, labels = (_stacked(data, part, scratch) for part in _TRAINING)
-    tests, test_labels = (_stacked(data, part, scratch) for part in _TESTS)
-    whole = Dataset(SITES, images, labels, tests, test_labels, classes=max(1, len(classes)))
-    whole = replace(whole, splits=tuple(split for d in data for split in d.splits))
+    arrays: dict[str, Any] = {
+        field: _stacked(data, field, scratch)
+        for name in ("images", "labels", "targets", "masks")
+        for field in (name, f"test_{name}")
+        if getattr(data[0], field) is not None
+    }
+    splits = tuple(split for d in data for split in d.splits)
+    whole = Dataset(SITES, **arrays, classes=max(1, len(classes)), splits=splits)
     if any(d.patients is not None for d in data):
         each = [d.patients_of(np.arange(len(d.images))) * len(data) + n for n, d in enumerate(data)]
         tested = [_test_patients(d) * len(data) + n for n, d in enumerate(data)]
@@ -234,13 +220,6 @@ def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
         whole = replace(
             whole, patients=np.concatenate(each), test_patients=np.concatenate(tested), unit=unit
         )
-    if data[0].masks is not None:
-        masks, test_masks = (_stacked(data, part, scratch) for part in _MASKS)
-        whole = replace(whole, masks=masks, test_masks=test_masks)
-    if data[0].targets is not None:
-        targets = np.concatenate([d.training_targets for d in data])
-        held_out = np.concatenate([d.held_out_targets for d in data])
-        whole = replace(whole, targets=targets, test_targets=held_out)
     places: dict[str, tuple[Indices, Indices]] = {}
     begin = test_begin = 0
     for node, part in zip(sites, data, strict=True):
@@ -264,11 +243,6 @@ def _stacked(data: Sequence[Dataset], field: str, scratch: Path | None) -> np.nd
     shape = (sum(map(len, parts)), *parts[0].shape[1:])
     room = room_for(shape, scratch) if parts[0].dtype == np.uint8 else None
     return np.concatenate(parts, out=room)
-
-
-_TRAINING = ("images", "labels")
-_MASKS = ("masks", "test_masks")
-_TESTS = ("test_images", "test_labels")
 
 
 def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:

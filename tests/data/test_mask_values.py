@@ -15,8 +15,8 @@ from p2pgan.data._mask_pictures import overlaid
 from p2pgan.data.images._mask_fitting import mask_reader
 from p2pgan.data.images._mask_pixels import packed
 from p2pgan.data.images._mask_survey import of_arrays
-from p2pgan.data.images._pages import Geometry
 from p2pgan.data.images._rules import Rules
+from p2pgan.data.images.decode import Geometry
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.run._inheritance import inherited
 from p2pgan.run.defaults import with_settings

@@ -11,7 +11,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from PIL import Image
 
-from p2pgan.data import _own_pixels
 from p2pgan.data._held_out import ImageOrigin, ImageSpec, chosen_for_tests
 from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.sources import TEST_MIN
@@ -135,7 +134,7 @@ def test_a_folder_that_goes_away_is_told_of(scans: Path, monkeypatch: pytest.Mon
         shutil.rmtree(root)
         return tree
 
-    monkeypatch.setattr(_own_pixels, "images_at", listed)
+    monkeypatch.setattr("p2pgan.data.own.images_at", listed)
     with pytest.raises(DataError, match="disappeared"):
         read(scans)
 

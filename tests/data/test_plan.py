@@ -10,14 +10,14 @@ import tifffile
 from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
-from p2pgan.config.toml import config_from
+from p2pgan.config._windows import COMMON_READING
+from p2pgan.config.toml import config_from, value_of
 from p2pgan.data.images import _tiff
 from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._survey import Findings
 from p2pgan.data.images.sources import findings_of, images_at, survey_sites
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.library.data import settings_of
-from p2pgan.run._reading import common_reading
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import named, own_images
 from tests.data.formats import (
@@ -567,3 +567,11 @@ def test_a_second_survey_opens_only_new_images(tmp_path, monkeypatch):
     )
     assert surveyed(tmp_path).sizes == {(8, 8): 1, (9, 9): 1}
     assert [path.name for path in opened if path.suffix == ".png"] == ["b.png"]
+
+
+def common_reading(config):
+    """Returns the settings of a prepared run that make other sites read their images alike."""
+    values = {key: value_of(config, key) for key in COMMON_READING}
+    if channels := values.pop("site.channels"):  # or else a site with many may choose its own
+        values["site.channels"] = list(channels)
+    return values | {"site.plan": config.site.plan or ""}

@@ -2,11 +2,10 @@
 
 import random
 
-import numpy as np
 import pytest
 from torch.utils.data import DataLoader, IterableDataset
 
-from p2pgan.data.streams import Stream, whole_batches
+from p2pgan.data.streams import Stream
 from p2pgan.errors import DataError
 
 
@@ -24,11 +23,6 @@ def test_shares_and_held_out_examples_cover_the_data_set_once():
 def test_one_loader_cannot_be_shared():
     with pytest.raises(DataError):
         Stream(DataLoader(range(9))).shared_by(2)
-
-
-@pytest.mark.parametrize(("count", "expected"), [(2, [0, 1, 0]), (7, [0, 1, 2, 3, 4, 5])])
-def test_batches_are_always_full(count, expected):
-    assert whole_batches(np.arange(count), 3).tolist() == expected
 
 
 def test_a_large_data_set_holds_out_250_examples_at_most():

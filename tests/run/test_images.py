@@ -17,7 +17,7 @@ from p2pgan.library.sources import Sources
 from p2pgan.overlay.files import write
 from p2pgan.overlay.graph import Overlay
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import place_of, tell_of_shard
+from p2pgan.run.images import place_of
 from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.types import NETS
 from tests.sites import CLASSES, write_sites
@@ -217,8 +217,6 @@ def test_nodes_with_a_folder_each_hear_of_other_classes_and_of_unused_images(tmp
     assert len(told - {""}) == 2
     assert "copies of one" in lines[0]
     assert lines[1].startswith("the images are dark")
-    tell_of_shard(experiment.dataset, experiment.shards["0"], lines.append)
-    assert "36 of 72" in lines[-1]
 
 
 def test_a_daemon_finds_its_site_however_an_accent_is_encoded(tmp_path):

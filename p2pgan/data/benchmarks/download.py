@@ -6,13 +6,10 @@ A file gets its name only once its SHA-256 matches. Intact files are never repla
 import gzip
 import hashlib
 import sys
-import tarfile
-import zlib
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Literal
+from typing import Literal
 
-from p2pgan._system.replacing import replace_file
 from p2pgan.data.benchmarks.catalog import (
     CIFAR_BATCH_BYTES,
     CIFAR_FOLDER,
@@ -30,7 +27,9 @@ from p2pgan.data.benchmarks.read import (
     folder_of,
 )
 from p2pgan.data.datasets import DATASETS, load
+from p2pgan.data.images.archive import Archive
 from p2pgan.errors import DataError, unknown_name
+from p2pgan.files import write_atomic
 
 _PLAIN_BYTES_MAX = max(16 + 784 * 60_000, CIFAR_BATCH_BYTES)
 
@@ -84,12 +83,8 @@ def verify(name: str, data_dir: Path) -> DatasetState:
     )
 
 
-def is_original(name: str, stem: str, data_dir: Path) -> bool:
-    """Returns whether the file `stem` of data set `name` exists and has the published checksum."""
-    return _is_original_in(folder_of(name, data_dir), name, stem)
-
-
-def _is_original_in(folder: Path, name: str, stem: str) -> bool:
+def is_original(folder: Path, name: str, stem: str) -> bool:
+    """Returns whether the file `stem` of a data set is in `folder`, with the published checksum."""
     path = find_file(folder, stem)
     if path is None:
         return False
@@ -117,7 +112,7 @@ def download(name: str, data_dir: Path) -> list[Path]:
     if name not in REMOTES:
         return []
     folder = folder_of(name, data_dir)
-    if not all(_is_original_in(folder, name, stem) for stem in CONTENTS[name]):
+    if not all(is_original(folder, name, stem) for stem in CONTENTS[name]):
         folder = data_dir / FOLDERS[name]
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -125,7 +120,7 @@ def download(name: str, data_dir: Path) -> list[Path]:
             _download_archive(data_dir, folder)
         else:
             for remote in REMOTES[name]:
-                if not _is_original_in(folder, name, remote.name.removesuffix(".gz")):
+                if not is_original(folder, name, remote.name.removesuffix(".gz")):
                     fetch(remote, folder / remote.name)
     except OSError as error:
         raise DataError(
@@ -168,49 +163,14 @@ def fetch(remote: Remote, path: Path) -> None:
 
 
 def _download_archive(data_dir: Path, folder: Path) -> None:
-    """Downloads the CIFAR-10 archive, unpacks it, and removes it."""
-    if all(_is_original_in(folder, "cifar10", stem) for stem in CONTENTS["cifar10"]):
+    """Downloads the CIFAR-10 archive, keeps only its batches, gzipped, and removes it."""
+    if all(is_original(folder, "cifar10", stem) for stem in CONTENTS["cifar10"]):
         return
     (remote,) = REMOTES["cifar10"]
     archive = data_dir / remote.name
     fetch(remote, archive)
-    unpack_cifar(archive, folder)
+    with Archive(archive) as members:
+        for stem in CONTENTS["cifar10"]:
+            packed = gzip.compress(members.read((CIFAR_FOLDER, stem)), compresslevel=1)
+            write_atomic(folder / f"{stem}.gz", packed, DataError)
     archive.unlink()
-
-
-def unpack_cifar(archive: Path, folder: Path) -> None:
-    """Extracts only the batches from a CIFAR-10 archive, and gzips each one.
-
-    Only regular members with the expected names and size are read. They are written under fixed
-    names, so the archive cannot choose any path.
-
-    Raises:
-        DataError: if the archive is damaged or lacks a batch.
-    """
-    wanted = {f"{CIFAR_FOLDER}/{stem}": stem for stem in CONTENTS["cifar10"]}
-    try:
-        with tarfile.open(archive, "r:gz") as members:
-            for member in members:
-                stem = wanted.get(member.name)
-                if stem and member.isfile() and member.size == CIFAR_BATCH_BYTES:
-                    _pack(members.extractfile(member), folder / f"{stem}.gz")
-                    del wanted[member.name]
-    except (tarfile.TarError, EOFError, gzip.BadGzipFile, zlib.error) as error:
-        raise _bad_archive(archive, f"`{error}`") from None
-    if wanted:
-        raise _bad_archive(
-            archive, f"it has no file `{min(wanted)}` of {CIFAR_BATCH_BYTES:,} bytes"
-        )
-
-
-def _pack(source: IO[bytes] | None, path: Path) -> None:
-    assert source is not None, "a regular member has contents"
-    part = path.with_name(f"{path.name}.part")
-    with source, gzip.open(part, "wb", compresslevel=1) as packed:
-        packed.write(source.read())
-    replace_file(part, path)
-
-
-def _bad_archive(archive: Path, got: str) -> DataError:
-    message = f"the CIFAR-10 archive is damaged: {got}"
-    return DataError(message=message, at=str(archive), hint="delete it and download it again")

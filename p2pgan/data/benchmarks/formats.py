@@ -18,6 +18,7 @@ import numpy.typing as npt
 
 from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError
+from p2pgan.text.decoding import decode
 
 _IDX_UBYTE = 0x08
 """IDX's code of the only element type that MNIST uses: unsigned bytes."""
@@ -116,12 +117,8 @@ def check_labels(raw: ImagesU8, *, classes: int, path: Path, name: str) -> Label
     wrong = np.flatnonzero(raw >= classes)
     if len(wrong):
         first = int(wrong[0])
-        raise corrupt(
-            path,
-            f"labels from 0 to {classes - 1}",
-            f"`{raw[first]}` as label {first:,}",
-            name,
-        )
+        got = f"`{raw[first]}` as label {first:,}"
+        raise corrupt(path, f"labels from 0 to {classes - 1}", got, name)
     return raw.astype(np.int64)
 
 
@@ -169,10 +166,9 @@ def idx_of_csv(plain: bytes, path: Path) -> tuple[bytes, bytes]:
     Raises:
         DataError: for any other row, with its line.
     """
-    encoding = "utf-16" if plain[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"
     rows = bytearray()
     label = None
-    for number, line in enumerate(plain.decode(encoding, "replace").splitlines(), start=1):
+    for number, line in enumerate(decode(plain, str(path), DataError).splitlines(), start=1):
         cells = line.replace(";", ",").replace("\t", ",").replace('"', "").strip(", ").split(",")
         if cells == [""]:
             continue

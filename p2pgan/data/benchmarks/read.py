@@ -36,7 +36,7 @@ from p2pgan.data.benchmarks.formats import (
     read_plain,
     records_of_pickle,
 )
-from p2pgan.data.images.archive import Archive, archive_of
+from p2pgan.data.images.archive import Archive, files_in
 from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError
 
@@ -96,11 +96,8 @@ class DatasetFiles:
 @contextmanager
 def files_at(place: Path) -> Iterator[DatasetFiles]:
     """Opens a folder or an archive. Raises the same errors as `Archive`."""
-    if (path := archive_of(place)) is None:
-        yield DatasetFiles(place)
-    else:
-        with Archive(path) as archive:
-            yield DatasetFiles(place, archive)
+    with files_in(place) as files:
+        yield DatasetFiles(place, files.archive)
 
 
 def find_file(folder: Path, stem: str) -> Path | None:

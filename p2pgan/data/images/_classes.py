@@ -44,7 +44,7 @@ def with_classes(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Im
         labeled = (_of_tables if tree.names else _of_folders)(tree, agreed)
     notes += layout_warnings(tree)
     if labeled and (bare := len(tree.files) - len(labeled.files)):
-        name = "/".join(missing_from(labeled, tree)[0].stored)
+        name = missing_from(labeled, tree)[0].path
         notes.append(f"warning: {bare:,} images, such as `{name}`, have no class and are left out")
     return labeled or replace(tree, files=tuple(replace(f, label="") for f in tree.files))
 

@@ -62,7 +62,7 @@ def copied_tests(
         return []
     _check_one_fold(path, found)
     copies: list[int] = np.flatnonzero(is_copy).tolist()
-    name = "/".join(found.files[copies[0]].stored)
+    name = found.files[copies[0]].path
     some = f"{len(copies):,} of {is_test.sum():,} test images, such as `{name}`,"
     units = {groups[place] or place for place in np.flatnonzero(is_test & ~is_copy).tolist()}
     # To hold out others in their place would let one image change several training images.
@@ -128,7 +128,7 @@ def with_copies_joined(found: FittedImages, groups: Sequence[str], say: Say) -> 
     }
     repeated = {unit for some in alike.values() for unit in some[1:]}
     if copies := [place for place, unit in enumerate(units) if unit in repeated]:
-        name = "/".join(found.files[copies[0]].stored)
+        name = found.files[copies[0]].path
         say(
             f"{len(copies):,} images, such as `{name}`, are copies of others, and count as no "
             "further patients (`site.min_patients`)"

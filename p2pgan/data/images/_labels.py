@@ -86,7 +86,7 @@ def with_tables(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> Ima
     if known.disputed:
         files = {inside: replace(file, label="") for inside, file in files.items()}
         with tree.rules.unless_unused(notes):
-            message = f"the tables give `{'/'.join(known.disputed.stored)}` different classes"
+            message = f"the tables give `{known.disputed.path}` different classes"
             raise DataError(message=message, at=str(tree.root), hint="choose one with `--labels`")
     read = Counter(Path(one[-1]).suffix.lower() for one, _ in tree.other_tables if one in used)
     strays = {file.inside for file in tree.strays if not files[file.inside].label}
@@ -197,7 +197,7 @@ def _check_named(tests: Table) -> None:
 
 def _ambiguous(table: Table, row: int) -> dict[str, str]:
     """Returns the fields of the error for a row that matches several images."""
-    some = names_text(("/".join(file.stored) for file in table.images[row]), 3)
+    some = names_text((file.path for file in table.images[row]), 3)
     return {
         "message": f"`{table.columns[table.place][row]}` matches several images: {some}",
         "at": table.lines[row],
@@ -273,7 +273,7 @@ def _check_split(table: Table, roles: _Roles, training: Sequence[ImageEntry]) ->
     if tests and roles.split is not None and table.rules.split == "auto":
         error = ChoiceError(
             message=f"the table marks {len(tests):,} test images, such as "
-            f"`{'/'.join(tests[0].stored)}`, for training",
+            f"`{tests[0].path}`, for training",
             at=table.at,
             hint=f"`site.split={table.header[roles.split]}` follows the table, and `site.split` "
             "can also name the folder or the column that holds them out",
@@ -414,11 +414,8 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     """Returns the images that a table lists, with its class, patient and split for each."""
     (label, patient, split, _), columns = roles, table.columns
     entries: _Entries = {}
-    strangers, conflict, refusal = (
-        [],
-        None,
-        _error_kind(table.rules, split, has_patients=patient is not None),
-    )
+    strangers, conflict = [], None
+    refusal = _error_kind(table.rules, split, has_patients=patient is not None)
     notes += table.remarks
     for row, (line, files) in enumerate(zip(table.lines, table.images, strict=True)):
         cell = columns[table.place][row]

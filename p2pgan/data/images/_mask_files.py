@@ -310,8 +310,8 @@ def _check_one_scan(tree: ImageTree, mask: ImageEntry, images: Sequence[ImageEnt
     are_channels = len(channels - {""}) == len(images) and len({f.inside[:-1] for f in images}) == 1
     if images[1:] and not are_channels:
         raise ChoiceError(
-            message=f"cannot tell whether the mask `{_path(mask)}` belongs to `{_path(images[0])}` "
-            f"or to `{_path(images[1])}`",
+            message=f"cannot tell whether the mask `{mask.path}` belongs to `{images[0].path}` "
+            f"or to `{images[1].path}`",
             at=str(tree.root),
             hint="give the masks the same folders and names as their images, or leave out files "
             "with `site.skip`",
@@ -334,8 +334,8 @@ def _check_one_kind(tree: ImageTree, image: Inside, masks: Sequence[ImageEntry])
 
     if other := next((mask for mask in masks if kind(mask) != kind(masks[0])), None):
         raise ChoiceError(
-            message=f"`{plain('/'.join(image))}` has masks of different kinds, `{_path(masks[0])}` "
-            f"and `{_path(other)}`",
+            message=f"`{plain('/'.join(image))}` has masks of different kinds, `{masks[0].path}` "
+            f"and `{other.path}`",
             at=str(tree.root),
             hint="leave out all kinds but one with `site.skip`; if they are different labels, "
             "merge them into one mask with a value for each",
@@ -355,9 +355,5 @@ def _stamped(image: ImageEntry, masks: Sequence[ImageEntry]) -> ImageEntry:
     return replace(image, stamp=(*image.stamp[:2], digest))
 
 
-def _path(file: ImageEntry) -> str:
-    return "/".join(file.stored)
-
-
 def _some(files: Sequence[ImageEntry], noun: str) -> str:
-    return f"{count_text(len(files), noun)}, such as `{_path(files[0])}`"
+    return f"{count_text(len(files), noun)}, such as `{files[0].path}`"

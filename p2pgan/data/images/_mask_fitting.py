@@ -26,10 +26,9 @@ from p2pgan.data.images._mask_pixels import (
     unpacked,
     value_of,
 )
-from p2pgan.data.images._mask_strays import EDGE, without_strays
-from p2pgan.data.images._mask_survey import APART, MaskSurvey, channels_of
-from p2pgan.data.images._pages import Geometry, Page
+from p2pgan.data.images._mask_survey import APART, EDGE, MaskSurvey, channels_of, without_strays
 from p2pgan.data.images._rules import Rules
+from p2pgan.data.images.decode import Geometry, Page
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
 from p2pgan.text.wording import count_text, names_text

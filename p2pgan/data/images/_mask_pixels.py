@@ -15,9 +15,9 @@ from PIL import Image, ImageOps
 
 from p2pgan.config._mask_labels import REST
 from p2pgan.data.images import _nifti, _tiff, dicom
-from p2pgan.data.images._pages import UNREADABLE, frames_of, orientation_of
 from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.archive import HEAD_BYTES, refuse_pointer
+from p2pgan.data.images.decode import UNREADABLE, frames_of, orientation_of
 from p2pgan.errors import DataError
 
 Values = npt.NDArray[np.int32]

@@ -4,19 +4,20 @@ The facts about each file are cached, so that only new files are opened at the n
 """
 
 import json
-from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 import numpy as np
 
-from p2pgan.config._mask_labels import ANY, LABELS_MAX, REST, values_of
+from p2pgan.config._mask_labels import ANY, INDEX_MAX, LABELS_MAX, REST, values_of
 from p2pgan.data.images import _mask_agreement as marks
+from p2pgan.data.images._mask_agreement import NEAR
 from p2pgan.data.images._mask_pixels import (
     COLOR,
     FOREGROUNDS,
@@ -32,13 +33,11 @@ from p2pgan.data.images._mask_pixels import (
     unpacked,
     value_of,
 )
-from p2pgan.data.images._mask_strays import Held, meant_values
-from p2pgan.data.images._rules import PROGRESS, Rules, with_progress
-from p2pgan.data.images.archive import Archive, archive_of
-from p2pgan.data.images.cache import private
+from p2pgan.data.images._rules import Rules, with_progress
+from p2pgan.data.images.archive import files_in
+from p2pgan.data.images.cache import load, save
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.errors import DataError
-from p2pgan.files import made_whole
 
 APART: Final = 48
 """JPEG changes no channel of a flat region by this much."""
@@ -128,42 +127,29 @@ def of_files(tree: ImageTree, kept: Path | None) -> MaskSurvey:
         DataError: if one cannot be read.
     """
     files = [*dict.fromkeys(one for file in tree.files for one in tree.pairs.get(file.inside, ()))]
-    cache, known = kept and kept / "masks.values", _Known()
-    with suppress(OSError, msgspec.DecodeError):
-        known = msgspec.msgpack.decode(cache.read_bytes(), type=_Known) if cache else known
-    way = repr(decoding(tree.rules))
+    cache = kept and kept / "masks.values"
+    known, way = load(cache, _Known) or {}, repr(decoding(tree.rules))
     names = {file: "/".join((way, *file.stored)) for file in files}
     fresh = {names[f]: known[names[f]] for f in files if known.get(names[f], [()])[0] == f.stamp}
     if new := [file for file in files if names[file] not in fresh]:
-        found = zip(new, _of_new_files(tree.rules, tree.root, new), strict=True)
+        found = zip(new, _of_new_files(tree, new), strict=True)
         fresh |= {names[file]: (file.stamp, facts) for file, facts in found}
     if cache and fresh != known:
-        with suppress(DataError), made_whole(cache, DataError) as part, private(part) as out:
-            out.write(msgspec.msgpack.encode(fresh))
+        with suppress(DataError):
+            save(cache, fresh)
     facts = [one for file in files for one in fresh[names[file]][1]]
     return _survey(tree.rules, facts, _label_names(tree), str(tree.root))
 
 
-def _of_new_files(
-    rules: Rules, root: Path, files: Sequence[ImageEntry]
-) -> list[tuple[_Facts, ...]]:
-    place = archive_of(root)
-    with (
-        Archive(place) if place else nullcontext() as archive,
-        ThreadPoolExecutor(_THREADS) as pool,
-    ):
+def _of_new_files(tree: ImageTree, files: Sequence[ImageEntry]) -> list[tuple[_Facts, ...]]:
+    with files_in(tree.root) as source, ThreadPoolExecutor(_THREADS) as pool:
 
         def facts(file: ImageEntry) -> tuple[_Facts, ...]:
-            with reading(path := root.joinpath(*file.inside)):
-                planes = planes_of(rules, path, content_of(path, archive))
+            with reading(path := tree.root.joinpath(*file.inside)):
+                planes = planes_of(tree.rules, path, source.read(path))
                 return tuple(_facts(plane, is_exact=is_volume(path)) for plane in planes)
 
-        say = PROGRESS.get() or (lambda _: None)
-        return [*with_progress(pool.map(facts, files), len(files), say, "surveyed the masks of")]
-
-
-def content_of(path: Path, archive: Archive | None) -> bytes:
-    return archive.read(path.relative_to(archive.path).parts) if archive else path.read_bytes()
+        return [*with_progress(pool.map(facts, files), len(files), "surveyed the masks of")]
 
 
 def _facts(plane: Plane, *, is_exact: bool = False) -> _Facts:
@@ -171,14 +157,8 @@ def _facts(plane: Plane, *, is_exact: bool = False) -> _Facts:
     kept = _KEPT + int(distinct[0] == 0)
     sizes = dict(zip(distinct[:kept].tolist(), counts[:kept].tolist(), strict=True))
     palette = tuple(plane.palette.items())[:_KEPT]
-    facts = _Facts(
-        sizes,
-        int(np.count_nonzero(distinct)),
-        int(distinct[-1]),
-        palette,
-        plane.is_lossy,
-        is_packed=plane.is_packed,
-    )
+    count, highest = int(np.count_nonzero(distinct)), int(distinct[-1])
+    facts = _Facts(sizes, count, highest, palette, plane.is_lossy, is_packed=plane.is_packed)
     has_bytes = not ((distinct > WHITE) & (distinct < COLOR)).any()
     may_blend = len(distinct) > 2 and distinct[-1] >= APART and has_bytes and not is_exact
     if plane.palette or min(plane.values_HW.shape) < 3 or not (plane.is_lossy or may_blend):
@@ -344,3 +324,84 @@ def _label_names(tree: ImageTree) -> dict[int, str]:
             names = {int(value): name for name, value in pairs if not isinstance(value, list)}
             return {value: name for value, name in names.items() if value > 0}
     return {}
+
+
+EDGE: Final = 3
+"""The width in pixels of a soft edge."""
+
+_SPECK_PIXELS, _SPECK_SHARE = 9, 0.02
+"""A speck has at most so many pixels, or this share of those of its mask that are not 0."""
+
+_MASKS_MIN: Final = 10
+"""Among fewer masks, it says nothing that only one has a value."""
+
+_SHARE_MAX: Final = 0.01
+"""Specks that together have a larger share of the pixels that are not 0 are what the masks show."""
+
+
+class Held(NamedTuple):
+    """What one mask holds."""
+
+    sizes: Mapping[int, int]
+    """The number of pixels of each value."""
+    solids: Collection[int] | None = None
+    """The values of its flat regions, if it has soft edges."""
+
+
+def meant_values(masks: Sequence[Held], named: Collection[int]) -> set[int]:
+    """Returns the values of a site's masks that are not stray. The `named` ones never are.
+
+    A brush or a resizing leaves values that nobody has meant. Being small does not make a value
+    stray, since a real label may be small too. It is stray if it is one of these:
+    - a speck in a few masks, whose shade can hardly be told from the background's or a label's;
+    - a value that occurs only in the few masks with soft edges, and forms no flat region there;
+    - a few pixels in a single one of many masks.
+    """
+    crisp = [mask.sizes for mask in masks if mask.solids is None]
+    sizes, larger = defaultdict[int, list[int]](list), Counter[int]()
+    for mask in crisp:
+        shown = sum(size for value, size in mask.items() if value)
+        for value, size in mask.items():
+            sizes[value].append(size)
+            larger[value] += size > max(_SPECK_PIXELS, _SPECK_SHARE * shown)
+    filled = sum(any(mask) for mask in crisp)
+    sure = {0, *named, *(one for one in sizes if larger[one] or 2 * len(sizes[one]) >= filled)}
+    # Small numbers are indices, of which neighboring ones mean different things.
+    are_shades = len(sure) > 1 and min(sure - {0}) > INDEX_MAX
+
+    def is_stray(value: int) -> bool:
+        is_lone = len(sizes[value]) == 1 and sizes[value][0] <= _SPECK_PIXELS
+        return (is_lone and filled >= _MASKS_MIN) or (are_shades and _is_near(value, sure))
+
+    strays = {*filter(is_stray, sizes.keys() - sure)}
+    pixels = {value: sum(each) for value, each in sizes.items() if value}
+    if sum(pixels[value] for value in strays) > _SHARE_MAX * sum(pixels.values()):
+        strays = set()
+    meant = sure | (sizes.keys() - strays)
+    for soft in masks:
+        if soft.solids is not None and not are_shades:
+            meant |= {*soft.sizes}
+        for value in soft.solids or ():
+            meant |= set() if _is_near(value, meant) else {value}
+    return meant
+
+
+def _is_near(value: int, others: Collection[int]) -> bool:
+    return bool(np.abs(unpacked([*others]) - unpacked(value)).max(axis=1).min() < NEAR)
+
+
+def without_strays(values_HW: Values, meant: Sequence[int]) -> Values:
+    """Gives each pixel whose value is not `meant` the most similar value of those around it."""
+    from scipy import ndimage  # slow to import
+
+    is_stray_HW = ~np.isin(values_HW, meant)
+    targets_K = np.intersect1d(values_HW, meant) if not is_stray_HW.all() else np.array(meant)
+    offsets_KN3 = unpacked(targets_K)[:, None] - unpacked(values_HW[is_stray_HW])
+    distances_KN = np.abs(offsets_KN3).max(axis=2).astype(float)
+    is_near_KN = np.stack(
+        [ndimage.maximum_filter(values_HW == one, 2 * EDGE + 1)[is_stray_HW] for one in targets_K]
+    )
+    distances_KN[~is_near_KN & is_near_KN.any(axis=0)] = np.inf
+    clean_HW = values_HW.copy()
+    clean_HW[is_stray_HW] = targets_K[distances_KN.argmin(axis=0)]
+    return clean_HW

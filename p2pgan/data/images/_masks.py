@@ -12,18 +12,25 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cache
-from itertools import takewhile
 from typing import Final, Literal, NamedTuple
 
 import numpy as np
 from PIL import Image
 
 from p2pgan.data.images import _nifti, dicom
-from p2pgan.data.images._pages import UNREADABLE
 from p2pgan.data.images._rules import ChoiceError
-from p2pgan.data.images._words import MASK, is_filler, is_id, own_words, split_words, words_of
-from p2pgan.data.images.archive import Archive, archive_of
-from p2pgan.data.images.decode import SUFFIXES
+from p2pgan.data.images._words import (
+    MASK,
+    common_folders,
+    is_filler,
+    is_id,
+    own_words,
+    split_words,
+    words_of,
+)
+from p2pgan.data.images.archive import files_in
+from p2pgan.data.images.decode import SUFFIXES, UNREADABLE
+from p2pgan.data.images.fitting import evenly_spaced
 from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
 from p2pgan.errors import DataError
 
@@ -74,7 +81,7 @@ def without_masks(tree: ImageTree) -> ImageTree:
         if _are_drawings(tree, look):
             files = sorted((*tree.files, *tree.masks), key=lambda f: (f.inside[:-1], f.inside))
             remark = (
-                f"warning: files such as `{_path(tree.masks[0])}` are named as masks, but are "
+                f"warning: files such as `{tree.masks[0].path}` are named as masks, but are "
                 "trained on, as all other images are drawings too; `site.skip` can leave them out"
             )
             tree = replace(tree, files=tuple(files), masks=(), remarks=(*tree.remarks, remark))
@@ -122,9 +129,8 @@ def _are_drawings(tree: ImageTree, look: _Look) -> bool:
     return all(look(file).look != "shades" for file in _sample(tree.files))
 
 
-def _sample(files: Sequence[ImageEntry]) -> Sequence[ImageEntry]:
-    count = min(len(files), _SAMPLE)
-    return [files[number * len(files) // count] for number in range(count)]
+def _sample(files: Sequence[ImageEntry]) -> list[ImageEntry]:
+    return evenly_spaced(files, _SAMPLE)
 
 
 class _Name(NamedTuple):
@@ -272,13 +278,13 @@ class _Search:
             cores = Counter(len(files) > 1 for files in self._namesakes.values())
             if is_telling or cores[True] >= 0.9 * cores.total():
                 self._doubts.append(
-                    f"warning: files such as `{_path(alike[0].mask)}` are left out as masks; if "
+                    f"warning: files such as `{alike[0].mask.path}` are left out as masks; if "
                     "they are a class, set `site.keep_masks=true`"
                 )
                 return True
         elif not is_telling:
             self._doubts.append(
-                f"warning: {len(kind):,} drawings, such as `{_path(alike[0].mask)}`, are numbered "
+                f"warning: {len(kind):,} drawings, such as `{alike[0].mask.path}`, are numbered "
                 f"like other images, and are trained on; if they are masks, set "
                 f"`site.skip={_pattern(alike)}`"
             )
@@ -306,7 +312,7 @@ class _Search:
         return has_class or len(name.core) > 1 or not "".join(name.core).isdigit()
 
     def _choice(self, message: str, pairs: Sequence[_Pair]) -> ChoiceError:
-        mask, image = _path(pairs[0].mask), _path(pairs[0].image)
+        mask, image = pairs[0].mask.path, pairs[0].image.path
         return ChoiceError(
             message=f"{message}: `{mask}` looks like a mask for images such as `{image}`",
             at=str(self._tree.root),
@@ -328,12 +334,7 @@ def _pattern(pairs: Sequence[_Pair]) -> str:
 
 
 def _common_start(names: Sequence[str]) -> str:
-    places = takewhile(lambda signs: len({*signs}) == 1, zip(*names, strict=False))
-    return "".join(signs[0] for signs in places)
-
-
-def _path(file: ImageEntry) -> str:
-    return "/".join(file.stored)
+    return "".join(common_folders({*map(tuple, names)}))
 
 
 def _is_named(file: ImageEntry) -> bool:
@@ -370,23 +371,14 @@ def _names(files: Sequence[ImageEntry]) -> dict[tuple[str, ...], _Name]:
 @contextmanager
 def _looks(tree: ImageTree) -> Iterator[_Look]:
     """Yields a function that judges the content of a file; it opens an archive only if needed."""
-    packed = archive_of(tree.root)
     with ExitStack() as stack, dicom.without_warnings():
-
-        @cache
-        def archive() -> Archive:
-            assert packed is not None
-            return stack.enter_context(Archive(packed))
-
-        def read(file: ImageEntry) -> bytes:
-            path = tree.root.joinpath(*file.inside)
-            return archive().read(path.relative_to(packed).parts) if packed else path.read_bytes()
+        source = cache(lambda: stack.enter_context(files_in(tree.root)))
 
         def look(file: ImageEntry) -> _Content:
             if (key := (file.inside, file.stamp)) not in _KNOWN:
-                _KNOWN[key] = _Content()
+                _KNOWN[key], path = _Content(), tree.root.joinpath(*file.inside)
                 with suppress(DataError, *UNREADABLE):  # decoding it reports the damage
-                    _KNOWN[key] = _content(file.inside[-1], lambda: read(file))
+                    _KNOWN[key] = _content(file.inside[-1], lambda: source().read(path))
             return _KNOWN[key]
 
         yield look

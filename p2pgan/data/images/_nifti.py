@@ -11,7 +11,7 @@ import numpy as np
 
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import _levels
-from p2pgan.data.images._deep_frames import DicomFrame, leveled_frame
+from p2pgan.data.images._deep_frames import Frame, leveled_frame
 from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.dicom import UnreadableError
 
@@ -48,7 +48,7 @@ def _has_labels(volume: np.ndarray) -> bool:
     return bool(is_flat) or len(np.unique(volume)) <= _MASK_SHADES
 
 
-def slices(rules: Rules, content: bytes) -> Iterator[DicomFrame]:
+def slices(rules: Rules, content: bytes) -> Iterator[Frame]:
     """Yields the 2D slices of a NIfTI file as 8-bit images, in the plane that the rules choose.
 
     Raises:

@@ -18,7 +18,7 @@ import numpy as np
 from p2pgan._system.limits import free_memory
 from p2pgan.config._mask_labels import Meaning
 from p2pgan.config._windows import Plan
-from p2pgan.data.types import ImagesU8, Say
+from p2pgan.data.types import ImagesU8, Say, silent
 from p2pgan.errors import DataError
 from p2pgan.text.wording import bytes_text
 
@@ -145,7 +145,11 @@ _Item = TypeVar("_Item")
 PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
 
 
-def with_progress(items: Iterable[_Item], total: int, say: Say, verb: str) -> Iterator[_Item]:
+def with_progress(
+    items: Iterable[_Item], total: int, verb: str, say: Say = silent
+) -> Iterator[_Item]:
+    """Yields the items, and reports their count to `PROGRESS`, or else to `say`."""
+    say = PROGRESS.get() or say
     begun = reported = time.monotonic()
     for count, each in enumerate(items, start=1):
         yield each

@@ -3,13 +3,12 @@
 The facts about each file are cached, so that only new files are opened at the next start.
 """
 
-import io
 import re
 import struct
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -24,9 +23,14 @@ from p2pgan.config._sample_form import aspect_text
 from p2pgan.config._windows import PLANES
 from p2pgan.data.images import dicom
 from p2pgan.data.images._color import FEW_COLORED, color_of, is_color_run
-from p2pgan.data.images._deep_frames import DicomFrame
+from p2pgan.data.images._deep_frames import Frame
 from p2pgan.data.images._levels import Levels
-from p2pgan.data.images._pages import (
+from p2pgan.data.images._rules import Rules, with_progress
+from p2pgan.data.images._units import common_units
+from p2pgan.data.images.archive import Files, files_in
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.cache import load, save
+from p2pgan.data.images.decode import (
     DEEP_MODES,
     UNREADABLE,
     deep_frame,
@@ -37,16 +41,10 @@ from p2pgan.data.images._pages import (
     scans_of,
     tag,
 )
-from p2pgan.data.images._rules import PROGRESS, Rules, with_progress
-from p2pgan.data.images._units import common_units
-from p2pgan.data.images.archive import Archive, archive_of
-from p2pgan.data.images.arrays import ArrayPart
-from p2pgan.data.images.cache import private
-from p2pgan.data.images.fitting import CORES, silent
+from p2pgan.data.images.fitting import CORES
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
-from p2pgan.files import made_whole
 from p2pgan.seeds import EVERYONE, stream
 
 FEW_SHARE: Final = 0.05
@@ -194,35 +192,21 @@ def of_files(tree: ImageTree, kept: Path | None, *, counts_color: bool = False) 
     """
     tree = tree.with_rules(plan=None)
     cache = kept and kept / f"{tree.rules.decoding}.facts"
-    known = _read(cache)
+    known = load(cache, _Known) or {}
     enough = max(min(_MANY, len(tree.files) / 2), FEW_COLORED * len(tree.files))
     if counts_color or tree.rules.is_private:
         enough = len(tree.files)
     found, fresh = Findings(), _Known()
-    steps = with_progress(
-        _all_facts(tree, known, enough), len(tree.files), PROGRESS.get() or silent, "surveyed"
-    )
-    for file, facts in steps:
+    for file, facts in with_progress(_all_facts(tree, known, enough), len(tree.files), "surveyed"):
         if facts is not None and facts.height and facts.width:
-            fresh[_name(file)] = file.stamp, facts
+            fresh[file.path] = file.stamp, facts
             _add(found, file, facts)
     if cache and fresh != known:
-        with suppress(DataError), made_whole(cache, DataError) as part, private(part) as out:
-            out.write(msgspec.msgpack.encode(fresh))
+        with suppress(DataError):
+            save(cache, fresh)
         for other in {*cache.parent.glob("*.facts")} - {cache}:  # they may name removed files
             other.unlink(missing_ok=True)
     return found.as_site()
-
-
-def _name(file: ImageEntry) -> str:
-    return "/".join(file.stored)
-
-
-def _read(cache: Path | None) -> _Known:
-    with suppress(OSError, msgspec.DecodeError):
-        if cache:
-            return msgspec.msgpack.decode(cache.read_bytes(), type=_Known)
-    return {}
 
 
 def _add(found: Findings, file: ImageEntry, facts: _Facts) -> None:
@@ -232,7 +216,7 @@ def _add(found: Findings, file: ImageEntry, facts: _Facts) -> None:
     found.with_channels += facts.has_channels
     if facts.has_color is not False:
         found.colored += 1
-        found.colored_example = found.colored_example or _name(file)
+        found.colored_example = found.colored_example or file.path
     if facts.levels:
         found.levels.append(facts.levels)
     if facts.plane:
@@ -245,49 +229,34 @@ def _all_facts(
     tree: ImageTree, known: _Known, enough: float
 ) -> Iterator[tuple[ImageEntry, _Facts | None]]:
     """Yields each file with its facts; color is looked for until over `enough` files have it."""
-    packed, colored, step = archive_of(tree.root), 0, _AT_ONCE * CORES
+    colored, step = 0, _AT_ONCE * CORES
     Image.init()  # not by all threads at once
-    with (
-        Archive(packed) if packed else nullcontext() as archive,
-        dicom.without_warnings(),
-        ThreadPoolExecutor(CORES) as pool,
-    ):
+    with files_in(tree.root) as source, dicom.without_warnings(), ThreadPoolExecutor(CORES) as pool:
         for first in range(0, len(tree.files), step):
             files = tree.files[first : first + step]
             tasks = [files[place : place + _AT_ONCE] for place in range(0, len(files), _AT_ONCE)]
-            survey = partial(_some_facts, tree.rules, tree.root, archive, known, colored <= enough)
+            survey = partial(_some_facts, tree, source, known, colored <= enough)
             results = [facts for some in pool.map(survey, tasks) for facts in some]
             colored += sum(bool(facts and facts.has_color) for facts in results)
             yield from zip(files, results, strict=True)
 
 
 def _some_facts(
-    rules: Rules,
-    root: Path,
-    archive: Archive | None,
-    known: _Known,
-    looks: bool,
-    files: Sequence[ImageEntry],
+    tree: ImageTree, source: Files, known: _Known, looks: bool, files: Sequence[ImageEntry]
 ) -> list[_Facts | None]:
     """Returns the facts about some files; `None` for those that reading will report."""
     results = []
     for file in files:
-        stamp, facts = known.get(_name(file), (None, None))
+        stamp, facts = known.get(file.path, (None, None))
         if facts is None or stamp != file.stamp or (looks and facts.has_color is None):
-            facts, path = None, root.joinpath(*file.inside)
+            facts, path = None, tree.root.joinpath(*file.inside)
             with (
                 suppress(DataError, dicom.UnreadableError, dicom.PassedOverError, *UNREADABLE),
-                _opened(path, archive) as content,
+                source.open(path) as content,
             ):
-                facts = _facts(rules, path, content, looks)
+                facts = _facts(tree.rules, path, content, looks)
         results.append(facts)
     return results
-
-
-def _opened(path: Path, archive: Archive | None) -> IO[bytes]:
-    if archive is None:
-        return path.open("rb")
-    return io.BytesIO(archive.read(path.relative_to(archive.path).parts))
 
 
 def _facts(rules: Rules, path: Path, file: IO[bytes], looks: bool) -> _Facts:
@@ -315,7 +284,7 @@ def _facts(rules: Rules, path: Path, file: IO[bytes], looks: bool) -> _Facts:
     return _Facts(height, width, has_color, tuple(levels), has_marks=has_marks, aspect=aspect)
 
 
-def _of_scans(frames: Iterator[DicomFrame]) -> _Facts:
+def _of_scans(frames: Iterator[Frame]) -> _Facts:
     levels, has_color, has_marks, frame = [], False, False, None
     for frame in frames:
         if frame.levels:

@@ -16,7 +16,7 @@ from typing import IO, Any, Final
 import numpy as np
 from PIL import Image, ImageSequence, UnidentifiedImageError
 
-from p2pgan.data.images._deep_frames import DicomFrame, measured_frame, no_data_of
+from p2pgan.data.images._deep_frames import Frame, measured_frame, no_data_of
 from p2pgan.data.images._levels import BLANK, Values
 from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, UnreadableError
@@ -69,7 +69,7 @@ def encoded_color(values_3HW: Values) -> bytes:
     return file.getvalue()
 
 
-def frames(rules: Rules, file: IO[bytes]) -> list[DicomFrame] | None:
+def frames(rules: Rules, file: IO[bytes]) -> list[Frame] | None:
     """Returns the images of a scientific TIFF file, or `None` for one that Pillow should read.
 
     Raises:
@@ -182,7 +182,7 @@ def _sides(stack: Any) -> tuple[int, int]:
     return page.imagelength, page.imagewidth
 
 
-def _frames(rules: Rules, stack: Any, file: IO[bytes]) -> list[DicomFrame]:
+def _frames(rules: Rules, stack: Any, file: IO[bytes]) -> list[Frame]:
     page, axes, sides = stack.keyframe, _axes(stack), _sides(stack)
     if math.prod(sides) > FRAME_PIXELS_MAX or stack.nbytes > _SERIES_BYTES_MAX:
         got = f"a stack of more than 4 GiB, or of more than {FRAME_PIXELS_MAX:,} pixels a page"
@@ -201,7 +201,7 @@ def _frames(rules: Rules, stack: Any, file: IO[bytes]) -> list[DicomFrame]:
     if images.shape[3] == 1:
         images = images[..., 0]
     if images.dtype == np.uint8:
-        return [DicomFrame(np.ascontiguousarray(image), notes=notes) for image in images]
+        return [Frame(np.ascontiguousarray(image), notes=notes) for image in images]
     no_data = no_data_of({tag.code: tag.value for tag in page.tags.values()})
     frames = [measured_frame(rules, image, no_data, notes=notes) for image in images]
     if "channels" in notes and images.ndim == 4:

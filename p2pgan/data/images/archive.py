@@ -3,6 +3,7 @@
 It also recognizes the small text files that Git LFS leaves in place of files it has not fetched.
 """
 
+import io
 import lzma
 import stat
 import tarfile
@@ -11,10 +12,10 @@ import threading
 import zipfile
 import zlib
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Final, Self
+from typing import IO, Final, NamedTuple, Self
 
 from p2pgan.errors import DataError
 
@@ -199,6 +200,28 @@ class Archive:
                 at=str(self.path.joinpath(*inside)),
                 hint="get a fresh copy of the archive, or unpack it first",
             ) from None
+
+
+class Files(NamedTuple):
+    """Reads files by their paths, which may lead into an archive. Threads may share it."""
+
+    archive: Archive | None
+
+    def open(self, path: Path) -> IO[bytes]:
+        return io.BytesIO(self.read(path)) if self.archive else path.open("rb")
+
+    def read(self, path: Path) -> bytes:
+        if self.archive is None:
+            return path.read_bytes()
+        return self.archive.read(path.relative_to(self.archive.path).parts)
+
+
+@contextmanager
+def files_in(root: Path) -> Iterator[Files]:
+    """Opens the archive that `root` leads into, if any. Raises the same errors as `Archive`."""
+    path = archive_of(root)
+    with Archive(path) if path else nullcontext() as archive:
+        yield Files(archive)
 
 
 def _content(archive: tarfile.TarFile, entry: tarfile.TarInfo) -> IO[bytes]:

@@ -7,8 +7,8 @@ import re
 from pathlib import Path
 from typing import Final
 
+from p2pgan.data.images._layout import are_few
 from p2pgan.data.images._rules import ChoiceError
-from p2pgan.data.images._splits import are_few
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.tree import plain
 from p2pgan.data.types import Say
@@ -45,7 +45,7 @@ def without_text(path: Path, found: FittedImages, say: Say, *, shows: bool) -> F
     first = min(kinds)
     some = (
         f"{len(kinds):,} of {len(found.files):,} images, such as "
-        f"`{'/'.join(found.files[first].stored)}`, {kinds[first]}, and may show a patient's name"
+        f"`{found.files[first].path}`, {kinds[first]}, and may show a patient's name"
     )
     if choice == "skip" or are_few(len(kinds), len(found.files)):
         say(f"left out: {some}; `site.burned_in_text=keep` trains on them")

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, TypeVar
 
 import msgspec
 import numpy as np
@@ -37,6 +37,9 @@ _NAME_CHARS: Final = 16
 
 _TAIL: Final = 8 + 32 + len(MAGIC)
 """The size of the trailer after the entries: their length, their SHA-256, and `MAGIC`."""
+
+
+_Record = TypeVar("_Record")
 
 
 class PageEntry(msgspec.Struct, frozen=True, array_like=True):
@@ -171,9 +174,7 @@ class _Source(msgspec.Struct):
 def note_source(folder: Path, path: Path, files: Iterable[tuple[str, ...]]) -> None:
     """Notes in a cache folder which `files` at `path` it holds images or facts of."""
     with suppress(OSError, DataError):
-        content = msgspec.msgpack.encode(_Source.of(path, files))
-        with made_whole(folder / _SOURCE, DataError) as part, private(part) as file:
-            file.write(content)
+        save(folder / _SOURCE, _Source.of(path, files))
 
 
 def forget_deleted(store: Path) -> None:
@@ -182,9 +183,7 @@ def forget_deleted(store: Path) -> None:
     The record of the test split stays while the place exists, so that no test image is trained on.
     """
     for folder in store.glob("[0-9a-f]" * _NAME_CHARS):
-        source = None
-        with suppress(OSError, msgspec.DecodeError):
-            source = msgspec.msgpack.decode((folder / _SOURCE).read_bytes(), type=_Source)
+        source = load(folder / _SOURCE, _Source)
         place = source and Path(os.fsdecode(source.path))
         if place and not (os.path.exists(place) or archive_of(place)):
             shutil.rmtree(folder, ignore_errors=True)
@@ -192,6 +191,19 @@ def forget_deleted(store: Path) -> None:
             for pattern in (f"*{SUFFIX}", "*.facts", "*.values"):
                 for path in folder.glob(pattern):
                     path.unlink(missing_ok=True)
+
+
+def save(path: Path, record: object) -> None:
+    """Replaces a record in the store, or raises `DataError`."""
+    with made_whole(path, DataError) as part, private(part) as file:
+        file.write(msgspec.msgpack.encode(record))
+
+
+def load(path: Path | None, kind: type[_Record]) -> _Record | None:
+    """Returns the record that `save` wrote, or `None` if it is missing or damaged."""
+    with suppress(OSError, msgspec.DecodeError):
+        return None if path is None else msgspec.msgpack.decode(path.read_bytes(), type=kind)
+    return None
 
 
 def private(path: Path) -> IO[bytes]:
@@ -256,7 +268,7 @@ def _entries(file: IO[bytes], image_bytes: int) -> dict[tuple[str, ...], tuple[F
 
 
 def shape_name(rules: Rules, shape: tuple[int, int, int], masks: str = "") -> str:
-    """Returns the name of the cache file for this image shape and the current reading rules.
+    """Returns the name of the cache file for this image shape and these reading rules.
 
     `masks` says how masks are read, if the cache holds them.
     """

@@ -7,7 +7,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -24,16 +24,14 @@ from p2pgan.data.images import dicom
 from p2pgan.data.images._levels import BLANK
 from p2pgan.data.images._mask_fitting import MaskReader
 from p2pgan.data.images._mask_pixels import Values
-from p2pgan.data.images._mask_survey import content_of
-from p2pgan.data.images._pages import Geometry, byte_page
 from p2pgan.data.images._rules import PROGRESS, Rules, room_for, with_progress
 from p2pgan.data.images._sequences import Sequences
-from p2pgan.data.images.archive import Archive, archive_of
+from p2pgan.data.images.archive import Files, files_in
 from p2pgan.data.images.arrays import ArrayPart, scaled_by_plan
 from p2pgan.data.images.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
-from p2pgan.data.images.decode import read_image
+from p2pgan.data.images.decode import Geometry, byte_page, read_image
 from p2pgan.data.images.tree import ImageEntry, ImageTree
-from p2pgan.data.types import ImagesU8, Say
+from p2pgan.data.types import ImagesU8, Say, silent
 from p2pgan.errors import DataError
 
 DARK: Final = 64
@@ -94,10 +92,6 @@ _NOTES: Final = {
 
 _FILES_AT_ONCE: Final = 256
 """The number of files handed to the threads at a time, which bounds the pending results."""
-
-
-def silent(line: str) -> None:
-    """Does nothing; the default callback for progress messages."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -180,9 +174,8 @@ class FittedImages:
         for key in ("mask", "labels", "empty"):
             if len(marked[key]) == len(brightest):  # then they are meant to be so
                 marked[key] = []
-        lines += _plane_warnings(
-            self.rules, {name: len(marked[name]) for name in PLANES if marked[name]}
-        )
+        slices = {name: len(marked[name]) for name in PLANES if marked[name]}
+        lines += _plane_warnings(self.rules, slices)
         for key in _NOTES:
             if places := marked[key]:
                 name = "/".join(self.files[places[0]].stored)
@@ -229,9 +222,14 @@ def fitted(
     `masks` as a further channel. `say` gets progress messages, and any failure to write the cache.
     """
     rows = _Rows(tree.rules, (shape[0] + bool(masks), *shape[1:]), len(tree.files))
-    with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree, shape, masks) as decode:
+    with (
+        Cache.opened(cache, rows.image_bytes) as kept,
+        files_in(tree.root) as source,
+        dicom.without_warnings(),
+    ):
+        decode = partial(_decode, tree, source, shape, masks)
         new = [file for file in tree.files if kept.read(file.stored, file.stamp) is None]
-        decoded = _decoded(decode, new, PROGRESS.get() or say)
+        decoded = _decoded(decode, new, say)
         try:
             for file in tree.files:
                 entry = kept.read(file.stored, file.stamp)
@@ -255,10 +253,8 @@ def fitted(
 def _with_masks_apart(both: FittedImages) -> FittedImages:
     """Moves the last channel to `masks`. Images are copies whatever their masks are."""
     count, channels, *sides = both.pixels.shape
-    pixels, masks = (
-        room_for((count, channels - 1, *sides), both.rules.scratch),
-        room_for((count, *sides), both.rules.scratch),
-    )
+    pixels = room_for((count, channels - 1, *sides), both.rules.scratch)
+    masks = room_for((count, *sides), both.rules.scratch)
     pixels[:], masks[:] = both.pixels[:, :-1], both.pixels[:, -1]
     return replace(both, pixels=pixels, masks=masks, digests=[*map(digest_of, pixels)])
 
@@ -310,10 +306,8 @@ def with_array_masks(
     found: FittedImages, values: Sequence[Values], reader: MaskReader, at: str
 ) -> FittedImages:
     """Adds the masks to the result of `fitted_arrays`, given those of each part."""
-    masks, notes = (
-        room_for((len(found.pixels), *found.pixels.shape[2:]), found.rules.scratch),
-        [*found.notes],
-    )
+    masks = room_for((len(found.pixels), *found.pixels.shape[2:]), found.rules.scratch)
+    notes = [*found.notes]
     for place, row in enumerate(row for part in values for row in part):
         where = f"mask {place} of {at}"
         masks[place], own = reader.of_array(row, found.geometries[place], masks.shape[1:], where)
@@ -380,9 +374,8 @@ class _Rows:
         """Returns a writable view for the next `images` images, enlarging the array if needed."""
         first = len(self._files)
         if first + images > len(self._pixels):
-            more = room_for(
-                (max(first + images, 2 * first), *self._pixels.shape[1:]), self._rules.scratch
-            )
+            count = max(first + images, 2 * first)
+            more = room_for((count, *self._pixels.shape[1:]), self._rules.scratch)
             more[:first], self._pixels = self.pixels, more
         return self._pixels[first : first + images]
 
@@ -431,36 +424,22 @@ def _decoded(
     try:
         some = (files[n : n + _FILES_AT_ONCE] for n in range(0, len(files), _FILES_AT_ONCE))
         done = (each for part in some for each in pool.map(decode, part))
-        yield from with_progress(done, len(files), say, "read")
+        yield from with_progress(done, len(files), "read", say)
     finally:
         pool.shutdown(cancel_futures=True)
 
 
-@contextmanager
-def _decoder(
-    tree: ImageTree, shape: tuple[int, int, int], masks: MaskReader | None
-) -> Iterator[Callable[[ImageEntry], Decoded]]:
-    """Yields a thread-safe decoder for the files of a folder or an archive."""
-    path = archive_of(tree.root)
-    with Archive(path) if path else nullcontext() as archive, dicom.without_warnings():
-        yield partial(_decode, tree, archive, shape, masks)
-
-
 def _decode(
     tree: ImageTree,
-    archive: Archive | None,
+    source: Files,
     shape: tuple[int, int, int],
     masks: MaskReader | None,
     file: ImageEntry,
 ) -> Decoded:
     """Decodes a file. A few damaged images are tolerated, but a faulty mask raises `DataError`."""
-    path, read = tree.root.joinpath(*file.inside), partial(content_of, archive=archive)
+    path = tree.root.joinpath(*file.inside)
     try:
-        decoded = (
-            read_image(tree.rules, path, shape)
-            if archive is None
-            else read_image(tree.rules, path, shape, read(path))
-        )
+        decoded = read_image(tree.rules, path, shape, source.archive and source.read(path))
     except dicom.PassedOverError as kind:
         return str(kind)
     except DataError as error:  # without its traceback, which holds the file's content
@@ -468,11 +447,10 @@ def _decode(
     found = decoded.pages
     if masks:
         paths = [tree.root.joinpath(*mask.inside) for mask in tree.pairs.get(file.inside, ())]
+        pairs = zip(found, masks.of_files(path, found, paths, source.read), strict=True)
         found = tuple(
             replace(page, pixels=np.concatenate([page.pixels, [mask]]), notes=page.notes + notes)
-            for page, (mask, notes) in zip(
-                found, masks.of_files(path, found, paths, read), strict=True
-            )
+            for page, (mask, notes) in pairs
         )
     images = np.stack([page.pixels for page in found])
     pages = tuple(PageEntry(digest_of(p.pixels), p.notes, p.patient) for p in found)

@@ -20,11 +20,8 @@ from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart, read_arrays
 from p2pgan.data.images.cache import private_folder
-from p2pgan.data.images.tree import (
-    ImageTree,
-    images_below,
-)
-from p2pgan.data.types import Say
+from p2pgan.data.images.tree import ImageTree, images_below
+from p2pgan.data.types import Say, silent
 from p2pgan.errors import DataError
 
 TEST_MIN = 2
@@ -88,9 +85,8 @@ def array_masks(parts: Sequence[ArrayPart], at: str) -> list[Values]:
 
 def mask_marks(rules: Rules, place: Path | Sequence[ArrayPart]) -> frozenset[str]:
     """Returns what the masks at a place hold, or raises `DataError` if they cannot be read."""
-    return _mask_marks(
-        rules, _source(rules, place), str(place) if isinstance(place, Path) else "data"
-    )
+    at = str(place) if isinstance(place, Path) else "data"
+    return _mask_marks(rules, _source(rules, place), at)
 
 
 def _mask_marks(rules: Rules, source: ImageTree | Arrays, at: str = "data") -> frozenset[str]:
@@ -99,7 +95,7 @@ def _mask_marks(rules: Rules, source: ImageTree | Arrays, at: str = "data") -> f
     with suppress(DataError):  # a stray picture needs no mask
         source = placed(source, (), [])
     check_complete(source)
-    kept = kept_folder(rules.scratch, source.root, lambda _: None)
+    kept = kept_folder(rules.scratch, source.root, silent)
     return _mask_survey.of_files(source, kept).marks
 
 
@@ -187,15 +183,8 @@ def survey_sites(rules: Rules, places: Sequence[Path | Sequence[ArrayPart]]) -> 
                 marks = _mask_marks(rules, source) if rules.masks else frozenset[str]()
                 found += own
                 labels, count = _labels(source), own.sizes.total()
-                surveys.append(
-                    Survey(
-                        own.shape(rules),
-                        labels,
-                        count,
-                        color_share=own.color_share,
-                        mask_marks=marks,
-                    )
-                )
+                survey = Survey(own.shape(rules), labels, count, color_share=own.color_share)
+                surveys.append(survey._replace(mask_marks=marks))
     if not surveys:
         return []
     together = Survey(found.shape(rules), Counter(), aspect=found.aspect, units=found.units(rules))
@@ -223,7 +212,7 @@ def findings_of(
         return _survey.of_arrays(rules, source.parts)
     with suppress(DataError):  # a stray picture has no say in the plan
         source = placed(source, (), [])
-    kept = kept_folder(store, source.root, lambda _: None)
+    kept = kept_folder(store, source.root, silent)
     return _survey.of_files(source, kept, counts_color=counts_color)
 
 

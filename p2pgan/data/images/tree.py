@@ -22,7 +22,6 @@ import numpy as np
 from PIL import Image
 
 from p2pgan.data.images import _nifti, dicom
-from p2pgan.data.images._pages import UNREADABLE
 from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._words import MASK, common_folders, is_list_name, side_of, speaks_of_tests
 from p2pgan.data.images.archive import (
@@ -35,7 +34,7 @@ from p2pgan.data.images.archive import (
     is_pointer,
 )
 from p2pgan.data.images.archive import SUFFIXES as ARCHIVES
-from p2pgan.data.images.decode import SUFFIXES
+from p2pgan.data.images.decode import SUFFIXES, UNREADABLE
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import natural
 from p2pgan.text.wording import names_text
@@ -150,6 +149,11 @@ class ImageEntry:
         """The file's relative path with invalid UTF-8 escaped, which is its key in the cache."""
         return tuple(map(as_text, self.inside))
 
+    @property
+    def path(self) -> str:
+        """The file's relative path as text."""
+        return "/".join(self.stored)
+
 
 @dataclass(frozen=True)
 class ImageTree:
@@ -250,7 +254,7 @@ class _Listing:
             if suffix in _TABLE_SUFFIXES or (suffix == ".txt" and is_list_name(name)):
                 self.texts.append((file, read))
             if suffix in _SPLIT_SUFFIXES and speaks_of_tests(name):
-                self.split_files.append("/".join(file.stored))
+                self.split_files.append(file.path)
             self.others[
                 f"{suffix} not in DICOM's format" if suffix in dicom.SUFFIXES else suffix
             ] += 1
@@ -276,7 +280,7 @@ class _Listing:
                 if file in chosen:
                     self.other_tables.append((file.inside, texts[file]()))
                     continue
-            unread.append("/".join(file.stored))
+            unread.append(file.path)
         if unread:
             self.remarks.append(
                 f"warning: these tables are too many, too large or unreadable, and are not "

@@ -42,6 +42,6 @@ def test_the_real_test_images_are_the_publishers() -> None:
     path = find_file(data_dir / "mnist", "t10k-images-idx3-ubyte")
     if path is None:
         pytest.skip("no `mnist` in P2PGAN_DATA_DIR")
-    assert is_original("mnist", "t10k-images-idx3-ubyte", data_dir)
+    assert is_original(data_dir / "mnist", "mnist", "t10k-images-idx3-ubyte")
     plain = read_plain(path, limit_bytes=10_000_000, name="mnist")
     assert hashlib.md5(plain, usedforsecurity=False).hexdigest() == MD5_T10K_IMAGES

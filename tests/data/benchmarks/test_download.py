@@ -20,7 +20,6 @@ from p2pgan.data.benchmarks.download import (
     download,
     fetch,
     is_original,
-    unpack_cifar,
     verify,
 )
 from p2pgan.data.benchmarks.formats import read_plain
@@ -162,17 +161,13 @@ def test_a_folder_that_cannot_be_made_is_a_data_error(tmp_path: Path) -> None:
         download("mnist", tmp_path / "file")
 
 
-def archive(members: dict[str, bytes], *, link: str | None = None) -> bytes:
+def archive(members: dict[str, bytes]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w:gz") as tar:
         for name, body in members.items():
             info = tarfile.TarInfo(name)
             info.size = len(body)
             tar.addfile(info, io.BytesIO(body))
-        if link is not None:
-            info = tarfile.TarInfo(link)
-            info.type, info.linkname = tarfile.SYMTYPE, "/etc/passwd"
-            tar.addfile(info)
     return buffer.getvalue()
 
 
@@ -186,46 +181,13 @@ def small_batches(monkeypatch: pytest.MonkeyPatch) -> dict[str, bytes]:
     return {f"cifar-10-batches-bin/{stem}": body for stem, body in bodies.items()}
 
 
-def test_only_the_batches_are_unpacked(tmp_path: Path, small_batches: dict[str, bytes]) -> None:
-    """An archive cannot write outside the folder, nor anything that is not expected."""
-    others = {"../evil": b"x", "cifar-10-batches-bin/readme.html": b"x", "/tmp/evil": b"x"}
-    (tmp_path / "a.tar.gz").write_bytes(archive(others | small_batches))
-    folder = tmp_path / "to"
-    folder.mkdir()
-    unpack_cifar(tmp_path / "a.tar.gz", folder)
-    unpacked = {path.name: gzip.decompress(path.read_bytes()) for path in folder.iterdir()}
-    assert unpacked == {f"{Path(name).name}.gz": body for name, body in small_batches.items()}
-    assert sorted(os.listdir(tmp_path)) == ["a.tar.gz", "to"]
-
-
-@pytest.mark.parametrize("damage", ["missing", "short", "link", "truncated", "no archive"])
-def test_damaged_archives_are_one_clear_error(
-    tmp_path: Path, small_batches: dict[str, bytes], damage: str
-) -> None:
-    name = "cifar-10-batches-bin/test_batch.bin"
-    whole = archive(small_batches)
-    without = {key: body for key, body in small_batches.items() if key != name}
-    raw = {
-        "missing": archive(without),
-        "short": archive(without | {name: bytes(3072)}),
-        "link": archive(without, link=name),
-        "truncated": whole[: len(whole) // 2],
-        "no archive": b"<html></html>",
-    }[damage]
-    path = tmp_path / "a.tar.gz"
-    path.write_bytes(raw)
-    with pytest.raises(DataError, match="CIFAR-10 archive is damaged") as caught:
-        unpack_cifar(path, tmp_path)
-    assert caught.value.at == str(path)
-
-
 def test_cifar_is_fetched_unpacked_and_not_fetched_again(
     server: Server,
     tmp_path: Path,
     small_batches: dict[str, bytes],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    body = archive(small_batches)
+    body = archive({"../evil": b"x", "cifar-10-batches-bin/readme.html": b"x"} | small_batches)
     server.files["/c/cifar-10-binary.tar.gz"] = body
     remote = server.remote("c", name="cifar-10-binary.tar.gz", body=body)
     monkeypatch.setitem(catalog.REMOTES, "cifar10", (remote,))
@@ -294,7 +256,7 @@ def test_a_damaged_or_absent_file_is_named(write_mnist: WriteMnist, damage: str,
     state = verify("mnist", data_dir)
     assert state.state == said
     assert "train-images-idx3-ubyte" in state.note
-    assert not is_original("mnist", "train-images-idx3-ubyte", data_dir)
+    assert not is_original(data_dir / "mnist", "mnist", "train-images-idx3-ubyte")
 
 
 def test_an_unknown_name_is_an_error(tmp_path: Path) -> None:

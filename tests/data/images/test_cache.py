@@ -42,7 +42,7 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Names of the files that are decoded from now on."""
     names: list[str] = []
 
-    def counted(rules: Rules, path: Path, shape: tuple[int, int, int]) -> ImageFile:
+    def counted(rules: Rules, path: Path, shape: tuple[int, int, int], _: None) -> ImageFile:
         names.append(path.name)
         return read_image(rules, path, shape)
 
