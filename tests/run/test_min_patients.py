@@ -15,7 +15,6 @@ from p2pgan.library.planning import new_config, resolved
 from p2pgan.library.sources import Sources
 from p2pgan.run._min_patients import (
     NoLargeClassError,
-    _of_first_classes,
     protected,
     trained_classes,
 )
@@ -327,7 +326,7 @@ def test_images_keep_their_labels_and_patients_when_unlisted_classes_are_dropped
     numbers = np.arange(6, dtype=np.uint8).reshape(6, 1, 1, 1)
     data = Dataset("own", numbers[:3], np.array([2, 0, 1]), numbers[3:], np.array([1, 2, 0]), 3)
     data = replace(data, patients=np.array([7, 8, 8]), test_patients=np.array([4, 5, 6]))
-    kept = _of_first_classes(data, 2)
+    kept = data.subset(data.labels < 2, data.test_labels < 2)
     training = kept.images.ravel(), kept.labels, kept.patients
     tests = kept.test_images.ravel(), kept.test_labels, kept.test_patients
     assert np.array(training).tolist() == [[1, 2], [0, 1], [8, 8]]
@@ -390,5 +389,5 @@ def test_the_smallest_site_without_images_is_named_with_a_remedy(counts, setting
 def test_images_keep_their_masks_when_unlisted_classes_are_dropped():
     data, masks = labeled([1, 0, 1]), np.arange(3, dtype=np.uint8).reshape(3, 1, 1)
     tests = {"test_images": data.images, "test_labels": np.array([0, 1, 0]), "test_masks": masks}
-    kept = _of_first_classes(replace(data, masks=masks, **tests), 1)
+    kept = replace(data, masks=masks, **tests).subset(data.labels < 1, tests["test_labels"] < 1)
     assert (kept.masks.ravel().tolist(), kept.test_masks.ravel().tolist()) == ([1], [0, 2])
