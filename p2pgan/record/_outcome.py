@@ -135,7 +135,8 @@ class NodeFacts:
 
     def _note(self, body: object) -> None:
         self.absences.add(body)
-        self.is_alone &= not isinstance(body, MEETINGS)
+        is_connected = isinstance(body, schema.NodeStarted) and body.is_connected
+        self.is_alone &= not (is_connected or isinstance(body, MEETINGS))
 
 
 class Facts:

@@ -50,6 +50,8 @@ class Absences:
         match body:
             case schema.NodeStopped(reason="finished"):
                 self._has_ended = True
+            case schema.NodeStarted(is_connected=True):
+                self._unmet, self._absent = set(), set()
             case schema.NodeStarted():  # those that have finished are due only in a longer run
                 excused = self._unmet if self._has_ended else self._absent
                 self.resume(self._neighbors - excused - self._detached, self._iterations)

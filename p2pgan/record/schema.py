@@ -95,6 +95,9 @@ class NodeStarted(Body, frozen=True, kw_only=True):
     """Address at which peers reach the node (daemons)."""
     control: str | None = None
     """Control address that `p2pgan node status` uses (daemons)."""
+    is_connected: bool | None = None
+    """Whether it starts connected to all its neighbors, so that no `peer_joined` follows (virtual
+    time, on a large complete overlay)."""
 
 
 class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

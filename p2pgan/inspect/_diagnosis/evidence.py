@@ -54,6 +54,7 @@ class Evidence:
         self.nodes = {name: node for name, node in timings.nodes.items() if name}
         """The nodes whose own logs are there."""
         self.trainers = {name: node for name, node in self.nodes.items() if name != COORDINATOR}
+        self._is_connected = timings.is_connected
         self.has_coordinator = traits_of(history.settings.get("algorithm")).has_coordinator
         self.is_timed = bool(figure_in(history.settings, "minutes"))
         exchange = history.settings.get("exchange")
@@ -75,6 +76,8 @@ class Evidence:
     @cached_property
     def planned(self) -> set[Pair]:
         """The links that the overlay provides; none if the run does not keep to its overlay."""
+        if self._is_connected:  # a link that was never used cannot be at fault
+            return set()
         log, edges = self._log, []
         with suppress(OSError, ValueError):
             if isinstance(log, RunDirectory):

@@ -141,6 +141,8 @@ class Timings:
     def __init__(self) -> None:
         self.nodes: dict[str, NodeTimes] = {}
         self.is_virtual = self.is_lockstep = False
+        self.is_connected = False
+        """Whether the nodes start connected, without handshakes."""
         self._period = 0
         self._under_way: dict[str, tuple[Contact, float]] = {}
         self._handlers: dict[str, Callable[[str, NodeTimes, Any, float], None]] = {
@@ -193,6 +195,7 @@ class Timings:
             node.undone += max(0, node.iterations - node.restored)
             node.iterations, node.restored = node.restored, 0
         node.merges.clear()
+        self.is_connected |= bool(getattr(record.body, "is_connected", None))
         return node
 
     def _fault(self, record: Record) -> None:
