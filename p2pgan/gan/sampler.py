@@ -24,8 +24,8 @@ from p2pgan.text.wording import names_text
 Shares = Mapping[int | None, int]
 """The number of images to sample, by class label. The key `None` stands for any class."""
 
-_ATTEMPTS, _SPARES_MIN = 60, 16
-"""How often, and at least how many, samples are drawn to take the places of copies."""
+_DRAWS_PER_SPARE, _SPARES_MIN = 100, 16
+"""The most samples that are drawn to replace one copy, and the fewest at a time."""
 
 
 def even_shares(count: int, among: int, first: int = 0) -> list[int]:
@@ -158,14 +158,15 @@ class Sampler:
         self, node: str, are_copies_K: np.ndarray, label: int | None, rng: np.random.Generator
     ) -> Floats:
         """Returns as many further samples that are no copies as the mask has copies."""
-        found, wanted = list[Floats](), int(are_copies_K.sum())
-        for _ in range(_ATTEMPTS):
+        found, wanted, drawn = list[Floats](), int(are_copies_K.sum()), 0
+        while drawn < _DRAWS_PER_SPARE * (len(found) + 5):
             count, classes = max(2 * (wanted - len(found)), _SPARES_MIN), len(self.class_names)
             for z_KZ in latent_parts(self.model.latent, count, rng, classes, label):
                 for part in self._of(node, z_KZ, is_any_class=label is None):
                     found.extend(part[~self._copies_in(part)])
             if len(found) >= wanted:
                 return np.stack(found[:wanted])
+            drawn += count
         raise CheckpointError(
             message="nearly all images of this generator are copies of training images",
             at=f"node `{node}`",

@@ -17,9 +17,16 @@ from torch import Tensor
 
 from p2pgan.data.datasets import Dataset
 from p2pgan.gan.scoring._copies import FALSE_ALARM, FoundCopies, chance_of_preference
-from p2pgan.gan.scoring._search import DUPLICATE_MAX, Matches, Search, are_duplicates, in_parts
+from p2pgan.gan.scoring._search import (
+    DUPLICATE_MAX,
+    Matches,
+    Search,
+    are_duplicates,
+    in_parts,
+    shrunk,
+)
 from p2pgan.gan.scoring.leaks import thumbnails
-from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.scoring.quality import NEAR, Copies, nearest_neighbors
 from p2pgan.gan.scoring.utility import Labels
 from p2pgan.pixels import Floats, ImagesU8
 from p2pgan.run.results._site_images import one_of_each
@@ -37,6 +44,9 @@ _COPIED_MIN: Final = 3
 _MANY, _LIKELY = 0.2, 0.1
 """So large a share of near samples counts as copying even if there are too few held-out images for
 a proof: it suffices that chance would seldom spare those images."""
+
+_SIGN: Final = 0.02
+"""So unlikely a preference for the training images is a sign of copying."""
 
 _NOISE_MIN, _NOISE_MAX = 0.15, 2
 """The usual difference, in gray levels, between images that differ only by their noise."""
@@ -86,9 +96,38 @@ class CopyCheck:
 
     def are_copies(self, images_KCHW: Floats) -> np.ndarray:
         """Returns a mask of the images that may be copies. Blank ones show nobody, and are none."""
-        found = self._search.matches([torch.from_numpy(images_KCHW)])
-        are_near_K = found.ratios_K < self._copy_ratio
-        return (are_near_K & ~self._search.are_blank_M[found.places_K]).numpy()
+        queries_KCHW, are_blank_M = torch.from_numpy(images_KCHW), self._search.are_blank_M
+        found = self._search.matches([queries_KCHW])
+        are_copies_K = (found.ratios_K < self._copy_ratio) & ~are_blank_M[found.places_K]
+        if self._copy_distance:
+            distances_K, places_K = self._nearest(shrunk(queries_KCHW))
+            are_copies_K |= (distances_K < self._copy_distance) & ~are_blank_M[places_K]
+        return are_copies_K.numpy()
+
+    def _nearest(self, thumbnails_KCHW: Tensor) -> tuple[Tensor, Tensor]:
+        """Returns the plain distance to the nearest training image, and its place."""
+        return nearest_neighbors(thumbnails_KCHW, self._training.split(2000), torch.device("cpu"))
+
+    @cached_property
+    def _copy_distance(self) -> float:
+        """The plain distance below which a sample is a rough copy; 0 without a sign of copying.
+
+        Any smooth image is nearer to the training images than real ones are, so that distance
+        alone says nothing against a generator.
+        """
+        tests_MCHW = thumbnails(self._data.test_images[self._tests])
+        distances_M, places_M = self._nearest(tests_MCHW)
+        distances_M = distances_M[self._are_distinct[1] & ~self._search.are_simple_M[places_M]]
+        if not len(distances_M):
+            return 0.0
+        least = float(distances_M.quantile(NEAR, interpolation="lower"))
+        samples_KCHW, count = thumbnails(self.samples), len(self._patients)
+        both = [*self._training.split(2000), tests_MCHW]
+        distances_K, places_K = nearest_neighbors(samples_KCHW, both, torch.device("cpu"))
+        others_M = self._patients.max() + 1 + torch.arange(len(tests_MCHW))
+        both_M = torch.cat([self._patients, others_M])
+        chance = chance_of_preference(places_K[distances_K < least], both_M, count)
+        return least if chance < _SIGN or self._in_pixels().are_many else 0.0
 
     @cached_property
     def _copy_ratio(self) -> float:
