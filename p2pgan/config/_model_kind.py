@@ -32,7 +32,7 @@ class _Traits(NamedTuple):
     is_private: bool = False
     """Whether a site releases noisy statistics once, and so needs no DP-SGD and tells no count."""
     gathers_classes: bool = False
-    """Whether a study can collect its classes from its sites, since no weight depends on them."""
+    """Whether a trained generator can get more classes, since no weight depends on them."""
     has_lanes: bool = False
     """Whether one node trains several batches side by side, if it has the cores."""
     has_own_optimizer: bool = False

@@ -39,7 +39,7 @@ def array_values(meaning: Meaning) -> tuple[int, ...]:
 
 def with_masks(sampler: Sampler) -> Sampler:
     """Returns a sampler of the same images, with the channels of any masks."""
-    return replace(sampler, _with_masks=True)
+    return replace(sampler, has_masks=True)
 
 
 def separated(samples_KCHW: Floats, channels: int) -> tuple[Floats, ImagesU8 | None]:

@@ -12,11 +12,6 @@ def stretching(layers: nn.Module, size: tuple[int, int]) -> nn.Module:
     return nn.Sequential(layers, nn.Upsample(size, mode="bicubic"), nn.Hardtanh()).eval()
 
 
-def stretching_code(layers: str, size: tuple[int, int]) -> str:
-    """Returns the Python expression that builds the module of `stretching` in an export."""
-    return f'nn.Sequential({layers}, nn.Upsample({size}, mode="bicubic"), nn.Hardtanh())'
-
-
 def stretched(images_KCHW: Floats, aspect: str | None) -> Floats:
     """Returns images, as the networks see or make them, in the proportions `site.aspect`."""
     if ratio_of(aspect) == 1:

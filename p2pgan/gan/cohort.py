@@ -242,7 +242,7 @@ class Cohort:
             for nodes in blocks(model, len(rows["G"]), machine)
         }
         for block in self.blocks.values():
-            block.generator._count_as_followed(inputs.averaged if config.ema else 0)
+            block.generator.count_as_followed(inputs.averaged if config.ema else 0)
         if config.augment:
             for nodes, block in self.blocks.items():
                 block.augmenter = Augmenter(len(nodes), self.scored.device)

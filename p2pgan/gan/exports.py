@@ -2,8 +2,10 @@
 
 import inspect
 import io
+import json
 import logging
 import warnings
+import zipfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stderr, suppress
 from dataclasses import dataclass, replace
@@ -18,7 +20,7 @@ from torch import Tensor, nn
 from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.errors import ConfigError
 from p2pgan.gan._masked import Masked
-from p2pgan.gan._stretching import stretching, stretching_code
+from p2pgan.gan._stretching import stretching
 from p2pgan.gan._unit_range import UnitRange
 from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.convolutions import Conv, Deconv
@@ -183,7 +185,10 @@ class PlainGenerator:
 
         The code loads the weights from the `.safetensors` file of the same name.
         """
-        made = stretching_code("layers", self.size) if self.size else "layers"
+        stretched = (
+            f'nn.Sequential(layers, nn.Upsample({self.size}, mode="bicubic"), nn.Hardtanh())'
+        )
+        made = stretched if self.size else "layers"
         parts = {"torch": "", "names": "nn", "definition": "", "code": self.code, "made": made}
         if self.classes:
             parts["torch"], parts["names"] = "import torch\n", "Tensor, nn"
@@ -385,6 +390,8 @@ def _code(parts: Sequence[TorchLayer]) -> str:
 # --------------------------------------------------------------------------------------------------
 # File formats.
 
+_JSON_MAX: Final = 10**7
+
 ABOUT: Final = "about"
 """The key under which an exported file stores the generator's JSON description."""
 
@@ -567,3 +574,29 @@ KINDS: Final[Mapping[str, ExportFormat]] = {
     TENSORS: ExportFormat(_tensors, "runpy, torch", 'runpy.run_path({code})["generator"]'),
 }
 """The export formats, by file extension."""
+
+
+def is_export(path: Path) -> bool:
+    """Returns whether this is one of the files of an export."""
+    with suppress(OSError, ValueError, zipfile.BadZipFile, safetensors.SafetensorError):
+        match path.suffix:
+            case ".json":
+                return describes(path, "usage")
+            case ".py":
+                return "in plain PyTorch; its weights lie beside it" in path.read_text("utf-8")[:99]
+            case ".safetensors":
+                with safetensors.safe_open(path, framework="np") as file:
+                    return '"p2pgan"' in (file.metadata() or {}).get("about", "")
+            case ".pt2":
+                with zipfile.ZipFile(path) as archive:
+                    abouts = (name for name in archive.namelist() if name.endswith("/about"))
+                    return any(b'"p2pgan"' in archive.read(name) for name in abouts)
+            case ".onnx":
+                return b'"p2pgan"' in path.read_bytes()
+    return False
+
+
+def describes(path: Path, key: str) -> bool:
+    """Returns whether a JSON file is one that p2pgan has written, and has this entry."""
+    about = json.loads(path.read_bytes()) if path.stat().st_size < _JSON_MAX else None
+    return isinstance(about, dict) and about.keys() >= {"p2pgan", key}

@@ -182,7 +182,7 @@ def workers(model: Model, nodes: int, machine: Hardware) -> int:
         return 1
     # A mixture has no training steps to distribute, and a user's loader may start its own
     # processes.
-    if model.kind.is_fitted or model.step == "own":
+    if model.kind.traits.is_private or model.step == "own":
         return 1
     if model.sites and 1 < machine.threads < nodes < 2 * machine.threads:
         return nodes  # let the OS balance the load across cores

@@ -175,8 +175,8 @@ def image_parts(
 def unasked(model: Model, z_KZ: Tensor) -> Tensor:
     """Zeroes the latents' one-hot class in place, if the model can pick classes itself.
 
-    The `projected-*`, `pixel-*` and `mixture-*` generators then draw each class as often as it
-    occurs in the training data. Latents of other models are returned unchanged.
+    A generator with a table of image counts then draws each class as often as it occurs in the
+    training data. Latents of other models are returned unchanged.
     """
     if model.sites and model.classes:
         z_KZ[:, -model.classes :] = 0
@@ -201,12 +201,12 @@ def latent_parts(
 
 @torch.no_grad()
 def generated(
-    model: Model, vector_P: Tensor, z_KZ: Tensor, *, _with_masks: bool = False
+    model: Model, vector_P: Tensor, z_KZ: Tensor, *, has_masks: bool = False
 ) -> Iterator[Tensor]:
     """Yields a generator's images for these latents in chunks, on the CPU."""
     pixels = _CPU_PIXELS_AT_ONCE if vector_P.is_cpu and model.sites else PIXELS_AT_ONCE
     at_once = max(1, pixels // math.prod(model.image_shape))
-    made = model.family.with_masks if _with_masks else model.family.images
+    made = model.family.with_masks if has_masks else model.family.images
     for images_BCHW in made(vector_P, z_KZ.to(vector_P.device), at_once):
         yield images_BCHW.cpu()
 

@@ -336,22 +336,6 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
     return single(Network(tuple(layers[:-1])), (1, side, side), objective, name=name)
 
 
-def is_mixture(name: str | None) -> bool:
-    """Returns whether `name` is that of a Gaussian-mixture model, such as `mixture-28-gray-x4`.
-
-    The numbers are the image's side in pixels, and the number of data owners that it has room for.
-    """
-    return model_kind(name).is_fitted
-
-
-def is_site_model(name: str | None) -> bool:
-    """Returns whether `name` is that of a `joint-` model, or of a read-only one.
-
-    These "site models" condition the generator on the data owner (site) that an image is from.
-    """
-    return model_kind(name).is_site_model
-
-
 def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = None) -> str:
     """Returns the name of the `joint-` model that suits images of these `(C, H, W)` shapes.
 
@@ -495,8 +479,8 @@ def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single", "o
     `Task.step`, and `autograd` trains a user's GAN whose discriminator takes labels or returns
     several logits.
     """
-    if is_mixture(name):
-        return "mixture"
+    if (kind := model_kind(name)).side:
+        return "mixture" if kind.is_fitted else "sites"
     if name and name in OWN_MODELS and (step := OWN_MODELS[name].step):
         return step
-    return "single" if is_single(name) else "sites" if is_site_model(name) else "gan"
+    return "single" if is_single(name) else "gan"

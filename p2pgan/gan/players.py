@@ -362,9 +362,9 @@ class Player:
     def resume(self, steps: int) -> None:
         """Sets the counts of Adam steps and moving-average updates, to resume training."""
         self.steps = steps
-        self._count_as_followed(steps)
+        self.count_as_followed(steps)
 
-    def _count_as_followed(self, iterations: int) -> None:
+    def count_as_followed(self, iterations: int) -> None:
         """Sets the iterations that the moving average stands for."""
         for clock in self._clocks:
             clock.followed = iterations

@@ -58,7 +58,7 @@ class Sampler:
     aspect: str | None = None
     """The proportions of the images. `None` leaves them as the networks see the real ones, which
     every comparison with those needs."""
-    _with_masks: bool = False
+    has_masks: bool = False
     """Whether the images have further channels for any masks; see `_masked.py`."""
     are_copies: Callable[[Floats], np.ndarray] | None = None
     """Returns a mask of the images that are left out, since they may copy a training image."""
@@ -179,7 +179,7 @@ class Sampler:
         factors_Z[: self.model.latent - len(self.class_names)] = self.truncation
         model = with_local(self.model, self.local_states.get(node, b""))
         for part in generated(
-            model, self.generators[node], z_KZ * factors_Z, _with_masks=self._with_masks
+            model, self.generators[node], z_KZ * factors_Z, has_masks=self.has_masks
         ):
             yield part.numpy()
 

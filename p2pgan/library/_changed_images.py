@@ -8,7 +8,6 @@ from typing import Final
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.split import Split
-from p2pgan.data.types import Say
 from p2pgan.errors import P2PGanError
 from p2pgan.library.paths import data_dir
 from p2pgan.run.defaults import is_built_in
@@ -59,15 +58,16 @@ def _plan_of(run: Run, node: str) -> Experiment | None:
     return None
 
 
-def have_changed(run: Run, plan: Experiment) -> bool:
-    """Returns whether `plan`, which has the images as they are now, differs from the record."""
-    return bool(split_doubt(run, plan.nodes[0], plan.dataset))
+def warn_if_changed(run: Run, node: str, data: Dataset) -> None:
+    """Warns that a count of copies among the run's images `data` may miss some."""
+    if doubt := split_doubt(run, node, data):
+        run.say(f"warning: {doubt}")
 
 
-def warn_if_changed(run: Run, node: str, say: Say) -> None:
-    """Warns that a count of copies misses those of images that the run's folders have lost."""
-    if is_built_in(run.config) or not run.directory.state.is_file():
+def warn_if_unknown(run: Run) -> None:
+    """Warns that a score may have been measured on training images."""
+    if is_built_in(run.config):
         return
-    plan = _plan_of(run, node)
-    if doubt := UNKNOWN if plan is None else split_doubt(run, node, plan.dataset):
-        say(f"warning: {doubt}")
+    node = run.saved_nodes[0]
+    if (plan := _plan_of(run, node)) and split_doubt(run, node, plan.dataset) == UNKNOWN:
+        run.say(f"warning: {UNKNOWN}")

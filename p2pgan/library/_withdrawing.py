@@ -18,6 +18,7 @@ from p2pgan.record.writer import exclusive
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.results._erasure import Erasure
 from p2pgan.run.results.saved import Run
+from p2pgan.run.splits import forget_split
 from p2pgan.stored.studies import Study, study_in
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text
@@ -110,6 +111,7 @@ class Withdrawal:
                 locks.enter_context(node_lock(directory, folder.name))
             note_withdrawal(directory, self.node, is_finished=False)
             self.erasure.carry_out()
+            forget_split(directory, self.node)
             note_withdrawal(directory, self.node, is_finished=True)
         for earlier in self._of_earlier_results():
             earlier.carry_out()
@@ -130,6 +132,7 @@ class Withdrawal:
         if outputs := erasure.outputs():
             yield f"{count_text(len(outputs), 'file')} of exports, samples and audits here"
         yield "any damaged checkpoint, and the weights that the run began with"
+        yield "the record of which images the site has held out"
         yield "the state for resuming, so only a new run with `--from` can train further"
 
     def remaining(self) -> Iterator[str]:

@@ -204,7 +204,7 @@ def _checked(
         if evaluation.run.config.mask_labels:
             of_masks = MaskAuditor(site.sampler, site.data, scorer, count, len(subject.sites))
         rows.append({"name": site.name, **_findings(auditor, site.data, subject.classes, of_masks)})
-        closest.append(auditor._closest(_SHOWN))
+        closest.append(auditor.closest(_SHOWN))
     pairs = closest[rows.index(min(rows, key=_severity))]
     shown = mixed[np.linspace(0, len(mixed) - 1, 2 * _SHOWN, dtype=int)]
     return rows, {_GENERATED: shown, _REAL: np.concatenate(pairs)}
@@ -228,15 +228,15 @@ def _findings(
     """
     copies = {space: _copies_row(auditor, space, one) for space, one in auditor.copies().items()}
     attacks = [_row(*one) for one in auditor.attacks_on_samples()]
-    planted, controls = auditor._copy_power(), attacks[0]["controls"]
+    planted, controls = auditor.copy_power(), attacks[0]["controls"]
     power = {
         "copies": asdict(planted),
-        "membership": asdict(auditor._membership_power()),
+        "membership": asdict(auditor.membership_power()),
         "has_patients": data.patients is not None,
         "blank_images": int(auditor._search.are_blank_M.sum()),
     }
     if of_masks is not None:
-        power["missed_in_masks"] = of_masks._copy_power().missed
+        power["missed_in_masks"] = of_masks.copy_power().missed
         copies["masks"] = _copies_row(of_masks, "pixels", of_masks.copies()["pixels"])
         attacks += [_row(*one) for one in of_masks.attacks_on_samples()]
     outcome, reason = "no leak found", None

@@ -20,7 +20,7 @@ from p2pgan.gan._stretching import stretched
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.pictures import png, rows_figure
-from p2pgan.library._changed_images import warn_if_changed
+from p2pgan.library._changed_images import warn_if_changed, warn_if_unknown
 from p2pgan.library.generators import Choice, check_conditional
 from p2pgan.library.paths import data_dir
 from p2pgan.record.scores import score_statistics
@@ -44,6 +44,8 @@ def scores_document(run: Run, samples: int | None, data: str | None) -> Document
     compare with. `None` means as in the run.
     """
     scores = run.scores(data_dir(), samples, data)
+    if data is None:
+        warn_if_unknown(run)
     taken = next(iter(scores.values())).samples
     statistics = score_statistics([(s.fid, s.ms) for s in scores.values()], taken)
     by_node = {node: _plain(s) for node, s in scores.items()}
@@ -60,6 +62,8 @@ def _plain(scores: Scores) -> Document:
 def quality_document(run: Run, samples: int | None, data: str | None) -> Document:
     """Returns the quality metrics of every saved generator."""
     measured, summary = run.quality(data_dir(), samples, data)
+    if data is None:
+        warn_if_unknown(run)
     by_node = {node: asdict(quality) for node, quality in measured.items()}
     document = {"scorer": run.config.scorer, "quality": summary, "nodes": by_node}
     is_unsure = all(math.isfinite(one.fid) and math.isnan(one.margin) for one in measured.values())
@@ -101,6 +105,8 @@ class Evaluation:
             document |= asdict(utility(self._sampler, self.real, samples, device))
         if labels:
             document["dice"] = dice_document(self._sampler, self.real, labels, samples, device)
+        if self.data is None:
+            warn_if_unknown(self.run)
         return document
 
     def copies(self, picture: Path | None = None) -> Document:
@@ -119,7 +125,7 @@ class Evaluation:
             )
         measured = memorisation(self._sampler, self.real, self.samples, self._device)
         if self.data is None:
-            warn_if_changed(self.run, self.choice.nodes[0], self.run.say)
+            warn_if_changed(self.run, self.choice.nodes[0], self.real)
         if picture is not None:
             _write_picture(measured, picture, self.run.config.site.aspect)
             self.run.say(f"{picture} shows real images: share it only as you would share them")
@@ -131,10 +137,6 @@ class Evaluation:
             "median": float(measured.generated.distances.quantile(0.5)),
             "tests_median": float(measured.tests.distances.quantile(0.5)),
         }
-
-    def subjects(self) -> tuple[Sampler, Dataset]:
-        """Returns the sampler of the selected generators, and the real images."""
-        return self._sampler, self.real
 
     @cached_property
     def _sampler(self) -> Sampler:
@@ -158,6 +160,7 @@ class Evaluation:
             for name in _ARRAYS
             if getattr(parts[0], name) is not None
         }
+        joined["splits"] = tuple(split for part in parts for split in part.splits)
         patients, first = [], 0
         for part in parts:  # each site numbers its patients on its own
             patients.append(first + part.patients_of(np.arange(len(part.images))))

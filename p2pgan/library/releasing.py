@@ -9,7 +9,7 @@ import numpy as np
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import with_local
-from p2pgan.gan.exports import KINDS, TENSORS, endings
+from p2pgan.gan.exports import KINDS, TENSORS, endings, is_export
 from p2pgan.gan.modules._dependence import for_export
 from p2pgan.gan.sampler import Sampler
 from p2pgan.library._changed_images import warn_if_changed
@@ -27,7 +27,6 @@ from p2pgan.run.results._stored_privacy import audit_of
 from p2pgan.run.results.best_node import taken
 from p2pgan.run.results.copying import CopyCheck
 from p2pgan.run.results.export import export
-from p2pgan.run.results.outputs import is_export
 from p2pgan.run.results.saved import Run
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.wording import names_text
@@ -183,7 +182,7 @@ def write_export(
         found = examined(run, [chosen.node], data, accept_leak=accept_leak)
         if found.check is not None:
             if data is None:
-                warn_if_changed(run, chosen.node, say)
+                warn_if_changed(run, chosen.node, found.check.data)
             count = found.check.count
             copies = {"images": count.images, "near": count.near, "many": found.copies}
             say(

@@ -54,10 +54,10 @@ def findings(
         _has_clear_copies=lambda threshold: more.get("is_clear", True),
         _are_barely_near=lambda threshold: is_far,
         _prefers_training=lambda space, threshold: prefers and (space, threshold) == (near, 0.8),
-        _copy_power=lambda: CopyPower(
+        copy_power=lambda: CopyPower(
             {"blur": float(finds)}, {"blur": 0.012 if finds else 1}, more.get("lacking")
         ),
-        _membership_power=lambda: MembershipPower.of(100, controls, 0.002),
+        membership_power=lambda: MembershipPower.of(100, controls, 0.002),
         quality=lambda names: [],
     )
     return {"name": more.get("name", "a"), **audit._findings(auditor, DATA, ())}
@@ -311,7 +311,7 @@ def test_each_part_gets_its_samples_and_the_pictures_are_of_the_worst_site(
 
     def auditor(sampler, data, scorer, count, others, sites):
         made.append((count, len(others), sites))
-        return SimpleNamespace(_closest=lambda count: (IMAGES + data, IMAGES + data))
+        return SimpleNamespace(closest=lambda count: (IMAGES + data, IMAGES + data))
 
     monkeypatch.setattr(audit, "Auditor", auditor)
     monkeypatch.setattr(audit, "load_scorer", lambda *_: None)

@@ -3,6 +3,7 @@
 import json
 import re
 import sys
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import ANY, Mock
 
@@ -15,7 +16,7 @@ import p2pgan
 from p2pgan.data.images.cache import remember
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.library import evaluation
-from p2pgan.library._changed_images import warn_if_changed
+from p2pgan.library.evaluation import Evaluation
 from p2pgan.library.generators import Choice
 from p2pgan.record.rundir import to_json
 from p2pgan.run.results.saved import Run
@@ -111,5 +112,5 @@ def test_a_count_of_copies_warns_if_training_images_have_been_removed(tmp_path, 
     for is_removed in (False, True):
         if is_removed:
             min(sites.glob("a/*/*.png")).unlink()
-        warn_if_changed(Run.open(run.path), "0", print)
+        Evaluation(replace(Run.open(run.path), say=print), Choice(["0"], ""), 8).copies()
         assert ("have changed" in capsys.readouterr().out) == is_removed

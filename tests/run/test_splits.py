@@ -20,6 +20,7 @@ from p2pgan.run.results._site_images import training_images
 from p2pgan.run.results.saved import Run
 from p2pgan.run.splits import NAME, forget_split, record_split, stored_splits
 from tests.data.formats import picture
+from tests.docs import terminal
 from tests.docs.terminal import done
 
 QUICK = "--model mlp-digits -i 2 --set score.scorer=random --set score.samples=8"
@@ -59,6 +60,11 @@ def test_the_stored_split_outlasts_another_way_of_choosing_and_new_images(comman
     shutil.rmtree("store")
     monkeypatch.setattr("p2pgan.data._held_out._draw", lambda name: name[-1] % 7 / 7)
     assert loaded() == (tests, "")
+    run = Run.open(Path("run"))
+    assert {
+        *map(bytes, run.prepared(Path(), run.config.score, None)("0").dataset.test_images)
+    } == tests
+    assert UNKNOWN not in terminal.p2pgan("score run").output
     add("north", range(30, 60), 2)
     assert loaded() == (tests, CHANGED)
     add("other", range(30), 3)
@@ -76,6 +82,7 @@ def test_without_a_record_the_split_is_unknown_unless_the_saved_state_proves_it(
     shutil.rmtree("store")
     monkeypatch.setattr("p2pgan.data._held_out._draw", lambda name: name[-1] % 7 / 7)
     assert loaded()[1] == UNKNOWN
+    assert UNKNOWN in terminal.p2pgan("score run").output
 
 
 def planned(**settings):

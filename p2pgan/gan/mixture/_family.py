@@ -3,7 +3,7 @@
 Shape letter: V values of the generator.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 
 import numpy as np
@@ -11,7 +11,6 @@ import torch
 from torch import Tensor, nn
 
 from p2pgan.config._model_kind import ModelKind
-from p2pgan.config.run import RunConfig
 from p2pgan.gan.mixture import release
 from p2pgan.gan.mixture._resizing import resized
 from p2pgan.gan.mixture.generator import MixtureGenerator
@@ -24,8 +23,6 @@ from p2pgan.seeds import SecretStream, stream
 
 class MixtureFamily(Family):
     """A Gaussian mixture for each class, which is fitted once to noisy statistics."""
-
-    COUNTS = ""
 
     @staticmethod
     def build(kind: ModelKind, classes: int) -> Model:
@@ -79,6 +76,3 @@ class MixtureFamily(Family):
         table = self._components(generator_V)
         table /= table[..., :1].where(table[..., :1] > 0, 1)  # the weights from averaging
         table.copy_(torch.stack(sorted(table, key=lambda rows: digest(rows.flatten()))))
-
-    def disclosures(self, config: RunConfig, nets: str) -> Iterator[str]:
-        yield "noisy statistics of the images, once"

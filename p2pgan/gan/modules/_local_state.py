@@ -37,4 +37,4 @@ def local_state_of(layer: TaskLayer, task: Task) -> dict[str, Any]:
 def as_started(model: Built, seed: int) -> Built:
     """Returns the model whose task a run with this seed starts from, local state included."""
     network = cast(TaskNetwork, model.generator)
-    return replace(model, generator=network._started(stream(seed, EVERYONE, "initial-weights")))
+    return replace(model, generator=network.started(stream(seed, EVERYONE, "initial-weights")))

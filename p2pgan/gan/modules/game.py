@@ -35,9 +35,9 @@ class Bound:
         self._entries, self.place = layer.entries, layer.place
         self._tensors = tensors_of(self.module, layer.entries)
         self.trained = self._tensors[: layer.trained]
-        self._bind(player)
+        self.bind(player)
 
-    def _bind(self, player: Player) -> None:
+    def bind(self, player: Player) -> None:
         """Shares the weights that `player` has loaded now, which is cheaper than a new module."""
         self._player = player
         for entry, own, row in zip(self._entries, self._tensors, player.tensors, strict=True):
@@ -45,9 +45,9 @@ class Bound:
 
     def descend(self, loss: Tensor) -> None:
         """Takes one step of the node's optimizer on `loss`."""
-        self._step(torch.autograd.grad(loss, self.trained, materialize_grads=True))
+        self.step(torch.autograd.grad(loss, self.trained, materialize_grads=True))
 
-    def _step(self, gradients: Sequence[Tensor]) -> None:
+    def step(self, gradients: Sequence[Tensor]) -> None:
         pairs = zip(self._entries, gradients, strict=False)
         with torch.inference_mode():
             self._player.step([entry.for_vector(g).contiguous()[None] for entry, g in pairs])

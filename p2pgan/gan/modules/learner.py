@@ -102,11 +102,8 @@ class LearnerAdapter(Adapter):
     Several outputs are flattened and concatenated per example; `Outputs` splits them again.
     """
 
-    def __init__(
-        self, module: nn.Module, original: nn.Module | None = None, *, takes_integers: bool = False
-    ) -> None:
+    def __init__(self, module: nn.Module, *, takes_integers: bool = False) -> None:
         super().__init__(module)
-        del original
         self.takes_integers = takes_integers
 
     def outputs(self, inputs: Tensor) -> Any:

@@ -144,11 +144,11 @@ class TaskNetwork(Network):
 
     def initial_vector(self, rng: np.random.Generator, init: Init) -> Tensor:
         del init
-        (layer,) = self._started(rng).layers
+        (layer,) = self.started(rng).layers
         values = _shared.values_in(layer.task, layer.entries, layer.place)
         return torch.cat([one.flatten() for one in values])
 
-    def _started(self, rng: np.random.Generator) -> "TaskNetwork":
+    def started(self, rng: np.random.Generator) -> "TaskNetwork":
         """Returns the network with the task that a run starts from, given its random stream."""
         (layer,), seed = self.layers, int(rng.integers(2**63))
         if seed == self._seed:

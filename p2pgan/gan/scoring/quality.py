@@ -58,7 +58,7 @@ class Copies:
     """The ratio below which 1 % of those test images lie."""
 
     @staticmethod
-    def _by_ratios(generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
+    def by_ratios(generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
         """Counts the near ones by the ratios of a `Search`. Duplicate test images do not count."""
         held_out = tests_M[~are_duplicates(tests_M)]
         threshold = DUPLICATE_MAX
@@ -176,13 +176,6 @@ def _less_own_square(vectors_KF: Tensor, others_MF: Tensor, squares_M: Tensor) -
 # Distances to the nearest training image, which expose a generator that copies.
 #
 # Shape letters: K images, M training images, D pixels of an image.
-
-
-def nearest_distances(
-    images_KCHW: Tensor, training: Iterable[Tensor], device: torch.device
-) -> Tensor:
-    """Returns each image's distance to its nearest training image; see `nearest_neighbors`."""
-    return nearest_neighbors(images_KCHW, training, device)[0]
 
 
 def nearest_neighbors(
@@ -329,7 +322,7 @@ class Yardstick:
         (scores,) = scores_of(self._reference, probabilities_KC[None], features_KF[None])
         precision, recall = precision_recall(self._manifold(compared), features_KF[:compared])
         histogram_C = self._histogram(probabilities_KC)
-        nearest_K = nearest_distances(probes_KCHW, self.training(), self.scorer.device)
+        nearest_K, _ = nearest_neighbors(probes_KCHW, self.training(), self.scorer.device)
         copies = self._copies(probes_KCHW)
         margin = self._origins and joined(*margins(self._reference, [features_KF], _classes))
         return Quality(
@@ -369,7 +362,7 @@ class Yardstick:
         return KnownReference.with_origins(self._features_MF, self._origins)
 
     def _copies(self, images_KCHW: Tensor) -> Copies:
-        return Copies._by_ratios(self._search.matches([images_KCHW]).ratios_K, self._ratios_M, 0)
+        return Copies.by_ratios(self._search.matches([images_KCHW]).ratios_K, self._ratios_M, 0)
 
     @cached_property
     def _search(self) -> Search:

@@ -156,9 +156,9 @@ class ResNetFeatures(nn.Module):
 
     def stages(self, images_BCHW: Tensor) -> list[Tensor]:
         """Returns the feature maps after each stage."""
-        return self._stages_after_first(self.first(self._scaled(images_BCHW)))
+        return self.stages_after_first(self.first(self._scaled(images_BCHW)))
 
-    def _stages_after_first(self, maps: Tensor) -> list[Tensor]:
+    def stages_after_first(self, maps: Tensor) -> list[Tensor]:
         outputs = [functional.max_pool2d(maps, 3, stride=2, padding=1).relu()]
         for block in self.blocks:
             outputs.append(block(outputs[-1]))

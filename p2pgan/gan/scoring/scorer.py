@@ -217,11 +217,6 @@ class Scorer:
             )
 
 
-def scorer_names() -> tuple[str, ...]:
-    """Returns the names that `load_scorer` accepts."""
-    return SCORERS
-
-
 def load_scorer(
     name: str, device: str | torch.device = "cpu", *, folder: Traversable | None = None
 ) -> Scorer:
@@ -249,9 +244,7 @@ def load_scorer(
         features = resnet.ResNetFeatures(weights, rng)
         return _without_classes(name, features, resnet.FEATURES, device)
     if name not in ARCHITECTURES:
-        raise unknown_name(
-            ConfigError, "a known scorer", name=name, known=scorer_names(), at="score.scorer"
-        )
+        raise unknown_name(ConfigError, "a known scorer", name, SCORERS, "score.scorer")
     if folder is None:
         return deepcopy(_packaged(name, torch.device(device)))
     return _trained(name, torch.device(device), folder)

@@ -167,22 +167,6 @@ def score(
     return scores if everybody is None else replace(scores, fid_all=everybody.distance(features))
 
 
-def score_nodes(scorer: Scorer, real: Reference, images_NKCHW: Tensor) -> list[Scores]:
-    """Returns the mode score and FID of each node's generated images, in one pass of the scorer.
-
-    Raises:
-        ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
-    """
-    nodes, samples = images_NKCHW.shape[:2]
-    _check_samples(samples)
-    probabilities, features = activations(scorer, images_NKCHW.flatten(0, 1))
-    return scores_of(
-        real,
-        torch.unflatten(probabilities, 0, (nodes, samples)),
-        torch.unflatten(features, 0, (nodes, samples)),
-    )
-
-
 def scores_of(real: Reference, probabilities_NKC: Tensor, features_NKF: Tensor) -> list[Scores]:
     """Returns each node's mode score and FID, from its images' class probabilities and features."""
     samples = probabilities_NKC.shape[1]

@@ -75,8 +75,6 @@ class Family:
 
     BUFFER_LIMITS: tuple[float, ...] = ()
     """The largest value of each of the generator's buffers that may jump in a merge, or else 0."""
-    COUNTS = "the rounded sizes of groups of similar images"
-    """What the table tells other sites, in words; empty if `disclosures` covers it."""
     IS_RESTORABLE = False
     """Whether writing an erased site's class counts back makes the generator sample it again."""
 
@@ -193,7 +191,7 @@ class Family:
         """Returns the sites that `odd_sites` would name, from their images and without training."""
         return []
 
-    # Erasing, exporting and disclosing
+    # Erasing and exporting
 
     def erase_site(self, generator_V: Tensor, slot: int) -> None:
         """Makes a generator stop sampling a site, and zeroes all that is only that site's."""
@@ -209,6 +207,6 @@ class Family:
     def anonymize(self, generator_V: Tensor, digest: Callable[[Tensor], str]) -> None:
         """Removes the sites' order and training times from a generator for an export, in place."""
 
-    def disclosures(self, config: RunConfig, nets: str) -> Iterator[str]:
-        """Yields in words what leaves a site that shares the networks `nets`."""
-        yield f"changes to the {nets}"
+    def hide_slots(self, generator_V: Tensor, rng: np.random.Generator) -> bool:
+        """Moves the sites out of the slots that their names gave, and returns whether it could."""
+        return bool(self.model.kind.slots)  # `anonymize` sorts these

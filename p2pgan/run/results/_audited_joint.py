@@ -27,7 +27,7 @@ from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.site_table import SiteTable
 from p2pgan.gan.sites.groups import SIZE_UNIT
 from p2pgan.pixels import ImagesU8, to_float
-from p2pgan.run.results._site_images import one_of_each
+from p2pgan.run.results._site_images import one_of_each, part_of
 from p2pgan.run.results._worth import held_out_patients
 from p2pgan.seeds import EVERYONE, stream
 
@@ -54,17 +54,7 @@ def learned_part(data: Dataset, sampler: Sampler) -> Dataset:
     own, tests = np.isin(data.labels, learned), np.isin(data.test_labels, learned)
     if not (own.any() and tests.any()) or (own.all() and tests.all()):
         return data
-    return replace(
-        data,
-        images=data.images[own],
-        labels=data.labels[own],
-        patients=None if data.patients is None else data.patients[own],
-        masks=None if data.masks is None else data.masks[own],
-        test_masks=None if data.test_masks is None else data.test_masks[tests],
-        test_images=data.test_images[tests],
-        test_labels=data.test_labels[tests],
-        test_patients=None if data.test_patients is None else data.test_patients[tests],
-    )
+    return part_of(data, own, tests)
 
 
 def _sizes(sampler: Sampler) -> Tensor:

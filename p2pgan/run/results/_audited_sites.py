@@ -22,7 +22,7 @@ from p2pgan.record._withdrawn import withdrawn
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
 from p2pgan.run.results._audited_joint import learned_part
-from p2pgan.run.results._site_images import held_out_of, images_of
+from p2pgan.run.results._site_images import held_out_of, images_of, part_of
 from p2pgan.run.results.saved import Run
 
 
@@ -123,18 +123,7 @@ def _is_same(path: str, other: str) -> bool:
 
 def _images_at(plan: Experiment, node: str) -> Dataset:
     """Returns the training and held-out images of one node of a simulation."""
-    data, shard, tests = plan.dataset, plan.shards[node], held_out_of(plan, node)
-    return replace(
-        data,
-        images=data.images[shard],
-        labels=data.labels[shard],
-        patients=None if data.patients is None else data.patients[shard],
-        masks=None if data.masks is None else data.masks[shard],
-        test_masks=None if data.test_masks is None else data.test_masks[tests],
-        test_images=data.test_images[tests],
-        test_labels=data.test_labels[tests],
-        test_patients=None if data.test_patients is None else data.test_patients[tests],
-    )
+    return part_of(plan.dataset, plan.shards[node], held_out_of(plan, node))
 
 
 def all_parts(whole: Sampler) -> Sampler:

@@ -8,9 +8,10 @@ from typing import Final
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.files import remove_parts
 from p2pgan.gan.checkpoint import Checkpoint, load, save
+from p2pgan.gan.exports import is_export
 from p2pgan.gan.model import Model
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.results.outputs import is_audit, is_export, is_sample
+from p2pgan.run.results.outputs import is_audit, is_sample
 
 _PICTURES: Final = (
     *("nodes/*/samples/*.png", "pictures/samples*"),

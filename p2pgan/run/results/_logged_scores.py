@@ -1,4 +1,4 @@
-"""The scores that a run logs: the same in daemons, in both simulators and in a study."""
+"""The scores that a run logs: the same in daemons and in both simulators."""
 
 from dataclasses import replace
 from pathlib import Path

@@ -87,7 +87,7 @@ def nearing(plan: Experiment, generators: Mapping[str, Tensor]) -> list[Problem]
         own_P = plan.for_site(vector_P, node) if data.name in (OWN, SITES) else vector_P
         images_KCHW = plan.scoring.part_of_all(own_P, node, _SAMPLES)
         if images_KCHW.isfinite().all():
-            copies = Copies._by_ratios(search.matches([images_KCHW]).ratios_K, real_N, 0)
+            copies = Copies.by_ratios(search.matches([images_KCHW]).ratios_K, real_N, 0)
             shares |= {node: copies.near / copies.images} if copies.are_many else {}
     if not shares:
         return []

@@ -43,6 +43,21 @@ def held_out_of(plan: Experiment, node: str) -> Labels:
     return np.concatenate([own[: round(scale * count)] for own, count in pairs])
 
 
+def part_of(data: Dataset, training: np.ndarray, tests: np.ndarray) -> Dataset:
+    """Returns some training and test images of a data set, each given by indices or by a mask."""
+    return replace(
+        data,
+        images=data.images[training],
+        labels=data.labels[training],
+        patients=None if data.patients is None else data.patients[training],
+        masks=None if data.masks is None else data.masks[training],
+        test_masks=None if data.test_masks is None else data.test_masks[tests],
+        test_images=data.test_images[tests],
+        test_labels=data.test_labels[tests],
+        test_patients=None if data.test_patients is None else data.test_patients[tests],
+    )
+
+
 def training_images(
     run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...] = ()
 ) -> Dataset:

@@ -35,7 +35,7 @@ from p2pgan.gan.scoring._search import (
     are_blank,
     in_parts,
 )
-from p2pgan.gan.scoring.leaks import Attack, Estimate, thumbnails
+from p2pgan.gan.scoring.leaks import Attack, thumbnails
 from p2pgan.gan.scoring.quality import Manifold, precision_recall
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import activations
@@ -44,7 +44,7 @@ from p2pgan.pixels import ImagesU8, to_float, to_uint8
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results._site_images import held_out_of, one_of_each
-from p2pgan.run.results._worth import Worth, held_out_patients
+from p2pgan.run.results._worth import held_out_patients
 from p2pgan.run.results.copying import LOOKED_UP, CopyCheck
 from p2pgan.run.results.evaluation import synthetic_set
 from p2pgan.seeds import EVERYONE, stream
@@ -84,7 +84,7 @@ class Auditor(CopyCheck):
         `others` are more samples, which are only searched for copies. `sites` is the number of
         sites in the same audit, which share its rate of false alarms.
         """
-        self._sampler, self._data, self._scorer, self._count = sampler, data, scorer, count
+        self._sampler, self.data, self._scorer, self._count = sampler, data, scorer, count
         self._rng = rng = stream(sampler.seed, EVERYONE, "audit")
         samples, self._asked = self._drawn()
         if others is not None:
@@ -105,7 +105,7 @@ class Auditor(CopyCheck):
 
     def _drawn(self) -> tuple[ImagesU8, Labels | None]:
         """Returns the samples in random order, and their classes if all can be asked for."""
-        sampler, data, mixed = self._sampler, self._data, self._rng.permutation(self._count)
+        sampler, data, mixed = self._sampler, self.data, self._rng.permutation(self._count)
         with suppress(CheckpointError):
             if 0 < data.classes <= len(sampler.class_names):
                 images, labels = synthetic_set(sampler, data.labels, self._count)
@@ -117,8 +117,8 @@ class Auditor(CopyCheck):
     def _features(self) -> dict[str, Tensor]:
         return {
             "samples": self._described_as(self.samples[: min(self._count, self._described_max)]),
-            "training": self._described_as(self._data.images[self._described]),
-            "tests": self._described_as(self._data.test_images[self._shown]),
+            "training": self._described_as(self.data.images[self._described]),
+            "tests": self._described_as(self.data.test_images[self._shown]),
         }
 
     def _described_as(self, images: ImagesU8) -> Tensor:
@@ -135,13 +135,13 @@ class Auditor(CopyCheck):
         gets the class of its nearest training image.
         """
         samples_KF, training_MF, tests_MF = self._features.values()
-        labels_M = torch.from_numpy(self._data.labels[self._described])
+        labels_M = torch.from_numpy(self.data.labels[self._described])
         labels_K = labels_M[torch.cdist(samples_KF, training_MF).argmin(1)]
         labels_K = (
             labels_K if self._asked is None else torch.from_numpy(self._asked[: len(labels_K)])
         )
         for label in sorted({*labels_M.tolist()}):
-            held_MF = tests_MF[self._data.test_labels[self._shown] == label]
+            held_MF = tests_MF[self.data.test_labels[self._shown] == label]
             generated_KF, real_MF = samples_KF[labels_K == label], training_MF[labels_M == label]
             count = min(len(held_MF), len(generated_KF), len(real_MF))
             scores: list[tuple[float, float] | None] = [None, None]
@@ -158,14 +158,6 @@ class Auditor(CopyCheck):
                 "real": scores[1],
             }
 
-    def worth(self) -> dict[str, Estimate] | None:
-        """Returns the test accuracy of classifiers trained on real, generated and both images.
-
-        Returns `None` if there is only one class, or the generator cannot be asked for each class.
-        """
-        worth = Worth.of(self._sampler, self._data)
-        return None if worth is None else worth.accuracies(self._data)[0]
-
     @property
     def nearest(self) -> dict[str, tuple[Tensor, Tensor]]:
         """The nearest training image of each generated (`samples`) and held-out (`tests`) image.
@@ -175,11 +167,11 @@ class Auditor(CopyCheck):
         found = {name: self._matches[name] for name in ("samples", "tests")}
         return {name: (one.distances_K, one.places_K) for name, one in found.items()}
 
-    def _closest(self, count: int) -> tuple[ImagesU8, ImagesU8]:
+    def closest(self, count: int) -> tuple[ImagesU8, ImagesU8]:
         """Returns the `count` samples that are most like copies, and their training images."""
         found = self._matches["samples"]
         closest = found.ratios_K.argsort()[:count].numpy()
-        return self.samples[closest], self._data.images[found.places_K.numpy()[closest]]
+        return self.samples[closest], self.data.images[found.places_K.numpy()[closest]]
 
     def copies(self) -> dict[str, FoundCopies]:
         """Counts the generated images that are suspiciously close to a training image.
@@ -212,7 +204,7 @@ class Auditor(CopyCheck):
         places_K = torch.cdist(samples_KF, both_MF).argmin(1)
         return chance_of_preference(places_K[are_near_K], both_M, len(patients_M))
 
-    def _copy_power(self) -> CopyPower:
+    def copy_power(self) -> CopyPower:
         """Plants training images under each alteration, to learn which leaks the search finds."""
         count = max(8, round(_PLANTED_COPIES * self._count))
         planted = [altered(self._telling(count), [name], self._rng) for name in ALTERATIONS]
@@ -221,7 +213,7 @@ class Auditor(CopyCheck):
         rule = self._judged(self._matches["samples"].ratios_K)
         return CopyPower.of(by_name, rule, FALSE_ALARM / self._sites)
 
-    def _membership_power(self) -> MembershipPower:
+    def membership_power(self) -> MembershipPower:
         """Returns what the attacks on samples can see with the patients that they compare."""
         members, controls = (int(are_used.sum()) for _, are_used in self._attacked)
         return MembershipPower.of(members, controls, FALSE_ALARM / self._sites)
@@ -230,7 +222,7 @@ class Auditor(CopyCheck):
         """Draws `count` of the training images, without the simple ones if possible."""
         among = np.flatnonzero(~self._search.are_simple_M)
         places = self._rng.choice(among if len(among) else len(self._patients), count)
-        images: ImagesU8 = self._data.images[places]
+        images: ImagesU8 = self.data.images[places]
         return images
 
     def _leaked(self, count: int) -> ImagesU8:
@@ -243,7 +235,7 @@ class Auditor(CopyCheck):
     def _attacked(self) -> tuple[tuple[Tensor, Tensor], tuple[Tensor, Tensor]]:
         """The training and the held-out images of the attacks, with masks of those that count."""
         members = self._training[self._firsts[: min(LOOKED_UP, len(self._described))]]
-        tests = thumbnails(self._data.test_images[self._tests])
+        tests = thumbnails(self.data.test_images[self._tests])
         is_member, is_control = (~are_blank(centers(x).flatten(1)) for x in (members, tests))
         is_member &= self._are_distinct[0][: len(members)]
         return (members, is_member), (tests, is_control & self._are_distinct[1])

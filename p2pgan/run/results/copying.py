@@ -70,7 +70,7 @@ class CopyCheck:
 
         `sites` is the number of checks that share one rate of false alarms.
         """
-        self.samples, self._data, self._rng, self._sites = samples, data, rng, sites
+        self.samples, self.data, self._rng, self._sites = samples, data, rng, sites
         self._patients = torch.from_numpy(data.patients_of(np.arange(len(data.images))))
         self._training = thumbnails(data.images)
         self._search = Search(in_parts(data.images), self._patients)
@@ -80,7 +80,7 @@ class CopyCheck:
     @property
     def count(self) -> Copies:
         """How many samples are nearer to a training image than 99 % of the real images are."""
-        return Copies._by_ratios(self._matches["samples"].ratios_K, self._real, len(self._training))
+        return Copies.by_ratios(self._matches["samples"].ratios_K, self._real, len(self._training))
 
     def finds_copying(self, *, is_suspected: bool = False) -> bool:
         """Whether the generator copies. If it `is_suspected` already, less evidence suffices."""
@@ -115,7 +115,7 @@ class CopyCheck:
         Any smooth image is nearer to the training images than real ones are, so that distance
         alone says nothing against a generator.
         """
-        tests_MCHW = thumbnails(self._data.test_images[self._tests])
+        tests_MCHW = thumbnails(self.data.test_images[self._tests])
         distances_M, places_M = self._nearest(tests_MCHW)
         distances_M = distances_M[self._are_distinct[1] & ~self._search.are_simple_M[places_M]]
         if not len(distances_M):
@@ -143,13 +143,13 @@ class CopyCheck:
         Without patient ids, an image that is far nearer to a chosen one than to any training image
         is taken for another slice of it.
         """
-        patients = held_out_patients(self._data)
+        patients = held_out_patients(self.data)
         chosen = one_of_each(patients, self._rng)
-        if self._data.test_patients is not None:
+        if self.data.test_patients is not None:
             are_new = ~np.isin(patients[chosen], self._patients)
             return chosen[are_new if are_new.any() else slice(1)][:LOOKED_UP]
         chosen = chosen[:LOOKED_UP]
-        tests_MD = thumbnails(self._data.test_images[chosen]).flatten(1)
+        tests_MD = thumbnails(self.data.test_images[chosen]).flatten(1)
         reach_M = torch.cdist(tests_MD, self._training.flatten(1)).amin(1) / 2
         are_alike_MM = (torch.cdist(tests_MD, tests_MD) < reach_M[:, None]).numpy()
         kept: list[int] = []
@@ -161,7 +161,7 @@ class CopyCheck:
     @cached_property
     def _matches(self) -> dict[str, Matches]:
         """The search results of the samples, and of real images among the other patients."""
-        search, data, firsts = self._search, self._data, self._firsts
+        search, data, firsts = self._search, self.data, self._firsts
         return {
             "samples": search.matches(in_parts(self.samples)),
             "training": search.matches(in_parts(data.images[firsts]), self._patients[firsts]),
@@ -213,7 +213,7 @@ class CopyCheck:
 
         An identical one is another file of the same image, and does not count.
         """
-        asked_MD, tests = self._training[places_M].flatten(1), self._data.test_images[self._tests]
+        asked_MD, tests = self._training[places_M].flatten(1), self.data.test_images[self._tests]
         distances = torch.cdist(asked_MD, self._training.flatten(1))
         distances[self._patients[places_M, None] == self._patients] = torch.inf
         distances = torch.cat([distances, torch.cdist(asked_MD, thumbnails(tests).flatten(1))], 1)
@@ -238,7 +238,7 @@ class CopyCheck:
 
     def _new_patients(self) -> tuple[Labels, np.ndarray]:
         """Returns each held-out image's patient, and a mask of those that are no duplicates."""
-        held_out = held_out_patients(self._data)
+        held_out = held_out_patients(self.data)
         return held_out, np.isin(held_out, held_out[self._tests[self._are_distinct[1].numpy()]])
 
     def _chance_of_preference(self, space: str, threshold: float) -> float:
@@ -247,7 +247,7 @@ class CopyCheck:
         A generator that has seen neither has no way to tell them apart. Held-out duplicates are
         left out, so the common images that they duplicate must not count either.
         """
-        data, (held_out, are_new) = self._data, self._new_patients()
+        data, (held_out, are_new) = self.data, self._new_patients()
         others_M = self._patients.max() + 1 + torch.from_numpy(held_out[are_new])
         both_M = torch.cat([self._patients, others_M])
         both = chain(in_parts(data.images), in_parts(data.test_images[are_new]))
@@ -259,7 +259,7 @@ class CopyCheck:
     def _common(self, places_M: Tensor) -> Tensor:
         """Returns those of some training images that other patients have too, by chance."""
         places_M = places_M[places_M < len(self._patients)]
-        images = self._data.images[places_M.numpy()]
+        images = self.data.images[places_M.numpy()]
         twins = self._search.matches(in_parts(images), self._patients[places_M])
         by_chance = places_M[(twins.ratios_K < DUPLICATE_MAX) & ~twins.are_telling_K]
         held_out = self._matches["tests"].places_K[~self._are_distinct[1]]

@@ -137,7 +137,7 @@ class Memorisation:
     @property
     def _judged(self) -> Copies:
         generated, tests = self.generated.aligned, self.tests.aligned
-        return Copies._by_ratios(generated.ratios_K, tests.ratios_K, len(self.training))
+        return Copies.by_ratios(generated.ratios_K, tests.ratios_K, len(self.training))
 
     @property
     def copies(self) -> Copies:

@@ -1,5 +1,6 @@
 """Exports of a run: a generator with its metadata, or a folder of generated images."""
 
+import math
 import shutil
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -13,7 +14,6 @@ from urllib.parse import quote
 
 import msgspec
 import numpy as np
-from torch import Tensor
 
 from p2pgan import __version__
 from p2pgan._system.folders import entries_of
@@ -30,10 +30,8 @@ from p2pgan.files import made_whole
 from p2pgan.gan._masked import array_values, pairs
 from p2pgan.gan.checkpoint import Checkpoint, about_of
 from p2pgan.gan.exports import encode, plain_generator, usage
-from p2pgan.gan.model import Model
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
-from p2pgan.gan.sites._joint.moving import move_sites
 from p2pgan.record._earlier import earlier_runs
 from p2pgan.record.rundir import to_json
 from p2pgan.run import _guarantee
@@ -51,8 +49,6 @@ from p2pgan.types import COORDINATOR
 NAME_BYTES_MAX: Final = 200
 """Maximum length of a folder name in bytes; file systems allow 255."""
 
-_MOVED_MAX: Final = 15
-"""The most sites that can move to other slots without a change of their images."""
 
 _OF_FILE_MANAGERS: Final = (".DS_Store", "Thumbs.db")
 
@@ -210,7 +206,8 @@ def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None)
         raise ConfigError(message=message, at=str(out), hint="export it as a `.safetensors` file")
     vector_P = checkpoint.generator.clone()
     follows_names = _slots_follow_names(run)
-    has_secret_slots = follows_names and _hide_slots(run.model, vector_P)
+    rng = stream(0, digest_of(vector_P), "audit")  # only the weights determine the new slots
+    has_secret_slots = follows_names and run.model.family.hide_slots(vector_P, rng)
     run.model.family.anonymize(vector_P, digest_of)
     generator = plain_generator(
         run.model,
@@ -278,8 +275,8 @@ def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None)
 
 def _all_iterations(run: Run, checkpoint: Checkpoint) -> int:
     """Returns for how long a generator has trained, with the runs that it has started from."""
-    if run.model.kind.is_joint:
-        return max(checkpoint.iterations, round(run.model.family.youngest(checkpoint.generator)[1]))
+    if math.isfinite(age := run.model.family.youngest(checkpoint.generator)[1]):
+        return max(checkpoint.iterations, round(age))
     total = checkpoint.iterations
     earlier = {
         (header.run, header.sha256): one
@@ -306,19 +303,6 @@ def _slots_follow_names(run: Run) -> bool:
     if run.study is not None:
         return not run.study.has_keyed_slots
     return follow_names(run.overlay, {*run.overlay.nodes, *run.saved_nodes})
-
-
-def _hide_slots(model: Model, vector_P: Tensor) -> bool:
-    """Moves the sites to slots that only the weights determine, and returns whether it could."""
-    if not model.kind.is_joint:
-        return bool(model.kind.slots)  # `anonymize` sorts these
-    held = sorted(model.family.slots_with_images(vector_P))
-    if len(held) > _MOVED_MAX:
-        return False
-    rng = stream(0, digest_of(vector_P), "audit")
-    free = rng.permutation(sorted({*range(model.sites[1])} - {*held})).tolist()
-    move_sites(model, vector_P, dict(zip(held, free, strict=False)))
-    return model.family.slots_with_images(vector_P).isdisjoint(held)
 
 
 def _without_digests(about: dict[str, Any]) -> dict[str, Any]:

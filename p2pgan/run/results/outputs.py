@@ -1,22 +1,18 @@
-"""Recognizes the files that `sample`, `export` and `audit` have written.
+"""Recognizes the files that `sample` and `audit` have written.
 
 `--force` replaces no other file that the user has not named, and `withdraw` deletes these.
 """
 
-import json
-import zipfile
 import zlib
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-import safetensors
+from p2pgan.gan.exports import describes
 
 _MARK: Final = b"Software\0p2pgan sample"
 _PNG_HEAD: Final = 33
 """The bytes of a PNG file's signature and first chunk."""
-
-_JSON_MAX: Final = 10**7
 
 
 def marked(image: bytes) -> bytes:
@@ -36,33 +32,8 @@ def is_sample(path: Path) -> bool:
     return False
 
 
-def is_export(path: Path) -> bool:
-    """Returns whether this is one of the files of an export."""
-    with suppress(OSError, ValueError, zipfile.BadZipFile, safetensors.SafetensorError):
-        match path.suffix:
-            case ".json":
-                return _describes(path, "usage")
-            case ".py":
-                return "in plain PyTorch; its weights lie beside it" in path.read_text("utf-8")[:99]
-            case ".safetensors":
-                with safetensors.safe_open(path, framework="np") as file:
-                    return '"p2pgan"' in (file.metadata() or {}).get("about", "")
-            case ".pt2":
-                with zipfile.ZipFile(path) as archive:
-                    abouts = (name for name in archive.namelist() if name.endswith("/about"))
-                    return any(b'"p2pgan"' in archive.read(name) for name in abouts)
-            case ".onnx":
-                return b'"p2pgan"' in path.read_bytes()
-    return False
-
-
 def is_audit(path: Path) -> bool:
     """Returns whether this is the JSON file of an audit."""
     with suppress(OSError, ValueError):
-        return path.suffix == ".json" and _describes(path, "verdict")
+        return path.suffix == ".json" and describes(path, "verdict")
     return False
-
-
-def _describes(path: Path, key: str) -> bool:
-    about = json.loads(path.read_bytes()) if path.stat().st_size < _JSON_MAX else None
-    return isinstance(about, dict) and about.keys() >= {"p2pgan", key}

@@ -22,6 +22,7 @@ from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.rundir import to_json, write_text_atomic
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results._site_images import held_out_of
 from p2pgan.run.results.saved import Run
 from p2pgan.types import COORDINATOR
 
@@ -50,7 +51,7 @@ def personalise(
     if rate is not None:
         rates = dict.fromkeys(("learning_rate_g", "learning_rate_d"))
         train = msgspec.structs.replace(train, learning_rate=rate, **rates)
-    prepared = run.prepared(data_dir, run.config.score, data, _trains=True)
+    prepared = run.prepared(data_dir, run.config.score, data, trains=True)
     personal, rows = {}, {}
     for node in nodes:
         source = COORDINATOR if run.saved_nodes == [COORDINATOR] else node
@@ -108,13 +109,8 @@ def own_tests(experiment: Experiment, node: str) -> Indices:
     """
     if node in experiment.tests:
         return experiment.tests[node]
-    data = experiment.dataset
-    held = np.bincount(data.labels[experiment.shards[node]], minlength=data.classes)
-    there = [np.flatnonzero(data.test_labels == label) for label in range(data.classes)]
-    pairs = [(places, count) for places, count in zip(there, held, strict=True) if len(places)]
-    scale = min((len(places) / count for places, count in pairs if count), default=0)
-    chosen = np.concatenate([places[: round(scale * count)] for places, count in pairs])
-    if len(chosen) < 2:
+    data, chosen = experiment.dataset, held_out_of(experiment, node)
+    if np.isin(data.test_labels[chosen], data.labels[experiment.shards[node]]).sum() < 2:
         message = "cannot score this node: fewer than 2 test images match its training classes"
         raise ConfigError(message=message, at=f"node `{node}`")
     return chosen

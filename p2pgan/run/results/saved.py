@@ -46,9 +46,10 @@ from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import unheard
 from p2pgan.run.plan import model_of
-from p2pgan.run.prepare import prepare
+from p2pgan.run.prepare import prepare_results
 from p2pgan.run.results.summary import quality_summary
 from p2pgan.run.scoring import sample_noise, spread_out
+from p2pgan.run.splits import stored_splits
 from p2pgan.run.systems import system_of
 from p2pgan.stored.study_status import StudyStatus, status_in
 from p2pgan.types import COORDINATOR
@@ -329,7 +330,8 @@ class Run:
             "data": place or self.config.data,
         }
         config = msgspec.structs.replace(without_code(self.config), **plain)
-        real_KCHW = prepare(config, data_dir, _training=0).scoring.real_images(count)
+        plan = prepare_results(config, data_dir, stored_splits(self.directory))
+        real_KCHW = plan.scoring.real_images(count)
         return stretched(real_KCHW.numpy(), config.site.aspect)
 
     def _user_sampler(self, nodes: Sequence[str], seed: int, truncation: float = 1.0) -> Sampler:
@@ -437,7 +439,7 @@ class Run:
         return measured, quality_summary(prepared(self.saved_nodes[0]), measured) or {}
 
     def prepared(
-        self, data_dir: Path, score: ScoreConfig, data: str | None, *, _trains: bool = False
+        self, data_dir: Path, score: ScoreConfig, data: str | None, *, trains: bool = False
     ) -> Callable[[str], Experiment]:
         """Returns a function that takes a node id and loads the `Experiment` for scoring it.
 
@@ -461,15 +463,15 @@ class Run:
             changed = msgspec.structs.replace(config, data=place, score=own, **whole)
             # Any number of images can be compared with, but a site's own may have small classes
             # that the run lacks, and the setting tells which these are.
-            is_compared = data is not None and not _trains
+            is_compared = data is not None and not trains
             if is_compared and not unlisted_classes(changed):
                 site = msgspec.structs.replace(config.site, min_patients=1)
                 changed = msgspec.structs.replace(changed, site=site)
             say = self.say
             if data is None and not is_built_in(config):
                 say = without_plan(say)
-            experiment = prepare(changed, data_dir, say, _training=0)
-            if config.mask_void and not _trains:  # samples have no void pixels to compare with
+            experiment = prepare_results(changed, data_dir, stored_splits(self.directory), say)
+            if config.mask_void and not trains:  # samples have no void pixels to compare with
                 experiment = replace(experiment, dataset=experiment.dataset._without_void())
             experiment.read_local_states({node: self.file(node) for node in self.saved_nodes})
             return experiment

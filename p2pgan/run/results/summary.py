@@ -190,7 +190,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "best": with_standing(best, history.counted(), all_sites=config.score.all_sites),
         "sites": _sites(design, directory, best, failures),
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
-        "together": everybody.scores(_draws=unsure.draws if unsure else 1) if everybody else None,
+        "together": everybody.scores(unsure.draws if unsure else 1) if everybody else None,
         "quality": quality_summary(design, outcome.standing.quality, everybody),
         "privacy": _privacy(design, outcome),
         "guarantee": msgspec.to_builtins(in_directory(directory)),
@@ -271,9 +271,9 @@ class Ensemble:
         has_several = len(saved) > 1 and design.model.objective is None
         return cls(design, saved) if isinstance(design, Experiment) and has_several else None
 
-    def scores(self, *, _draws: int = 1) -> dict[str, float]:
+    def scores(self, draws: int) -> dict[str, float]:
         """Scores the ensemble on `score.samples` images."""
-        scores = self.experiment.scoring._pool_scores(self._generators(), _draws)
+        scores = self.experiment.scoring._pool_scores(self._generators(), draws)
         return {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
 
     def quality(self) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from torch import Tensor
 
-from p2pgan.gan.scoring.quality import nearest_distances
+from p2pgan.gan.scoring.quality import nearest_neighbors
 
 CPU = torch.device("cpu")
 
@@ -24,7 +24,7 @@ def test_the_nearest_of_all_parts_in_float64(seed: int, count: int, many: int, p
     wanted = [
         min(float((image.double() - each.double()).norm()) for each in training) for image in images
     ]
-    got = nearest_distances(images, torch.split(training, part), CPU)
+    got, _ = nearest_neighbors(images, torch.split(training, part), CPU)
     assert got.dtype == torch.float64
     assert got.tolist() == pytest.approx(wanted, rel=1e-6)
 
@@ -32,11 +32,11 @@ def test_the_nearest_of_all_parts_in_float64(seed: int, count: int, many: int, p
 def test_a_copy_has_distance_0() -> None:
     """Exactly: products in float32 alone would leave a few hundredths."""
     training = pictures(0, 500)
-    assert nearest_distances(training, torch.split(training, 64), CPU).tolist() == [0.0] * 500
+    assert nearest_neighbors(training, torch.split(training, 64), CPU)[0].tolist() == [0.0] * 500
     dark = torch.full((3, 2, 3, 3), -1.0)
-    assert nearest_distances(dark, [dark], CPU).tolist() == [0.0] * 3
+    assert nearest_neighbors(dark, [dark], CPU)[0].tolist() == [0.0] * 3
 
 
 def test_it_is_not_divided_by_the_pixels() -> None:
     black, white = torch.full((1, 1, 4, 4), -1.0), torch.full((1, 1, 4, 4), 1.0)
-    assert nearest_distances(black, [white], CPU).tolist() == [8.0]
+    assert nearest_neighbors(black, [white], CPU)[0].tolist() == [8.0]

@@ -243,7 +243,7 @@ def images(count: int, seed: int) -> Tensor:
 
 def copies(generated: Tensor, tests: Tensor, training: Tensor) -> Copies:
     ratios = [Search([training]).matches([each]).ratios_K for each in (generated, tests)]
-    return Copies._by_ratios(*ratios, len(training))
+    return Copies.by_ratios(*ratios, len(training))
 
 
 def test_training_images_among_the_tests_hide_no_copies() -> None:

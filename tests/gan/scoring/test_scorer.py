@@ -16,7 +16,7 @@ import pytest
 import torch
 from safetensors.torch import load, save
 
-from p2pgan.config.scorers import TRAINED
+from p2pgan.config.scorers import SCORERS, TRAINED
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.datasets import load as load_dataset
 from p2pgan.errors import CheckpointError, ConfigError
@@ -25,7 +25,6 @@ from p2pgan.gan.scoring.scorer import (
     Classifier,
     load_scorer,
     read_card,
-    scorer_names,
     stored_state,
 )
 from p2pgan.pixels import to_float
@@ -147,7 +146,7 @@ def test_images_of_another_shape_are_refused() -> None:
 
 
 def test_names_are_known_and_others_get_the_nearest() -> None:
-    assert scorer_names() == (*TRAINED, "inception", "random", "resnet18", "dinov2")
+    assert (*TRAINED, "inception", "random", "resnet18", "dinov2") == SCORERS
     assert tuple(ARCHITECTURES) == TRAINED
     with pytest.raises(ConfigError, match="did you mean `mnist`"):
         load_scorer("mnst")

@@ -16,6 +16,7 @@ from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import (
     Noise,
     Reference,
+    activations,
     distance_to_noisy,
     frechet_distance,
     frechet_distances,
@@ -23,7 +24,7 @@ from p2pgan.gan.scoring.scores import (
     mode_scores,
     reference,
     score,
-    score_nodes,
+    scores_of,
     symmetric,
 )
 from p2pgan.pixels import to_float
@@ -190,7 +191,8 @@ def test_nodes_together_score_as_each_alone(scorer: Scorer, digits: tuple[Tensor
     train, test = digits
     real = reference(scorer, test)
     images = torch.stack([train[:300], train[300:600], torch.from_numpy(_noise(300))])
-    together = score_nodes(scorer, real, images)
+    outputs = zip(*(activations(scorer, own) for own in images), strict=True)
+    together = scores_of(real, *map(torch.stack, outputs))
     for node, scores in enumerate(together):
         alone = score(scorer, real, images[node])
         assert scores.fid == pytest.approx(alone.fid, rel=1e-4)

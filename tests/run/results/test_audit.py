@@ -86,7 +86,7 @@ def test_a_single_near_sample_in_features_is_never_an_exact_copy():
 
 def test_the_closest_samples_are_shown_above_the_images_that_they_copy():
     checked = auditor(np.concatenate([FRESH, TRAINING[7:10] ^ 1]))
-    samples, real = checked._closest(3)
+    samples, real = checked.closest(3)
     np.testing.assert_array_equal(samples ^ 1, real)
     distances, places = checked.nearest["samples"]
     assert sorted(places[distances.argsort()[:3]].tolist()) == [7, 8, 9]
@@ -117,16 +117,16 @@ def test_near_samples_are_too_far_for_copies_if_most_of_them_are(near, expected)
 
 
 def test_the_control_plants_each_alteration_and_notices_a_search_that_misses_one(monkeypatch):
-    power = auditor()._copy_power()
+    power = auditor().copy_power()
     assert ([*power.found], power.found["contrast"]) == ([*ALTERATIONS], 1)
     assert "contrast" not in power.missed
     monkeypatch.setitem(ALTERATIONS, "contrast", lambda x, rng: x.transpose(2, 3))
-    assert "contrast" in auditor()._copy_power().missed
+    assert "contrast" in auditor().copy_power().missed
 
 
 def test_planted_copies_are_noisy_and_never_of_blank_images():
     images = np.zeros_like(TRAINING)
-    assert auditor(images=images)._copy_power().missed == [*ALTERATIONS]
+    assert auditor(images=images).copy_power().missed == [*ALTERATIONS]
     images[5] = TRAINING[5] // 2 + 64
     noise = auditor(images=images)._leaked(20).astype(float) - images[5]
     assert (noise.mean(), noise.std()) == pytest.approx((0, 12), abs=1)

@@ -25,6 +25,7 @@ from p2pgan.gan.sites._joint.conditioning import Describer, Stages
 from p2pgan.gan.sites._joint.disagreement import ITERATIONS_MIN, findings, taught_classes
 from p2pgan.gan.sites._joint.discriminator import JointDiscriminator
 from p2pgan.gan.sites._joint.examples import Examples
+from p2pgan.gan.sites._joint.moving import MOVED_MAX, move_sites
 from p2pgan.gan.sites._joint.networks import JointGenerator, new_joint
 from p2pgan.gan.sites._joint.recipe import recipe_of
 from p2pgan.gan.sites._joint.site_table import VALUE_MAX, SiteTable, keeping_newest_rows
@@ -46,7 +47,6 @@ class JointFamily(Family):
     """One averaged generator that reconstructs images from their descriptions."""
 
     BUFFER_LIMITS = tuple(0 if name == "presence_S" else VALUE_MAX for name in SiteTable._fields)
-    COUNTS = "the number of images in each class, rounded to a quarter octave"
     IS_RESTORABLE = True
 
     @staticmethod
@@ -220,29 +220,19 @@ class JointFamily(Family):
         for rows in self.site_table(generator_V).by_slot():
             rows[slot] = 0
 
+    def hide_slots(self, generator_V: Tensor, rng: np.random.Generator) -> bool:
+        held = sorted(self.slots_with_images(generator_V))
+        if len(held) > MOVED_MAX:
+            return False
+        free = rng.permutation(sorted({*range(self.model.sites[1])} - {*held})).tolist()
+        move_sites(self.model, generator_V, dict(zip(held, free, strict=False)))
+        return self.slots_with_images(generator_V).isdisjoint(held)
+
     def anonymize(self, generator_V: Tensor, digest: Callable[[Tensor], str]) -> None:
         for tensor in self.site_table(generator_V)[:-1]:
             tensor.zero_()
         self.site_table(generator_V).label_shares_SL.zero_()
         merge_shares(self.sizes(generator_V)[..., 0])
-
-    def disclosures(self, config: RunConfig, nets: str) -> Iterator[str]:
-        yield f"changes to the weights of the {nets}, from training on this site's images"
-        yield (
-            "within the generator, a prior that tells this site's images from the others', trained "
-            f"on Gaussians of clusters of at least {config.site.min_patients} patients (or "
-            "images, without patient ids; `site.min_patients`)"
-        )
-        if self.model.kind.mask_labels:
-            yield (
-                "the values in this site's masks, which of them it has enough patients of, and "
-                "what both networks have learned from the masks, which includes a segmenter"
-            )
-        if config.site._pools:
-            yield (
-                "the name and the number of patients of each smaller class or mask label, and "
-                "changes from which a member can tell who was in it (`site.small_groups`)"
-            )
 
 
 def _mask_shapes(config: RunConfig) -> str:

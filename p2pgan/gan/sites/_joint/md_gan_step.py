@@ -112,7 +112,7 @@ class JointCritic:
             of_heads = [loss_d, *of_segmenters]
             of_judge = torch.autograd.grad(of_heads, judge.trained, retain_graph=True)
             loss_g, (gradient,) = descended(losses, [images])
-            judge._step(of_judge)
+            judge.step(of_judge)
         requests = self._blends.requests(self.rng, len(images))
         flow = self.examples.clusters.flow(self.rng, FLOW_POINTS)
         sizes_K1 = to_device(self.examples.sizes_K1, gradient.device)
@@ -157,7 +157,7 @@ class JointSource:
         "descent": "_descent",
         "attendance": "_attendance",
         "kept": "_kept_P",
-        "wishes": "_wishes",
+        "wishes": "_requests",
         "sent": "_sent",
         "sent_at": "_sent_at",
         "images": "_images",
@@ -186,8 +186,8 @@ class JointSource:
         self._attendance = Attendance(_PATIENCE * self.steps_per_iteration)
         self._kept_P = own[0].new_zeros(0)
         """The generator at the time when a worker last fell silent."""
-        self._wishes: dict[str, Sequence[Tensor]] = {}
-        """The latest requests of each worker. Stored states have this name."""
+        self._requests: dict[str, Sequence[Tensor]] = {}
+        """The latest requests of each worker."""
         self._sent: dict[str, Sequence[Tensor]] = {}
         """The noise, descriptions and labels of each worker's last batch, unless it was blank."""
         self._sent_at: dict[str, int] = {}
@@ -200,16 +200,16 @@ class JointSource:
         """Makes the batch that a worker has last requested."""
         generator, like = self._generator, self._site_table.age
         self._sent_at[worker] = self._descent.steps
-        if worker not in self._wishes:
+        if worker not in self._requests:
             images = like.new_zeros(self.batch, generator.channels, generator.side, generator.side)
             descriptions_BD = like.new_zeros(self.batch, generator.described)
             return Stage.BLANK, Described(images, descriptions_BD, like.new_zeros(self.batch))
         noise = normal(self.rng, self.batch, generator.NOISE, like=like)
-        self._sent[worker] = noise, *self._wishes[worker]
+        self._sent[worker] = noise, *self._requests[worker]
         self._recorded[worker] = self._decoded(*self._sent[worker])
         images = self._recorded[worker][0][:, : generator.channels]
         stage = Stage.WARM_UP if self._site_table.iterations() < WARM_UP else Stage.FULL
-        return stage, Described(images.detach(), *self._wishes[worker])
+        return stage, Described(images.detach(), *self._requests[worker])
 
     def learn(self, answers: Mapping[str, Answer]) -> None:
         """Takes one step with these workers' answers to their last batches."""
@@ -224,7 +224,7 @@ class JointSource:
         descent.step(self._tensors, descent.views(gradient_P), rate, Lanes(1, None), factor)
         self._recorded.clear()
         for worker, answer in answers.items():
-            self._wishes[worker] = answer.requests
+            self._requests[worker] = answer.requests
             self.table.write(site_table.counts_KS1, worker, answer.sizes_K1)
             slot = self.table.slot(worker)
             self._note_images(worker, answer)

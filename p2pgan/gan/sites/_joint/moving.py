@@ -9,7 +9,7 @@ Shape letters: V values of the generator, N slots in use, C values of a code, O 
 """
 
 from collections.abc import Mapping
-from typing import cast
+from typing import Final, cast
 
 import torch
 from torch import Tensor
@@ -18,6 +18,9 @@ from p2pgan.gan.model import Model
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.site_table import SiteTable
+
+MOVED_MAX: Final = 15
+"""The most sites that can move to other slots without a change of their images."""
 
 
 def move_sites(model: Model, generator_V: Tensor, moves: Mapping[int, int]) -> None:

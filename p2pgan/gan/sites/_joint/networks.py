@@ -14,8 +14,6 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.gan.sites._shared.layers import start_smoothly
-
 Weights = dict[str, Tensor]
 """The generator's trained tensors by name."""
 
@@ -673,7 +671,7 @@ def new_joint(channels: int, side: int, classes: int, mask_labels: int = 0) -> J
     weights["sketch"].fill_(1)
     for stage in range(len(generator.widths)):
         weights[f"grain{stage}"].normal_(std=0.35 / 2**stage)
-    start_smoothly(weights, len(generator.widths), channels)
+    _start_smoothly(weights, len(generator.widths), channels)
     gains = {f"prior_mix{block}": 0.5 for block in range(generator.PRIOR_BLOCKS)}
     for name, gain in {"prior_style": 1.0, "prior_in": 1.0, **gains}.items():
         weights[name].normal_(std=gain / math.sqrt(weights[name].shape[1]))
@@ -684,3 +682,17 @@ def new_joint(channels: int, side: int, classes: int, mask_labels: int = 0) -> J
         for stage in range(len(generator.widths)):
             weights[f"objects{stage}"].normal_()
     return generator
+
+
+def _start_smoothly(weights: Weights, stages: int, channels: int) -> None:
+    """Initializes a decoder's convolutions to upsample smoothly, which avoids checkerboards."""
+    last, line = stages - 1, torch.tensor([1.0, 3.0, 3.0, 1.0])
+    for stage in range(last):
+        up = weights[f"up{stage}"]
+        inputs, _, _, outputs = up.shape
+        mixing = torch.empty(inputs, 1, 1, outputs).normal_(std=0.5 / math.sqrt(inputs))
+        up.uniform_(-0.3, 0.3).div_(math.sqrt(16 * outputs))
+        up.add_(mixing * torch.outer(line, line)[..., None] / 16)
+    out = weights[f"out{last}"]
+    filters = torch.empty(channels, *out.shape[1:]).uniform_(-0.5, 0.5) / math.sqrt(out[0].numel())
+    out.copy_(filters.repeat_interleave(4, 0))

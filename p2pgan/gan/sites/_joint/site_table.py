@@ -241,14 +241,14 @@ def keeping_newest_rows(
 class Tenure:
     """Notices that a site has restarted with other images. What it keeps never leaves the site."""
 
-    STATE: ClassVar = {"began": "began", "sketches": "_sketches"}
+    STATE: ClassVar = {"began": "began", "sketches": "_class_means"}
 
     def __init__(self) -> None:
         self.began = 0
         """The site's iterations before it got its present images; negative if its row has a clock
         from an earlier run."""
-        self._sketches: ClassMeans = {}
-        """The class means of the images that it had then. Stored states have this name."""
+        self._class_means: ClassMeans = {}
+        """The class means of the images that it had then."""
 
     def note(self, table: SiteTable, slot: int, class_means: ClassMeans, now: int) -> None:
         """Begins a new edition of the site's row, unless the row is known to be of these images.
@@ -257,11 +257,11 @@ class Tenure:
         checkpoint.
         """
         clock = round(table.restored().clocks().get(slot, 0))
-        if not are_alike(class_means, self._sketches):
-            if self._sketches or clock > max(0, -self.began):
+        if not are_alike(class_means, self._class_means):
+            if self._class_means or clock > max(0, -self.began):
                 self.began = now
                 table.renew(slot)
-            self._sketches = class_means
+            self._class_means = class_means
         elif not table.editions_S[slot]:
             self.began = min(self.began, now - clock)
 

@@ -242,7 +242,7 @@ class JointTask:
 
     def _judge(self, block: Block) -> Bound:
         self._heads = self._heads or Bound(block.critics.player)
-        self._heads._bind(block.critics.player)
+        self._heads.bind(block.critics.player)
         return self._heads
 
     def _trained(self, player: Player) -> list[Tensor]:
@@ -283,7 +283,7 @@ class JointTask:
         decay = Decay(learner.examples.softness, is_warming_up) if has_decay else None
         for gradients in found:
             if gradients.of_judge:
-                judge._step(gradients.of_judge)
+                judge.step(gradients.of_judge)
             factor = self._factor(learner)
             descent.step(tensors, gradients.of_generator, self.rate, lanes, factor, decay)
             learner.drift_P += descent.change_P

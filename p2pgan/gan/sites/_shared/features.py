@@ -103,22 +103,10 @@ class Features:
 
     def __call__(self, images_BCHW: Tensor) -> list[Tensor]:
         """Returns the feature maps after each stage."""
-        stages = self._network._stages_after_first(self._first(images_BCHW))
-        return [maps * scale for maps, scale in zip(stages, _SCALES, strict=True)]
-
-    def light(self, images_BCHW: Tensor) -> list[Tensor]:
-        """Returns the feature maps of the first two stages, each without its second block.
-
-        That is a third of the whole network's arithmetic.
-        """
-        maps = functional.max_pool2d(self._first(images_BCHW), 3, stride=2, padding=1).relu()
-        fine = self._network.blocks[0](maps)
-        return [fine * _SCALES[0], self._network.blocks[2](fine) * _SCALES[1]]
-
-    def _first(self, images_BCHW: Tensor) -> Tensor:
         inputs = _channels_last(images_BCHW), *self._firsts[images_BCHW.shape[1]]
-        maps: Tensor = _FirstConvolution.apply(*inputs)  # type: ignore[no-untyped-call]
-        return maps
+        first = _FirstConvolution.apply(*inputs)  # type: ignore[no-untyped-call]
+        stages = self._network.stages_after_first(first)
+        return [maps * scale for maps, scale in zip(stages, _SCALES, strict=True)]
 
 
 def _channels_last(maps: Tensor) -> Tensor:

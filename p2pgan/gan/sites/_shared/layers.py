@@ -1,8 +1,8 @@
-"""What the site models' networks share: the discriminator's heads, and a decoder's start."""
+"""The heads, which judge the frozen network's feature maps."""
 
 import itertools
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 import torch
 from torch import Tensor, nn
@@ -39,16 +39,15 @@ class Head(nn.Module):
     """A discriminator head that outputs a real/fake logit for each patch of a feature map.
 
     It is conditioned on the embedding of the image's cluster by projection (Miyato and Koyama
-    2018), which has `code` values. If `inputs` is not 0, so many maps are first narrowed to
-    `widths[0]`, which makes the head much smaller.
+    2018), which has `code` values. Its `inputs` maps are first narrowed to `widths[0]`, which makes
+    the head much smaller.
     """
 
-    def __init__(self, widths: Sequence[int], code: int, inputs: int = 0) -> None:
+    def __init__(self, widths: Sequence[int], code: int, inputs: int) -> None:
         super().__init__()
         pairs = itertools.pairwise(widths)
         self.halvings = nn.ModuleList(_UnitConv(a, b, halves=True) for a, b in pairs)
-        if inputs:
-            self.halvings.insert(0, _UnitConv(inputs, widths[0], halves=False))
+        self.halvings.insert(0, _UnitConv(inputs, widths[0], halves=False))
         self.out = _UnitConv(widths[-1], 1, halves=False)
         self.group = nn.Linear(code, widths[-1], bias=False)
         nn.init.zeros_(self.group.weight)
@@ -60,18 +59,3 @@ class Head(nn.Module):
         wanted = self.out.filters().flatten().add(self.group(code), alpha=gain)
         logits = (maps.flatten(2).mT * wanted[:, None]).sum(2) + self.out.bias
         return logits.float()
-
-
-@torch.no_grad()
-def start_smoothly(weights: Mapping[str, Tensor], stages: int, channels: int) -> None:
-    """Initializes a decoder's convolutions to upsample smoothly, which avoids checkerboards."""
-    last, line = stages - 1, torch.tensor([1.0, 3.0, 3.0, 1.0])
-    for stage in range(last):
-        up = weights[f"up{stage}"]
-        inputs, _, _, outputs = up.shape
-        mixing = torch.empty(inputs, 1, 1, outputs).normal_(std=0.5 / math.sqrt(inputs))
-        up.uniform_(-0.3, 0.3).div_(math.sqrt(16 * outputs))
-        up.add_(mixing * torch.outer(line, line)[..., None] / 16)
-    out = weights[f"out{last}"]
-    filters = torch.empty(channels, *out.shape[1:]).uniform_(-0.5, 0.5) / math.sqrt(out[0].numel())
-    out.copy_(filters.repeat_interleave(4, 0))

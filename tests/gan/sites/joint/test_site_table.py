@@ -15,7 +15,6 @@ import torch
 
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
-from p2pgan.config.training import SiteConfig
 from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.replay import Attendance
@@ -428,12 +427,3 @@ def test_a_lagging_site_is_named_with_only_the_classes_that_no_other_site_has():
     assert "restart" not in text
     assert not is_renewed
     assert "of 2 sites" in MODEL.family.lagging(vector, {"b": 1}, CLASSES, False)[0]
-
-
-@pytest.mark.parametrize("pools", [False, True])
-def test_a_site_is_told_the_size_of_its_clusters_and_the_risk_of_pooling(pools):
-    given = {"small_groups": "pool"} if pools else {}
-    config = RunConfig(site=SiteConfig(min_patients=17, **given))
-    said = " ".join(MODEL.family.disclosures(config, "generator"))
-    assert "at least 17 patients" in said
-    assert ("can tell who was in it" in said) == pools
