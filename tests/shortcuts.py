@@ -64,4 +64,4 @@ def rough_audits(monkeypatch):
     monkeypatch.setattr("p2pgan.run.results._worth._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS_MAX", 5)
     monkeypatch.setattr("p2pgan.gan.scoring._dice.STEPS", 2)
-    monkeypatch.setattr("p2pgan.run.results._segmenting._SAMPLES", 20)
+    monkeypatch.setattr("p2pgan.run.results.evaluation._SAMPLES", 20)

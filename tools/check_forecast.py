@@ -13,9 +13,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import numpy as np
-from p2pgan.library.planning import new_config
 
 from p2pgan.inspect.vectors.mixing import left
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.schedules import LEFT

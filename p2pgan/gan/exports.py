@@ -21,7 +21,6 @@ from p2pgan.config._sample_form import ratio_of, sample_size
 from p2pgan.errors import ConfigError
 from p2pgan.gan._masked import Masked
 from p2pgan.gan._stretching import stretching
-from p2pgan.gan._unit_range import UnitRange
 from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import (
@@ -33,6 +32,7 @@ from p2pgan.gan.layers import (
     MaxPool,
     Reshape,
     Residual,
+    UnitRange,
 )
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter

@@ -12,7 +12,6 @@ from typing import Any, Final, Literal
 
 from p2pgan.config._model_kind import SIGNED, ModelKind, family_of, model_kind, pattern_of
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.gan._unit_range import UnitRange
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import (
     BatchNorm,
@@ -22,6 +21,7 @@ from p2pgan.gan.layers import (
     MinibatchDiscrimination,
     Reshape,
     Residual,
+    UnitRange,
     leaky_relu,
     relu,
     tanh,

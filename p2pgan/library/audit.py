@@ -36,11 +36,10 @@ from p2pgan.record.rundir import records_of, to_json
 from p2pgan.run._fingerprint import digest_of
 from p2pgan.run.results._audit_answers import answers, missed_text
 from p2pgan.run.results._audited_joint import JointAuditor, has_restarted
-from p2pgan.run.results._audited_masks import MaskAuditor
 from p2pgan.run.results._audited_sites import Subject, audited_sites
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results._worth import Worth, known_classes
-from p2pgan.run.results.audit import Auditor, Row, attack_on_discriminator
+from p2pgan.run.results.audit import Auditor, MaskAuditor, Row, attack_on_discriminator
 from p2pgan.run.results.copying import is_doubtful
 from p2pgan.run.results.export import privacy_of
 from p2pgan.run.results.saved import Run

@@ -25,9 +25,8 @@ from p2pgan.library.generators import Choice, check_conditional
 from p2pgan.library.paths import data_dir
 from p2pgan.record.scores import score_statistics
 from p2pgan.run.prepare import device_of
-from p2pgan.run.results._segmenting import dice_document
 from p2pgan.run.results._site_images import training_images
-from p2pgan.run.results.evaluation import Memorisation, memorisation, utility
+from p2pgan.run.results.evaluation import Memorisation, dice_document, memorisation, utility
 from p2pgan.run.results.saved import Run
 from p2pgan.text.escaping import printable
 from p2pgan.types import COORDINATOR

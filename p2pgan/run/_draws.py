@@ -17,8 +17,7 @@ from torch import Tensor
 
 from p2pgan.gan.checkpoint import with_local
 from p2pgan.gan.hardware import products_in
-from p2pgan.gan.latents import IMAGES_AT_ONCE, generated
-from p2pgan.gan.scoring._latents import asked_classes, even_latents, owners
+from p2pgan.gan.latents import IMAGES_AT_ONCE, asked_classes, even_latents, generated, owners
 from p2pgan.gan.scoring._margins import mean_scores
 from p2pgan.gan.scoring.quality import Quality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer

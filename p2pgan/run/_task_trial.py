@@ -23,9 +23,9 @@ from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.modules import _dependence
 from p2pgan.gan.modules._local_state import as_started, layer_of, local_state_of
 from p2pgan.gan.modules._randomness import own_randomness, reseed
-from p2pgan.gan.modules._retrial import on_examples
 from p2pgan.gan.modules._shared import moved, values_in
 from p2pgan.gan.modules._task_calls import warn_of_lost
+from p2pgan.gan.modules._untried import on_examples
 from p2pgan.gan.modules.copies import copy_of, in_training
 from p2pgan.gan.modules.stepping import on_device
 from p2pgan.gan.modules.task import Task, has

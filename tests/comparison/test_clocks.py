@@ -8,7 +8,6 @@ import networkx as nx
 import pytest
 import tomli_w
 from msgspec import inspect
-from p2pgan.library.planning import new_config
 
 import p2pgan
 from p2pgan.cli.compare import _overlays
@@ -19,6 +18,7 @@ from p2pgan.config.toml import nested, read_tables, value_of
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
 from p2pgan.library._comparing import Planner
 from p2pgan.library.grids import GivenAxes, grid_from
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay

@@ -4,10 +4,10 @@ import random
 
 import networkx as nx
 import pytest
-from p2pgan.library.planning import new_config
 
 from p2pgan.daemon._waits import WaitMeter, Waits
 from p2pgan.daemon.log import Log
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay

@@ -4,11 +4,11 @@ import json
 
 import numpy as np
 import pytest
-from p2pgan.library.planning import new_config
 
 from p2pgan.library.audit import audit
 from p2pgan.library.evaluation import Evaluation
 from p2pgan.library.generators import choose
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import run_lockstep
 from p2pgan.run.results import saved

@@ -11,8 +11,7 @@ from p2pgan.cli import results
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config.training import SiteConfig
 from p2pgan.gan.scoring._copies import FoundCopies
-from p2pgan.gan.scoring._power import CopyPower, MembershipPower
-from p2pgan.gan.scoring.leaks import Attack, Estimate
+from p2pgan.gan.scoring.leaks import Attack, CopyPower, Estimate, MembershipPower
 from p2pgan.library import audit
 from p2pgan.record import schema
 from p2pgan.run.results import _audit_answers, _stored_privacy

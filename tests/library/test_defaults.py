@@ -1,13 +1,13 @@
 """New runs get the tuned defaults, and never a weaker model unasked."""
 
 import pytest
-from p2pgan.library.planning import resolved
 
 from p2pgan.comparison.recipes import names, recipe
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.resnet import FOLDER_VARIABLE
+from p2pgan.library.planning import resolved
 from p2pgan.library.sources import Sources
 from tests.sites import write_shaded
 

@@ -1,10 +1,10 @@
 """Time limits of runs in lockstep."""
 
 import pytest
-from p2pgan.library.time_limit import keeping_time
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
+from p2pgan.library.time_limit import keeping_time
 from p2pgan.run.defaults import with_settings
 
 

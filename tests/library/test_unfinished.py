@@ -6,13 +6,13 @@ import runpy
 import numpy as np
 import pytest
 import torch
-from p2pgan.library.planning import new_config
 from safetensors.torch import load_file
 
 import p2pgan
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.exports import PlainGenerator, encode
 from p2pgan.gan.sites._joint.site_table import SiteTable
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
 from p2pgan.library.starting import run_lockstep
 from p2pgan.run.results import saved

@@ -7,7 +7,6 @@ from unittest.mock import patch
 
 import numpy as np
 import pytest
-from p2pgan.library.planning import resolved
 from typer.testing import CliRunner
 
 import p2pgan
@@ -23,6 +22,7 @@ from p2pgan.gan.models import model
 from p2pgan.library._comparing import Planner
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
+from p2pgan.library.planning import resolved
 from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.protocol.links.charter import Charter

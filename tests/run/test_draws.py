@@ -10,8 +10,8 @@ import torch
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.training import ScoreConfig
+from p2pgan.gan.latents import even_latents, owners
 from p2pgan.gan.models import model
-from p2pgan.gan.scoring._latents import even_latents, owners
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import score
 from p2pgan.run._draws import DRAWS_MAX, in_even_order

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 import torch
-from p2pgan.library.planning import new_config
 
 import p2pgan
 from p2pgan.errors import ConfigError
@@ -16,6 +15,7 @@ from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.sites._joint.replay import Attendance
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
 from p2pgan.run._start_file import StartFile
 from p2pgan.run.prepare import prepare

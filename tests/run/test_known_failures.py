@@ -4,10 +4,10 @@ import re
 from unittest.mock import Mock
 
 import pytest
-from p2pgan.library.planning import new_config
 
 import p2pgan
 from p2pgan.config.toml import config_from
+from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources
 
 ONE_CLASS = {"partition": "by-class", "nodes": 10}

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from p2pgan.library.planning import new_config, resolved
 from PIL import Image
 
 from p2pgan.config.run import RunConfig
@@ -12,6 +11,7 @@ from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, P2PGanError
 from p2pgan.library._checking import checked, report_lines
 from p2pgan.library._new_settings import settings_of_new_run
+from p2pgan.library.planning import new_config, resolved
 from p2pgan.library.sources import Sources
 from p2pgan.run._min_patients import (
     NoLargeClassError,

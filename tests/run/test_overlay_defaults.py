@@ -6,12 +6,12 @@ from pathlib import Path
 
 import networkx as nx
 import pytest
-from p2pgan.library.planning import new_config, resolved
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import OverlayError
+from p2pgan.library.planning import new_config, resolved
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay._properties import link_values

@@ -12,8 +12,8 @@ from torch import Tensor, nn
 
 from p2pgan.config._model_kind import ModelKind
 from p2pgan.gan.mixture import release
-from p2pgan.gan.mixture._resizing import resized
 from p2pgan.gan.mixture.generator import MixtureGenerator
+from p2pgan.gan.mixture.release import resized
 from p2pgan.gan.mixture.task import MixtureTask
 from p2pgan.gan.model import Model
 from p2pgan.gan.sites._family import Family, Setup

@@ -17,8 +17,7 @@ from torch.optim import Optimizer
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules._contents import attributes_of, dotted_name, is_plain_object, reachable
-from p2pgan.gan.modules._exactness import INTEGER_MAX, PRECISION
-from p2pgan.gan.modules.state import Entry, copied, entries_of
+from p2pgan.gan.modules.state import INTEGER_MAX, PRECISION, Entry, copied, entries_of
 from p2pgan.gan.modules.task import Task
 
 

@@ -19,7 +19,12 @@ from torch.nn.utils.spectral_norm import SpectralNorm
 from p2pgan._devices import global_generator
 from p2pgan.gan.layers import Role, Slot
 from p2pgan.gan.modules._contents import lazy_buffers
-from p2pgan.gan.modules._exactness import INTEGER_MAX, PRECISION
+
+INTEGER_MAX: Final = 2**20
+"""The largest integer that a mean in float32 still rounds back to."""
+
+PRECISION: Final = 4 * torch.finfo(torch.float32).eps
+"""The relative error that averaging equal values in float32 may cause."""
 
 Module = TypeVar("Module", bound=nn.Module)
 

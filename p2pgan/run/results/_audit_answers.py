@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from statistics import fmean
 from typing import Any
 
-from p2pgan.gan.scoring._power import AUC_WANTED, CopyPower
+from p2pgan.gan.scoring.leaks import AUC_WANTED, CopyPower
 from p2pgan.text.wording import count_text, names_text
 
 Row = Mapping[str, Any]

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from typing import Final
 
 import msgspec
 from torch import Tensor
@@ -13,14 +14,13 @@ from p2pgan.record._outcome import Facts, assess
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.run._fingerprint import fingerprint_of
+from p2pgan.run._merging import has_exact_mean
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.results._agreement import nodes_apart
 from p2pgan.run.results._gaps import gaps_of
 from p2pgan.run.results._mask_check import unlike_masks
 from p2pgan.run.results._nearing import examined, inherited_nearing, may_near, nearing
-from p2pgan.run.results.collapse import failure
-from p2pgan.run.results.ruin import ruined
+from p2pgan.run.results.collapse import failure, ruined
 
 _CUT = (
     "the nodes hold different generators, because `virtual.duration_s` has cut off the last step",
@@ -99,3 +99,42 @@ def _gaps(plan: Experiment, vector_P: Tensor, node: str) -> Iterator[Problem]:
     classes = plan.class_names if plan.config.train.conditional and is_shared else ()
     yield from gaps_of(plan.config, plan.model, vector_P, slots, classes)
     yield from unlike_masks(plan, vector_P, table, [node] if node in plan.shards else plan.honest)
+
+
+# --------------------------------------------------------------------------------------------------
+# Measures whether the last step has given all nodes the same generator.
+
+_EXACT: Final = 1e-6
+_NEAR, _NEAR_IF_ROUNDED = 0.005, 0.03
+"""The relative distances within which rounds of averaging have made two generators the same."""
+
+
+def nodes_apart(plan: RunPlan, directory: RunDirectory, nodes: Collection[str]) -> list[str]:
+    """Returns those of `nodes` whose saved generator differs from that of most of them.
+
+    The result is empty for a run that need not end with one generator.
+    """
+    config = plan.config
+    is_exact = has_exact_mean(plan) and config.final == "average"
+    is_contested = bool(plan.attackers) or not config.robust.is_trusting
+    if config.allow_disconnected or (is_contested and not is_exact):
+        return []
+    near = _NEAR if plan.codecs["G"].is_exact else _NEAR_IF_ROUNDED
+    tolerance = _EXACT if is_exact else near
+    trained = plan.model.generator.parameters
+
+    def weights(node: str) -> Tensor:
+        return load(directory.checkpoint(node), plan.model).generator[:trained]
+
+    def are_same(one_P: Tensor, other_P: Tensor) -> bool:
+        return not (one_P - other_P).norm() > tolerance * one_P.norm()
+
+    # Boyer and Moore's vote finds a majority, and holds only two generators in memory.
+    saved = [node for node in nodes if directory.checkpoint(node).is_file()]
+    common_P, lead = Tensor(), 0
+    for weights_P in map(weights, saved):
+        common_P = common_P if lead else weights_P
+        lead += 1 if are_same(common_P, weights_P) else -1
+    if lead == len(saved):
+        return []
+    return [node for node in saved if not are_same(common_P, weights(node))]

@@ -16,6 +16,7 @@ from torch import Tensor
 from p2pgan._devices import to_device
 from p2pgan.gan.sites._joint.conditioning import Describer, Stages, mask_columns, standardized
 from p2pgan.gan.sites._joint.disagreement import Classes, Summary
+from p2pgan.gan.sites._joint.discriminator import pointwise
 from p2pgan.gan.sites._joint.layouts import Kind, kind_of, matching
 from p2pgan.gan.sites._joint.losses import Look
 from p2pgan.gan.sites._joint.networks import JointGenerator
@@ -24,7 +25,6 @@ from p2pgan.gan.sites._joint.rates import looseness_of, softness_of
 from p2pgan.gan.sites._joint.recipe import BASIC, Recipe
 from p2pgan.gan.sites._joint.site_table import ClassMeans, class_means_of
 from p2pgan.gan.sites._shared.features import augmented, fitted_whitening, views_of
-from p2pgan.gan.sites._shared.layers import pointwise
 from p2pgan.pixels import to_float
 
 _CLUSTERED_MAX, _CLUSTERED_OF_CLASS_MIN = 1024, 64

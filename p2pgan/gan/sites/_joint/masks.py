@@ -20,8 +20,8 @@ from torch.nn import functional
 from p2pgan.config._mask_labels import LABELS_MAX, VOID
 from p2pgan.gan.scoring._dice import overlap_loss
 from p2pgan.gan.sites._joint.examples import Sight, oriented
+from p2pgan.gan.sites._joint.losses import pooled
 from p2pgan.gan.sites._joint.networks import JointGenerator
-from p2pgan.gan.sites._shared.distances import pooled
 from p2pgan.gan.sites._shared.features import augmented
 
 UNSEEN: Final = VOID

@@ -31,7 +31,7 @@ from p2pgan.gan.sites._joint import masks, rates, replay
 from p2pgan.gan.sites._joint.blends import Blends
 from p2pgan.gan.sites._joint.descent import Descent
 from p2pgan.gan.sites._joint.examples import Described, Examples
-from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, pixel_distance
+from p2pgan.gan.sites._joint.losses import WEIGHTS, distances, pixel_distance, relative_errors
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.gan.sites._joint.prior import Flow, normal, prior_loss
 from p2pgan.gan.sites._joint.replay import Attendance, Teacher
@@ -39,7 +39,6 @@ from p2pgan.gan.sites._joint.site_table import ClassMeans, SiteTable, are_alike
 from p2pgan.gan.sites._joint.step import descended, judged
 from p2pgan.gan.sites._joint.tuned import TunedGenerator
 from p2pgan.gan.sites._shared.ages import AGE_UNIT, WARM_UP
-from p2pgan.gan.sites._shared.distances import relative_errors
 from p2pgan.gan.sites._shared.lanes import Lanes
 from p2pgan.gan.sites.groups import SizeTable
 

@@ -35,7 +35,9 @@ from p2pgan.gan.sites._joint.losses import (
     distances,
     feature_distances,
     pixel_distance,
+    relative_errors,
     template_loss,
+    total,
 )
 from p2pgan.gan.sites._joint.momentum import SHARE_MAX, OuterMomentum, paired_share_max
 from p2pgan.gan.sites._joint.networks import JointGenerator, Weights
@@ -44,7 +46,6 @@ from p2pgan.gan.sites._joint.replay import Attendance, ReplayBatch, Teacher
 from p2pgan.gan.sites._joint.site_table import SiteTable, Tenure
 from p2pgan.gan.sites._joint.small_groups import SmallGroups, taught_clusters
 from p2pgan.gan.sites._shared.ages import WARM_UP
-from p2pgan.gan.sites._shared.distances import relative_errors, total
 from p2pgan.gan.sites._shared.lanes import Gradients, Lanes, lanes_on
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.tasks import Losses

@@ -15,9 +15,13 @@ import scipy.linalg
 import torch
 from torch.nn.functional import adaptive_avg_pool2d, one_hot, relu
 
-from p2pgan.gan.sites._joint.losses import distances, feature_distances, pixel_distance
+from p2pgan.gan.sites._joint.losses import (
+    distances,
+    feature_distances,
+    pixel_distance,
+    relative_errors,
+)
 from p2pgan.gan.sites._joint.masks import fitting_masks, misfit, segmenting_loss
-from p2pgan.gan.sites._shared.distances import relative_errors
 from p2pgan.gan.sites._shared.features import augmented
 from p2pgan.gan.sites._shared.shampoo import Shampoo
 

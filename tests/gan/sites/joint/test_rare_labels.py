@@ -9,8 +9,7 @@ import torch
 from p2pgan.gan.sites._joint.conditioning import mask_columns
 from p2pgan.gan.sites._joint.layouts import described as described_mask
 from p2pgan.gan.sites._joint.networks import JointGenerator
-from p2pgan.gan.sites._joint.prior import Clusters
-from p2pgan.gan.sites._joint.rare_labels import RareLabels
+from p2pgan.gan.sites._joint.prior import Clusters, RareLabels
 from tests.gan.sites.stand_ins import examples_of
 
 LEAST = 8

@@ -3,10 +3,12 @@
 import numpy as np
 import pytest
 import torch
+from torch import nn
 from torch.nn import functional
 
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites._shared import features as shared_features
+from p2pgan.gan.sites._shared.features import SmallConvolution
 
 
 def normal(*shape):
@@ -66,3 +68,18 @@ def test_whitening_does_not_magnify_a_direction_in_which_real_images_never_vary(
     gains = shared_features.whitening(maps)[0][..., 0, 0].diagonal()
     wanted = [(one + 0.05 * variance / 2 + 1e-4) ** -0.5 for one in (variance, 0)]
     assert gains.tolist() == pytest.approx(wanted)
+
+
+# --------------------------------------------------------------------------------------------------
+# The matrix form of a convolution equals the plain one.
+
+
+@pytest.mark.parametrize("side", [4, 8])
+@pytest.mark.parametrize(("size", "stride"), [(3, 1), (3, 2), (1, 2)])
+def test_it_gives_the_same_maps(side, size, stride):
+    rng = torch.Generator().manual_seed(side)
+    plain = nn.Conv2d(5, 7, size, stride, size // 2).double().requires_grad_(False)
+    for tensor in plain.parameters():
+        tensor.normal_(generator=rng)
+    maps = torch.randn(3, 5, side, side, generator=rng).double()
+    torch.testing.assert_close(SmallConvolution(plain, side)(maps), plain(maps))

@@ -8,7 +8,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.defaults import with_settings
-from p2pgan.run.results._agreement import nodes_apart
+from p2pgan.run.results._conclusion import nodes_apart
 from p2pgan.sim.virtual.standin import stand_in
 
 
