@@ -4,7 +4,7 @@ Shape letters: K images, L latents on a path, Z latent, C H W image.
 """
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -19,7 +19,6 @@ from p2pgan.gan.model import Model
 from p2pgan.gan.sites._joint.networks import JointGenerator
 from p2pgan.pixels import Floats
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.text.wording import names_text
 
 Shares = Mapping[int | None, int]
 """The number of images to sample, by class label. The key `None` stands for any class."""
@@ -200,9 +199,3 @@ def unknown_classes(model: Model, vector_P: Tensor) -> list[int]:
         return []
     sizes = model.family.class_sizes(vector_P)
     return [label for label in range(model.classes) if sizes[label].sum() <= 0]
-
-
-def lacks_text(names: Sequence[str], labels: Iterable[int]) -> str:
-    """Returns the warning that the generator cannot make the classes with these labels."""
-    lacking = names_text([names[label] for label in labels], len(names))
-    return f"warning: the generator makes no images of {lacking}: no site has enough of them"

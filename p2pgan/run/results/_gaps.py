@@ -9,7 +9,7 @@ from torch import Tensor
 
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.model import Model
-from p2pgan.gan.sampler import lacks_text, unknown_classes
+from p2pgan.gan.sampler import unknown_classes
 from p2pgan.record._disagreement import disagreement_text
 from p2pgan.record._young import ITERATIONS_MIN
 from p2pgan.record.schema import Problem
@@ -49,7 +49,8 @@ def gaps_of(
         problems.append(Problem(code="disagrees", nodes=[found.site], text=text))
     if classes and (unknown := unknown_classes(model, vector_V)):
         elsewhere = ", unless it is one that is missing" if missing else ""
-        text = lacks_text(classes, unknown).removeprefix("warning: ") + elsewhere
+        lacking = names_text([classes[label] for label in unknown], len(classes))
+        text = f"the generator makes no images of {lacking}: no site has enough of them{elsewhere}"
         problems.append(Problem(code="unknown_classes", text=text))
     return problems
 

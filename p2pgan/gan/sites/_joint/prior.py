@@ -25,8 +25,9 @@ from p2pgan.gan.sites._shared.shampoo import Optimizer
 # Keeps a cluster's Gaussian from describing the masks of only a few patients.
 #
 # An image without a mask label adds zeros to that label's values. If one patient of a cluster had
-# the label, the cluster's mean would thus give the size, place and outline of that patient's object.
-# A label is *rare* among some images if they show it in at least one patient, but in too few.
+# the label, the cluster's mean would thus give the size, place and outline of that patient's
+# object. A label is *rare* among some images if they show it in at least one patient, but in too
+# few.
 #
 # Shape letters: M images, D description.
 
