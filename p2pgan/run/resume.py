@@ -42,22 +42,27 @@ def extended(config: RunConfig, total: int) -> RunConfig:
     return replace(config, iterations=total, replay=replay)
 
 
-def check_budget(plan: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
+def check_budget(
+    plan: RunPlan, directory: RunDirectory, node: str | None = None, *, repeated: int = 0
+) -> None:
     """Checks that `privacy.budget` covers all iterations of a resumed or extended run.
 
     The noise stays the same, so more iterations spend more ε. `node` limits the check to one node.
+    The `repeated` iterations, which earlier starts have lost, count too.
 
     Raises:
         ConfigError: if `privacy.budget` is too small.
     """
     total, budget = plan.config.iterations, plan.config.privacy.budget
-    if budget is None and total <= stored_config(directory).iterations:
+    if budget is None and total + repeated <= stored_config(directory).iterations:
         return
     if not isinstance(plan, Experiment) or not plan.shards:
         return
-    cost = plan.epsilon(total, node if node in plan.shards else None)
+    cost = plan.epsilon(total + repeated, node if node in plan.shards else None)
     if cost is not None and cost > (budget or 0):
-        raise over_budget(cost, plan.config)
+        error = over_budget(cost, plan.config)
+        again = f"; that includes {repeated:,} which must be repeated" if repeated else ""
+        raise error.changed(message=f"{error.message}{again}")
 
 
 def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = None) -> None:

@@ -303,7 +303,7 @@ class Lockstep(Simulation):
 
     def _epsilon(self, node: str) -> float | None:
         iterations = int(self._iterations_N[self._index[node]])
-        return self.experiment.epsilon(iterations, node)
+        return self.experiment.epsilon(iterations + self.repeated, node)
 
     def _take_last_step(self) -> None:
         """Makes the nodes converge after training, by a vote or by averaging (the setting `final`).

@@ -365,7 +365,7 @@ class MdGanLockstep(Simulation):
         It assumes that every worker has trained a discriminator in every iteration.
         """
         assert node == COORDINATOR
-        return self.experiment.epsilon(self.iterations)
+        return self.experiment.epsilon(self.iterations + self.repeated)
 
     @property
     def _generator(self) -> Tensor:

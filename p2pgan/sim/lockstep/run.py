@@ -31,7 +31,7 @@ from p2pgan.run.start import begin, first_record, versions
 from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt, terminable
-from p2pgan.sim.lockstep import snapshot
+from p2pgan.sim.lockstep import snapshot, spending
 from p2pgan.sim.lockstep._md_joint import JointLockstep
 from p2pgan.sim.lockstep.gossip import Lockstep, check_size
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
@@ -134,6 +134,8 @@ class _Run:
             self.simulation, has_new_settings = simulation, True
             if directory is out:
                 head = ranks.everywhere(lambda: self._restore(simulation))
+                simulation.repeated = ranks.everywhere(lambda: spending.repeated_steps(simulation))
+                resume.check_budget(experiment, directory, repeated=simulation.repeated)
                 has_new_settings = ranks.everywhere(
                     lambda: ranks.is_first and _rewind(simulation, head)
                 )
@@ -143,6 +145,7 @@ class _Run:
                 simulation.records = stack.enter_context(log)
                 if has_new_settings:
                     simulation.records.write(first_record(experiment))
+                spending.book_next_round(simulation)
             with self.interrupt:  # a first interrupt must not break off the saving
                 try:
                     interrupted = self._play(simulation)
@@ -184,7 +187,6 @@ class _Run:
         It does not change the run directory.
         """
         experiment, directory, link = simulation.experiment, simulation.directory, self.ranks.link
-        resume.check_budget(experiment, directory)
         engine = directory.read_run_toml().get("engine", {})
         saves_by_time = engine.get("resumable") and engine.get("checkpoint_s")
         saved = (directory.state, directory.summary, *map(directory.checkpoint, experiment.nodes))
@@ -250,6 +252,8 @@ class _Run:
         if self.is_agreed:
             simulation.offer_state()
             raise KeyboardInterrupt
+        if self.ranks.is_first and not simulation.patience.is_over:
+            spending.book_next_round(simulation)
         engine, now_s = simulation.experiment.config.engine, time.monotonic()
         self.saves = self.saves or Chore(engine.checkpoint_s, SAVING_SHARE, self.began_s)
         is_due = self.saves.is_due(now_s)

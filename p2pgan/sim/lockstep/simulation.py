@@ -26,6 +26,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import OfAll, spread
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run import resume
+from p2pgan.run._reading import has_secrets
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results._disagreement import sites_compared, warn_of
 from p2pgan.run.results._logged_scores import scores_for_log
@@ -68,6 +69,8 @@ class Simulation(ABC):
     """The honest nodes that the last step has left without a majority."""
     iterations: int = 0
     """Iterations of each node so far."""
+    repeated: int = 0
+    """Further iterations that earlier starts have taken and lost, but whose ε is spent."""
     messages: int = 0
     """Vectors sent. Only the first rank counts traffic."""
     bytes_total: int = 0
@@ -125,6 +128,8 @@ class Simulation(ABC):
             if self.round == self.experiment.rounds - 1:
                 self.offer_state()
             self._play_round()
+            if has_secrets(self.experiment.config) and self.experiment.price.is_once:
+                self._save()  # before anything shows them, so that a restart draws no new noise
             if self._has_diverged():  # the last checkpoint and the best networks stay as they are
                 self.score()
                 return self.on_round(self)

@@ -18,6 +18,7 @@ from p2pgan.errors import CheckpointError
 from p2pgan.files import made_whole
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
+from p2pgan.stored.splits import other_cause
 
 
 class Head(msgspec.Struct, frozen=True, kw_only=True):
@@ -94,6 +95,7 @@ def opened(
             if head.data != data_digest(experiment):
                 message = (
                     "cannot resume: the images, their split among nodes or the overlay changed"
+                    + other_cause(directory)
                 )
                 raise CheckpointError(message=message, at=at, hint=way_out)
             yield head, (archive.read(f"{rank}/{number}") for number in itertools.count())
