@@ -14,7 +14,7 @@ from typing import NamedTuple
 import torch
 
 from p2pgan.errors import CheckFailed
-from p2pgan.sim.virtual.trial import NODES, SwapTrialResult, TrialResult, command, swap_trial, trial
+from tools.trials import NODES, SwapTrialResult, TrialResult, command, swap_trial, trial
 
 
 class Outcome(NamedTuple):

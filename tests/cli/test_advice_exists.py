@@ -46,7 +46,6 @@ OTHER_OPTIONS = {
         "--quiet",
     },
     "gan/scoring/": {"--local-dir"},
-    "sim/virtual/trial.py": {"--watched", "--statistics"},
 }
 """Options of other programs that are named without them."""
 

@@ -3,8 +3,8 @@
 import pytest
 
 from p2pgan.errors import CheckFailed
-from p2pgan.sim.virtual.trial import TrialResult
 from tools import dst
+from tools.trials import TrialResult
 
 RESULT = TrialResult(trace="0", events=7, virtual_s=1.0)
 

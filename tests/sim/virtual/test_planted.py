@@ -5,9 +5,9 @@ from collections.abc import Callable
 import pytest
 
 from p2pgan.errors import CheckFailed
-from p2pgan.sim.virtual.trial import trial
 from tests.sim.virtual.planted import PLANTS, WATCHED_PLANTS, Plant
 from tests.sim.virtual.trials import TRIAL_NODES, clean_trial
+from tools.trials import trial
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,8 @@ import torch
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import CheckFailed
 from p2pgan.protocol.gossip.swaps import Swaps
-from p2pgan.sim.virtual.trial import (
+from tests.sim.virtual.trials import clean_trial
+from tools.trials import (
     ALGORITHMS,
     END_S,
     OVERLAYS,
@@ -24,7 +25,6 @@ from p2pgan.sim.virtual.trial import (
     swap_trial,
     trial,
 )
-from tests.sim.virtual.trials import clean_trial
 
 SEEDS = 50
 SEEDS_OF_MANY = (1, 3, 5, 8, 11, 15, 17)

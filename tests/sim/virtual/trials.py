@@ -13,8 +13,8 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.sim.virtual.trial import END_S, TrialResult, checked_run, trial
 from p2pgan.sim.virtual.world import MachineStep
+from tools.trials import END_S, TrialResult, checked_run, trial
 
 NODES = 3
 TRIAL_NODES = 12

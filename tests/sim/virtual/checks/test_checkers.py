@@ -9,9 +9,9 @@ from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import CheckFailed, ConfigError
 from p2pgan.sim.virtual.checks.checkers import SWEEP_S, SWEEPS_PER_WHOLE
 from p2pgan.sim.virtual.checks.members import LinksHeal
-from p2pgan.sim.virtual.trial import DURATION_S, END_S, checked_run, drawn
 from tests.sim.virtual import planted
 from tests.sim.virtual.trials import TRIAL_NODES, Recorded, clean_trial
+from tools.trials import DURATION_S, END_S, checked_run, drawn
 
 
 def sampled_trace(seed: int, folder: Path, check_nodes: int) -> str:

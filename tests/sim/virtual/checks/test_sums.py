@@ -28,9 +28,9 @@ from p2pgan.protocol.vectors.retransmission import Retransmitter
 from p2pgan.record import schema
 from p2pgan.sim.virtual.checks.sums import DECIDED_S, CommonSums, Masses
 from p2pgan.sim.virtual.standin import StandIn
-from p2pgan.sim.virtual.trial import checked_run
 from tests.sim.virtual.checks.grounds import finding, ground_of
 from tests.sim.virtual.trials import Recorded, config_of
+from tools.trials import checked_run
 
 Break = Callable[[pytest.MonkeyPatch], None]
 
