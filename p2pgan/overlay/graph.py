@@ -76,6 +76,8 @@ class RawGraph:
     directed: bool = False
     is_multigraph: bool = False
     """Whether repeated edges are parallel links, which `maps.without_parallel_links` joins."""
+    plain_edges: Iterable[tuple[str, str]] = ()
+    """Further edges, which need no check: they join two known nodes, and have no attributes."""
 
 
 def composed(text: str) -> str:
@@ -103,6 +105,16 @@ def _parts_once(graph: nx.Graph, at: str) -> RawGraph:
     )
 
 
+def _parts_to_check(graph: nx.Graph, at: str) -> RawGraph:
+    """Spares a plain graph the check of each edge, of which a complete one may have a million."""
+    parts = _parts_once(graph, at)
+    has_attributes = any(any(peers.values()) for _, peers in graph.adjacency())
+    if parts.directed or parts.is_multigraph or has_attributes or nx.number_of_selfloops(graph):
+        return parts
+    ids = {node: str(node) for node in graph}
+    return replace(parts, edges=(), plain_edges=((ids[a], ids[b]) for a, b in graph.edges))
+
+
 def assemble(parts: RawGraph, at: str) -> nx.Graph:
     """Validates a parsed graph and builds a frozen undirected networkx graph with string ids.
 
@@ -119,6 +131,7 @@ def assemble(parts: RawGraph, at: str) -> nx.Graph:
     if not graph:
         raise OverlayError(message="the overlay has no nodes", at=at)
     arcs = _add_edges(graph, parts.edges)
+    graph.add_edges_from(parts.plain_edges)
     if parts.directed:
         _check_symmetric(arcs)
     return nx.freeze(graph)
@@ -265,7 +278,7 @@ class Overlay:
 
     def __post_init__(self) -> None:
         at = f"overlay `{self.name}`"
-        graph = assemble(_parts_once(self.graph, at), at)
+        graph = assemble(_parts_to_check(self.graph, at), at)
         graph.graph = {"name": self.name} | graph.graph | {"name": self.name}
         object.__setattr__(self, "graph", graph)
 

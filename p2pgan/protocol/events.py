@@ -43,6 +43,15 @@ class LinkDown(FromNetwork, frozen=True, kw_only=True):
     peer: str
 
 
+class LeftToo(FromNetwork, frozen=True, kw_only=True):
+    """These peers are leaving too, and have never used their connections with this node.
+
+    A simulation gives this one event in place of their farewells and answers.
+    """
+
+    peers: tuple[str, ...]
+
+
 class Received(FromNetwork, frozen=True, kw_only=True):
     """A message arrived on a connection that a peer opened. `route` is that connection's id."""
 

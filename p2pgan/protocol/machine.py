@@ -214,9 +214,17 @@ class Machine(Hooks, ABC):
         self._enter(Cause.STARTED)
         self._started_s = self._core.now
         self._saves.start(self._core.now)
+        is_connected = self._core.settings.first_routes is not None
         self._core.log(
-            schema.NodeStarted(pid=event.pid, address=event.address, control=event.control)
+            schema.NodeStarted(
+                pid=event.pid,
+                address=event.address,
+                control=event.control,
+                is_connected=is_connected or None,
+            )
         )
+        for link in self._neighborhood.links.values() if is_connected else ():
+            self._welcomed(link)
         if self._attachment is not None:
             self._attachment.start(event.address or "")
         self._gather()
@@ -383,6 +391,8 @@ class Machine(Hooks, ABC):
                 self._neighborhood.malformed(event)
             case ev.Flooded():
                 self._neighborhood.flooded(event)
+            case ev.LeftToo():
+                self._awaiting = self._awaiting.difference(event.peers)
             case ev.LinkUp():
                 self._neighborhood.greet(event.peer)
             case ev.LinkDown():

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from types import MappingProxyType
 from typing import Final, Literal, Protocol
 
@@ -374,6 +375,9 @@ class NodeSettings:
     new_digest: Callable[[], Digest] = new_digest
     common: SumSettings | None = None
     """`None`: statistics of test images are not shared."""
+    first_routes: Mapping[str, bytes] | None = None
+    """If set, the node starts as if all handshakes were done, with these routes of its neighbors
+    and with its own boot id for theirs. That spares a large simulation one handshake per link."""
 
     def __post_init__(self) -> None:
         names = (self.identity.node, self.identity.run, self.identity.boot, *self.neighbors)
@@ -597,6 +601,7 @@ class PeerSettings(NodeSettings):
         return rule is not None and rule.travels and purpose in PURPOSES["push"] | PURPOSES["mass"]
 
 
+@lru_cache(maxsize=4096)  # the nodes of a simulation share their neighbors' names
 def _check_name(name: str) -> None:
     try:
         msgspec.convert(name, Name)

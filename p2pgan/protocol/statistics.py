@@ -36,14 +36,18 @@ class CountsByPeer(dict[str, VectorCounts]):
     """Maps each peer to its transfer counts. Peers that are no longer tracked share one total."""
 
     def __init__(self, peers: Iterable[str]) -> None:
-        super().__init__({peer: VectorCounts() for peer in peers})
+        super().__init__()
+        self._first = [*peers]
+        """The first neighbors, whose counts are made when they are needed."""
         self.former = VectorCounts()
 
     def __missing__(self, peer: str) -> VectorCounts:
-        return self.former
+        return self.setdefault(peer, VectorCounts()) if peer in self._first else self.former
 
     def forget(self, peer: str) -> None:
-        counts, reasons = asdict(self.pop(peer)), self.former.dropped_reasons
+        if peer in self._first:
+            self._first.remove(peer)
+        counts, reasons = asdict(self.pop(peer, VectorCounts())), self.former.dropped_reasons
         for reason, count in counts.pop("dropped_reasons").items():
             reasons[reason] = reasons.get(reason, 0) + count
         for name, count in counts.items():

@@ -35,9 +35,20 @@ def _ids_first(item: tuple[str, Any]) -> bool:
 
 def render(overlay: Overlay) -> bytes:
     """Returns node-link JSON with one node or edge per line, for readable diffs."""
+    graph, ids = overlay.graph, {node: _json(node) for node in overlay.nodes}
+    nodes = [_json({"id": node, **about}) for node, about in graph.nodes.items()]
+    edges = [
+        _json({"source": source, "target": target, **about})
+        if about
+        else f'{{"source": {ids[source]}, "target": {ids[target]}}}'
+        for source, target, about in graph.edges(data=True)
+    ]
     lines = [
-        f'  "{key}": {_rows(value) if isinstance(value, list) else _json(value)}'
-        for key, value in to_node_link(overlay).items()
+        '  "directed": false',
+        '  "multigraph": false',
+        f'  "graph": {_json(graph.graph)}',
+        f'  "nodes": {_rows(nodes)}',
+        f'  "edges": {_rows(edges)}',
     ]
     return ("{\n" + ",\n".join(lines) + "\n}\n").encode()
 
@@ -62,10 +73,10 @@ def _element(row: dict[str, Any]) -> dict[str, Any]:
     return {"data": _without(row, "position")} | _only(row, "position")
 
 
-def _rows(rows: list[dict[str, Any]]) -> str:
+def _rows(rows: list[str]) -> str:
     if not rows:
         return "[]"
-    return "[\n" + ",\n".join(f"    {_json(row)}" for row in rows) + "\n  ]"
+    return "[\n    " + ",\n    ".join(rows) + "\n  ]"
 
 
 def _json(value: object) -> str:

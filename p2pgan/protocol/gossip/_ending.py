@@ -31,6 +31,12 @@ from p2pgan.record.schema import Problem
 
 ROUND_TIMER: Final = "round"
 
+_NEWS_TIMER: Final = "news"
+
+FEW_NEIGHBORS: Final = 16
+"""A step of the ending looks at all neighbors. With more than these, a node therefore reads all
+messages that have arrived before it takes one."""
+
 
 class Peer(NamedTuple):
     """All that an ending may ask of its peer, and have it do."""
@@ -69,6 +75,7 @@ class Ending:
         """The purposes of the networks that the ending takes."""
         self._step: LastStep | LastMean | None = None
         self._vote: Confirmation | None = None
+        self._has_news = False
         if step := self._settings.last_step:
             around = self._settings.around
             has_partial_views = around is not None and around.views is not None
@@ -188,6 +195,15 @@ class Ending:
         self.fired(ROUND_TIMER)
         return True
 
+    def go_on_soon(self) -> None:
+        """Does what a message or a change of a link has made possible."""
+        is_ending = self._peer.phase() in (Phase.CONCLUDING, Phase.CONFIRMING)
+        if not is_ending or len(self._trade.neighborhood.links) <= FEW_NEIGHBORS:
+            self.go_on()
+        elif not self._has_news:
+            self._has_news = True
+            self._core.emit(SetTimer(name=_NEWS_TIMER, at_s=self._core.now))
+
     def go_on(self) -> None:
         """Does what an event has made possible."""
         if self._vote and self._peer.phase() is Phase.CONFIRMING:
@@ -209,6 +225,9 @@ class Ending:
     def fired(self, name: str) -> None:
         if name == ROUND_TIMER and self._peer.phase() in (Phase.CONCLUDING, Phase.CONFIRMING):
             self._set_round_timer()
+            self.go_on()
+        elif name == _NEWS_TIMER:
+            self._has_news = False
             self.go_on()
 
     def halt(self) -> None:

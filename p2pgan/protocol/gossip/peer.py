@@ -157,7 +157,7 @@ class PeerMachine(Machine):
         if self.phase is Phase.GATHERING:
             self._begin_if_settled()
         self._mix_if_swapped()
-        self._ending.go_on()
+        self._ending.go_on_soon()
 
     def _begin_if_settled(self) -> None:
         self._ending.look_for_result()

@@ -41,6 +41,8 @@ def listed(config: RunConfig, facts: Mapping[str, object]) -> Listed:
 
 def differences(ours: Listed, theirs: Listed) -> Differences:
     """Returns the settings in which two nodes differ."""
+    if ours == theirs:
+        return {}
     one, other = _plain() | dict(ours), _plain() | dict(theirs)
     keys = sorted(one | other, key=lambda key: not key.startswith(_CAUSES))
     values = {key: (one.get(key, "unset"), other.get(key, "unset")) for key in keys}

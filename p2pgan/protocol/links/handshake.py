@@ -24,8 +24,7 @@ vector is logged without a fault, once per id in the replay window.
 """
 
 import hashlib
-from collections import deque
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum
 from functools import lru_cache
 from itertools import zip_longest
@@ -95,7 +94,7 @@ class Link:
     """The neighbor's connection to this node, once its handshake has been accepted."""
     boot: str | None = None
     """The neighbor's boot id, from its `Hello` or `Welcome`."""
-    former: deque[str] = field(default_factory=lambda: deque(maxlen=FORMER_BOOTS))
+    former: tuple[str, ...] = ()
     """The neighbor's earlier boot ids."""
     left: bool = False
     """Whether the neighbor has sent `Leave`. It still answers, but gets no more vectors."""
@@ -150,10 +149,9 @@ class Link:
         faults."""
         if boot == self.boot:
             return
-        if boot in self.former:  # the boot in between belonged to another process
-            self.former.remove(boot)
-        if self.boot is not None:
-            self.former.append(self.boot)
+        if self.boot is not None:  # an earlier boot returns if the last was another process
+            others = (one for one in self.former if one != boot)
+            self.former = (*others, self.boot)[-FORMER_BOOTS:]
         self.boot, self.left, self.faults = boot, False, 0
 
 

@@ -1,6 +1,6 @@
 """The links to all neighbors: handshakes, routes and faults, by the rules of `handshake`."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import Final, Literal
 
 from p2pgan.errors import LocalProtocolError
@@ -121,6 +121,15 @@ class Neighborhood:
         """Whether links to non-neighbors are added and removed. Those links are not logged."""
         self.is_witness: Callable[[str], bool] = lambda peer: True
         """Returns whether a peer is believed when it says that this node's id is taken."""
+        if core.settings.first_routes is not None:
+            self._begin_connected(core.settings.first_routes)
+
+    def _begin_connected(self, routes: Mapping[str, bytes]) -> None:
+        boot = self._core.us.boot
+        for peer, link in self.links.items():
+            link.outward, link.route, link.boot = Outward.READY, routes[peer], boot
+        self.routes = {routes[peer]: peer for peer in self.links}
+        self._ready, self._unsettled, self._sorted = self._unsettled, set(), None
 
     def add(self, peer: str) -> None:
         """Starts tracking the connections to a new neighbor."""

@@ -4,6 +4,7 @@ Every vector logged as sent ends in exactly one acknowledgment or one `vector_dr
 """
 
 import math
+from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final, Protocol, TypedDict
 
@@ -135,7 +136,7 @@ class Exchanges:
         self._counter = 0
         self._prefix = id_prefix(core.us.node, core.us.boot)
         self.outstanding: dict[str, Outgoing] = {}
-        self._unanswered: dict[str, dict[str, Outgoing]] = {p: {} for p in core.settings.neighbors}
+        self._unanswered: defaultdict[str, dict[str, Outgoing]] = defaultdict(dict)
         """Outstanding vectors that are not `LASTING`, by peer, oldest first."""
         self.inbox: dict[tuple[str, Nets, Purpose], Arrival] = {}
         self.traffic = CountsByPeer(core.settings.neighbors)
@@ -241,7 +242,6 @@ class Exchanges:
 
     def meet(self, peer: str) -> None:
         """Starts tracking a new peer."""
-        self._unanswered.setdefault(peer, {})
         self.traffic.setdefault(peer, VectorCounts())
 
     def forget(self, peer: str, routes: dict[bytes, str]) -> None:
@@ -253,7 +253,7 @@ class Exchanges:
         self.prune(routes)
         waiting = [key for key in self.inbox if key[0] == peer]
         self.discard(tuple(self.inbox.pop(key) for key in waiting), DETACHED)
-        del self._unanswered[peer]
+        self._unanswered.pop(peer, None)
         self._moved_s.pop(peer, None)
         self._gate.windows.pop(peer, None)
         self._gate.decisions.latest.pop(peer, None)
@@ -312,7 +312,7 @@ class Exchanges:
     def replaced(self, peer: str, exchange: str) -> None:
         """Logs the transfer `exchange` as dropped, because newer weights replaced it in the send
         queue."""
-        if exchange in self._unanswered[peer]:
+        if exchange in self._unanswered.get(peer, ()):
             self._drop(self._end(peer, exchange), "superseded")
 
     def lose(self, peer: str) -> None:
@@ -321,7 +321,7 @@ class Exchanges:
         Transfers that are resent after a reconnection (push-sum and swaps) are kept.
         """
         self._quiet.pop(peer, None)
-        for exchange in list(self._unanswered[peer]):
+        for exchange in list(self._unanswered.get(peer, ())):
             self._drop(self._end(peer, exchange), "peer_lost")
 
     def give_up(self, out: Outgoing, reason: str) -> None:

@@ -183,13 +183,12 @@ def capacity(config: VirtualConfig, overlay: Overlay, seed: int) -> Capacity:
     return PerConnection(Bandwidths(bandwidth, overlay, seed))
 
 
-def edge_numbers(overlay: Overlay, name: str, *, above_0: bool = False) -> dict[Ends, float]:
+def edge_numbers(overlay: Overlay, name: str) -> dict[Ends, float]:
     """Returns the link property `name` of every edge. An edge that does not state it is ideal.
 
     Raises:
         OverlayError: if no edge states it, or a value is out of range.
     """
-    del above_0  # each property has its own range
     stated = link_values(overlay, name)
     edges = [(node, peer) for node in overlay.nodes for peer in overlay.graph[node]]
     if edges and not stated:
@@ -280,6 +279,9 @@ class Links:
         """Whether all rates are 0, which spares the draws."""
         self._is_faultless = self._is_calm
         """Whether all rates were 0 from the start, so that no vector's faults need tracking."""
+        is_instant = parse_latency(config.latency_s, "virtual.latency_s") == Constant(0.0)
+        self.are_ideal = is_instant and self._is_faultless and type(self._capacity) is Unlimited
+        """Whether every message arrives at once and intact."""
         self._vectors: dict[Ends, tuple[str, Fate]] = {}
         """The latest vector between two nodes, whose chunks are consecutive."""
 

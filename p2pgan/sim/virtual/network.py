@@ -174,25 +174,30 @@ class SimulatedWire:
         self._sessions_gone = 0
         """The highest session number of a deleted connection, so that no route is reused."""
         self._timeline, self._links, self._ends, self._rng = timeline, links, ends, rng
-        self._connections = {
-            (caller, callee): Connection(caller, callee)
-            for caller, callees in neighbors.items()
-            for callee in callees
-        }
-        self._first = frozenset(self._connections)
+        self._connections: dict[tuple[str, str], Connection] = {}
+        self._first: set[tuple[str, str]] = set()
         """The connections that every incarnation starts with."""
         self._own: dict[str, list[Connection]] = {node: [] for node in neighbors}
         self._theirs: dict[str, list[Connection]] = {node: [] for node in neighbors}
-        for connection in self._connections.values():
-            self._own[connection.caller].append(connection)
-            self._theirs[connection.callee].append(connection)
-        self._routes: dict[bytes, Session] = {}
+        for caller, callees in neighbors.items():
+            for callee in callees:
+                self._add(caller, callee)
+        self._routes: dict[tuple[str, bytes], Session] = {}
+        """The sessions by their callee and route."""
         self._tallies: dict[str, Tallies] = {}
         self._parted: list[frozenset[str]] = []
-        self._cuts: list[frozenset[str]] = []
         """One side of each current partition."""
+        self._cuts: list[frozenset[str]] = []
         self.messages_lost = 0
         """The messages lost on links, with broken connections, or to full queues."""
+
+    def _add(self, caller: str, callee: str) -> Connection:
+        key = caller, callee
+        connection = self._connections[key] = Connection(caller, callee)
+        self._first.add(key)
+        self._own[caller].append(connection)
+        self._theirs[callee].append(connection)
+        return connection
 
     # -- nodes come and go -------------------------------------------------------------------------
 
@@ -395,7 +400,7 @@ class SimulatedWire:
         route = f"{caller}>{callee}#{connection.sessions}".encode()
         session = Session(caller, callee, route)
         session.forward.last_s = session.back.last_s = self._timeline.now
-        connection.session = self._routes[route] = session
+        connection.session = self._routes[callee, route] = session
         self._ends.tell(caller, ev.LinkUp(peer=callee))
         self._pump(connection)
 
@@ -463,7 +468,7 @@ class SimulatedWire:
         lane.stuck.clear()
 
     def _forget_route(self, session: Session) -> None:
-        self._routes.pop(session.route, None)
+        self._routes.pop((session.callee, session.route), None)
 
     # -- messages ----------------------------------------------------------------------------------
 
@@ -495,8 +500,8 @@ class SimulatedWire:
 
         Returns `False`, and drops the reply, if that connection is gone or full.
         """
-        session = self._routes.get(route)
-        if session is None or session.callee != callee or not self._has_room(session.back):
+        session = self._routes.get((callee, route))
+        if session is None or not self._has_room(session.back):
             self._lose(session)
             return False
         self._put(session, session.back, frames)

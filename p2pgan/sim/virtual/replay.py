@@ -23,7 +23,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.resume import check_budget
 from p2pgan.sim.output import Finished
-from p2pgan.sim.virtual.run import Progress, prepared, simulate
+from p2pgan.sim.virtual.run import Progress, new_run, prepared, run_to_end
 from p2pgan.stored.recordings import check_run
 
 ASIDE: Final = ".resumed"
@@ -50,20 +50,16 @@ def resume(
         plan = prepared(config, data_dir)
         released = _released(plan, directory)
         check_budget(plan, directory)
-
-    def keep_released(new: RunDirectory) -> None:
-        for path in released:
-            copy = new.path / path.relative_to(directory.path)
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(path, copy)
-
     name, aside = directory.read_run_toml()[RUN_TABLE].get("name"), directory.path / ASIDE
     with exclusive(directory.path):
         shutil.rmtree(aside, ignore_errors=True)
         out = aside / directory.path.resolve().name
-        new = simulate(
-            config, data_dir, out, on_progress, on_interrupt, name, keep_released
-        ).summary
+        run = new_run(config, data_dir, out, name)
+        for path in released:
+            copy = out / path.relative_to(directory.path)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(path, copy)
+        new = run_to_end(run, on_progress, on_interrupt).summary
         old = directory.read_summary() if directory.summary.is_file() else new
         if new["interrupted"] and new["virtual"]["duration_s"] < old["virtual"]["duration_s"]:
             new = {**old, "interrupted": True}

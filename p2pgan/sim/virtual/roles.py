@@ -1,7 +1,8 @@
 """Assembles the nodes of virtual time as daemons do, and decides what a restart resumes from."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +16,7 @@ from p2pgan.protocol.settings import NodeSettings, PeerSettings
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
+from p2pgan.sim.virtual.connected import first_routes
 from p2pgan.sim.virtual.world import Role
 from p2pgan.types import COORDINATOR
 
@@ -39,8 +41,15 @@ class CohortNodes:
     """
 
     def __init__(
-        self, design: RunPlan, cohort: Trainees, directory: RunDirectory, run: str
+        self,
+        design: RunPlan,
+        cohort: Trainees,
+        directory: RunDirectory,
+        run: str,
+        *,
+        starts_connected: bool = False,
     ) -> None:
+        self._first_routes = first_routes(design.nodes) if starts_connected else None
         self._plan, self._directory, self._run = design, directory, run
         self._rows = {node: Row(cohort, index) for index, node in enumerate(design.nodes)}
         self._members = _known_members(design)
@@ -59,7 +68,8 @@ class CohortNodes:
             random=stream(plan.config.seed, node, "masks").bytes,  # repeatable, and no secret
             write=write,
         )
-        parts = assemble(plan, plan.overlay, place, self._members, _simulated, row=self._rows[node])
+        simulated = partial(_simulated, self._first_routes if initial is None else None)
+        parts = assemble(plan, plan.overlay, place, self._members, simulated, row=self._rows[node])
         role = Role.of(replace(parts, restored=saved))
         if initial is None:
             assert isinstance(role.work, CohortWork)
@@ -76,10 +86,16 @@ def _known_members(plan: RunPlan) -> KnownMembers | None:
     return KnownMembers(base=base, views=Views(base, mend=config.mend))
 
 
-def _simulated(settings: NodeSettings) -> NodeSettings:
+def _simulated(routes: Mapping[str, bytes] | None, settings: NodeSettings) -> NodeSettings:
     """Turns off a node's own scoring, which the simulator does for it, and timed checkpoints."""
     assert isinstance(settings, PeerSettings)
-    return replace(settings, is_scored=lambda round_: False, timed_scores=0, checkpoint_s=0.0)
+    return replace(
+        settings,
+        is_scored=lambda round_: False,
+        timed_scores=0,
+        checkpoint_s=0.0,
+        first_routes=routes,
+    )
 
 
 class CoordinatedNodes:

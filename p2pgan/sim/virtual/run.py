@@ -18,6 +18,7 @@ from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.node.machine_inputs import neighbors_of
+from p2pgan.node.members import timing_of
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import write_checkpoint
@@ -50,6 +51,7 @@ from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
 from p2pgan.sim.virtual.checks.members import has_views
 from p2pgan.sim.virtual.checks.story import Trace
 from p2pgan.sim.virtual.collector import rare_collections
+from p2pgan.sim.virtual.connected import FEW_NODES
 from p2pgan.sim.virtual.faults import Outage, outages, resolved
 from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds
 from p2pgan.sim.virtual.links import HELD_ROUNDS, Links
@@ -96,7 +98,6 @@ def simulate(
     on_progress: Callable[[Progress], None] = lambda progress: None,
     on_interrupt: Callable[[], None] = lambda: None,
     name: str | None = None,
-    on_begun: Callable[[RunDirectory], None] = lambda directory: None,
 ) -> Finished:
     """Runs `config` as a discrete-event simulation. On Ctrl-C, all nodes save and stop.
 
@@ -105,48 +106,53 @@ def simulate(
         on_progress: called a few times a second.
         on_interrupt: called when an interrupt has to wait.
         name: the run's name; `None` uses the name of its directory.
-        on_begun: called with the new run directory, before any node starts.
     Raises:
         P2PGanError: for bad settings or files, and for a violated invariant.
     """
+    return run_to_end(new_run(config, data_dir, out, name), on_progress, on_interrupt)
+
+
+def new_run(
+    config: RunConfig | Experiment, data_dir: Path, out: Path | None, name: str | None
+) -> "VirtualRun":
+    """Makes the run directory, and a simulation in which no node has started yet."""
     start_s = time.monotonic()
     design = prepared(config, data_dir)
-    with rare_collections(design):
-        return _simulate(design, out, on_progress, on_interrupt, name, on_begun, start_s)
-
-
-def _simulate(
-    design: RunPlan,
-    out: Path | None,
-    on_progress: Callable[[Progress], None],
-    on_interrupt: Callable[[], None],
-    name: str | None,
-    on_begun: Callable[[RunDirectory], None],
-    start_s: float,
-) -> Finished:
     overlay = whole_overlay(design)
     physics = physics_of(design, overlay)
     named = {} if name is None else {"name": name}
     directory = begin(design, out, overlay, clock="virtual", **named)
-    on_begun(directory)
-    run = VirtualRun(
+    return VirtualRun(
         design=design,
         overlay=overlay,
         physics=physics,
         directory=directory,
         name=name or directory.path.name,
         replay=f"p2pgan simulate --replay {shell_word(directory.path)}",
+        start_s=start_s,
     )
+
+
+def run_to_end(
+    run: "VirtualRun", on_progress: Callable[[Progress], None], on_interrupt: Callable[[], None]
+) -> Finished:
+    """Plays a new run, and writes its log and its summary."""
+    design, directory = run.design, run.directory
     records = run.records = open_log(design, directory, run.name, lambda: run.world.timeline.now)
     try:
-        with exclusive(directory.path), records, Interrupt(on_interrupt) as interrupt:
+        with (
+            exclusive(directory.path),
+            records,
+            Interrupt(on_interrupt) as interrupt,
+            rare_collections(design),
+        ):
             records.write(first_record(design, "virtual"))
             is_interrupted = run.play(interrupt, on_progress)
             records.flush()
             summary = sum_up(
                 design,
                 directory,
-                wall_s=time.monotonic() - start_s,
+                wall_s=time.monotonic() - run.start_s,
                 interrupted=is_interrupted,
                 busy_s=run.busy_s,
                 counted=run.survivors,
@@ -207,14 +213,26 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
     each_s = iterations_s(config, machines)
     random = outages(config, names, horizon_s(design, each_s), each_s, seed)
     planned = planned_outages(config.scenario, overlay)
+    faults = sorted([*random, *planned], key=lambda outage: outage.from_s)
+    links = Links(config, overlay, seed=seed, round_s=round_s)
+    is_calm_start = links.are_ideal and all(one.from_s > 0 and one.kind != "late" for one in faults)
     return Physics(
-        links=Links(config, overlay, seed=seed, round_s=round_s),
-        outages=sorted([*random, *planned], key=lambda outage: outage.from_s),
+        links=links,
+        outages=faults,
         iteration_s=each_s,
         chunk_bytes=design.config.daemon.chunk_bytes,
         rng=stream(seed, EVERYONE, "network"),
         forgets=has_views(design),
+        starts_connected=is_calm_start and _has_idle_handshakes(design),
     )
+
+
+def _has_idle_handshakes(plan: RunPlan) -> bool:
+    """Returns whether the overlay is large and complete, and its handshakes start nothing else."""
+    nodes, has_members = len(plan.nodes), timing_of(plan.config.membership, "off") is not None
+    if nodes <= FEW_NODES or plan.system.hubs or has_members or plan.sums_bytes:
+        return False
+    return all(len(neighbors_of(plan, plan.overlay, node)) == nodes - 1 for node in plan.nodes)
 
 
 def horizon_s(design: RunPlan, iteration_s: Mapping[str, float]) -> float:
@@ -246,6 +264,8 @@ class VirtualRun:
     replay: str
     """The command that replays the run, shown when a check fails."""
     records: RecordWriter | None = None
+    start_s: float = field(default_factory=time.monotonic)
+    """The wall-clock time at which its preparation began."""
     busy_s: float = 0.0
     """The wall-clock seconds that the run took, without scoring."""
     faults: dict[str, int] = field(default_factory=dict)
@@ -304,7 +324,13 @@ class VirtualRun:
         else:
             assert isinstance(design, Experiment)
             cohort = trainees(design, design.nodes)
-        return cohort, CohortNodes(design, cohort, self.directory, self.name)
+        return cohort, CohortNodes(
+            design,
+            cohort,
+            self.directory,
+            self.name,
+            starts_connected=self.physics.starts_connected,
+        )
 
     def _checked(self, cohort: Trainees | None) -> Checkers | None:
         """Builds the invariant checks of a gossip run; `None` if the run has a coordinator."""

@@ -33,8 +33,6 @@ class Timeline:
 
     def __init__(self) -> None:
         self.now = 0.0
-        self.actions = 0
-        """Number of actions that have run."""
         self._heap: list[tuple[float, int, Due]] = []
         self._numbers = itertools.count()
 
@@ -72,7 +70,6 @@ class Timeline:
                 continue
             assert at_s >= self.now, "time went back"
             self.now = at_s
-            self.actions += 1
             action, due.action = due.action, None
             action()
             return True

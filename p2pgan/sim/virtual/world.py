@@ -30,10 +30,12 @@ from p2pgan.node.saving import Resumption
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.machine import Machine, Position
+from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.statistics import PeerMachineStatistics
 from p2pgan.protocol.structs import Value
 from p2pgan.record import schema
 from p2pgan.run.plan import RunPlan
+from p2pgan.sim.virtual.connected import ConnectedWire
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.hardware import Disk
 from p2pgan.sim.virtual.links import Links
@@ -128,6 +130,8 @@ class Physics:
     """The stream of `SimulatedWire`."""
     forgets: bool = False
     """Whether `SimulatedWire` forgets closed connections."""
+    starts_connected: bool = False
+    """Whether the network is a `ConnectedWire`."""
 
 
 class ObservedMachine:
@@ -221,8 +225,11 @@ class World:
         self.neighbors = neighbors
         self.disk, self._observers = disk, surfaces
         self.timeline = Timeline()
-        self.network = SimulatedWire(
-            self.timeline, physics.links, neighbors, self, physics.rng, forgets=physics.forgets
+        parts = self.timeline, physics.links, neighbors, self, physics.rng
+        self.network = (
+            ConnectedWire(*parts)
+            if physics.starts_connected
+            else SimulatedWire(*parts, forgets=physics.forgets)
         )
         self.members = {node: VirtualNode(node) for node in neighbors}
         self._coming = set(neighbors)
@@ -301,6 +308,10 @@ class World:
 
     def is_suspended(self, node: str) -> bool:
         return self.members[node].suspended > 0
+
+    def is_leaving(self, node: str) -> bool:
+        machine = self.members[node].machine
+        return machine is not None and machine.phase in (Phase.LEAVING, Phase.CLOSED)
 
     def tell(self, node: str, event: ev.Event) -> None:
         """Delivers an event to a node, or defers it while the node is suspended."""

@@ -192,11 +192,12 @@ def test_a_resumed_run_replaces_the_old_one_unless_it_is_interrupted_sooner(
         directory.run_toml.write_text("[run]\nname = 'first'\n")
         return SimpleNamespace(directory=directory, summary=summary)
 
-    def rerun(config, data_dir, out, on_progress, on_interrupt, name, on_begun):
+    def rerun(config, data_dir, out, name):
         assert name == "first"
         return played(out, "new", interrupted, reached_s)
 
-    monkeypatch.setattr(module, "simulate", rerun)
+    monkeypatch.setattr(module, "new_run", rerun)
+    monkeypatch.setattr(module, "run_to_end", lambda run, on_progress, on_interrupt: run)
     directory = played(tmp_path, "old", True, 5).directory
     assert module.resume(RunConfig(), Path(), directory).summary["mark"] == kept
     assert json.loads(directory.summary.read_text())["mark"] == kept

@@ -33,7 +33,6 @@ def test_things_happen_in_order_unless_they_are_called_off(plan: list[tuple[floa
     assert timeline.next_s == (left[0][0] if left else None)
     play(timeline)
     assert happened == left
-    assert timeline.actions == len(left)
     assert timeline.next_s is None
     assert all(due.is_off for due in dues)
 
@@ -83,7 +82,6 @@ def test_things_may_call_each_other_off() -> None:
     dues.append(timeline.at(1.0, lambda: dues[2].call_off()))  # itself, which is no fault
     play(timeline)
     assert happened == []
-    assert timeline.actions == 2
 
 
 # -- timers ----------------------------------------------------------------------------------------

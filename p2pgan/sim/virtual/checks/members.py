@@ -36,17 +36,16 @@ class LinksHeal(Invariant):
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
-        neighbors = ground.world.neighbors
-        pairs = ((node, peer) for node, peers in neighbors.items() for peer in peers)
-        self._pairs = [] if has_views(ground.design) else list(pairs)
+        self._neighbors = {} if has_views(ground.design) else ground.world.neighbors
 
     def sweep(self) -> None:
         ground = self.ground
         if ground.calm_s() <= HEALED_S:
             return
-        for node, peer in self._pairs:
+        for node, peers in self._neighbors.items():
             if ground.is_awake(node) and ground.quiet_s(node) > HEALED_S:
-                self._check(node, peer)
+                for peer in peers:
+                    self._check(node, peer)
 
     def _check(self, node: str, peer: str) -> None:
         ground = self.ground

@@ -13,6 +13,7 @@ from p2pgan.protocol.messages import Hello, VectorAck, Welcome
 from p2pgan.protocol.vectors.gate import FAULTS
 from p2pgan.record import schema
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Read, See, handlers
+from p2pgan.sim.virtual.connected import ConnectedWire
 from p2pgan.sim.virtual.world import MachineStep
 
 REJECTIONS: Final = frozenset({*FAULTS, "overtaken", "incomplete"})
@@ -80,6 +81,10 @@ class DeliveredOnce(Invariant):
 
     def _begins(self, step: MachineStep) -> None:
         self._lives[step.node] = Life(step.incarnation)
+        world = self.ground.world
+        if isinstance(world.network, ConnectedWire) and step.incarnation == 1:
+            for peer in world.neighbors[step.node]:
+                self._meets(step, peer, "1")
 
     def _hears(self, step: MachineStep) -> None:
         assert isinstance(step.event, ev.Received)
