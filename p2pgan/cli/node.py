@@ -151,13 +151,15 @@ def start(
     with ended_by_interrupt():  # until the node's loop takes over
         options.check_places(join)
         from p2pgan.daemon import process
+        from p2pgan.daemon.console import notes_through, unblocked
         from p2pgan.library.node_plan import plan_node
         from p2pgan.library.tracking import Tracking
 
         tracking = Tracking(track, "--track")
-        plan, experiment = plan_node(sources, options, join, say)
-        with tracking.of_node(plan.directory, plan.node):
-            exit_status = process.run_node(plan, say, experiment)
+        with unblocked(say) as tell, notes_through(tell):
+            launch, plan = plan_node(sources, options, join, say, tell)
+            with tracking.of_node(launch.directory, launch.node):
+                exit_status = process.run_node(launch, tell, plan)
     process.leave_process(exit_status)
 
 

@@ -55,7 +55,7 @@ def _tell_waits(answers: list[dict[str, Any]], names: Mapping[str, str]) -> None
     """Prints for whom each node waits, and with whom its handshake fails."""
     import msgspec
 
-    from p2pgan.daemon._waits import Waits
+    from p2pgan.daemon.health import Waits
 
     for answer in answers:
         waits = msgspec.convert(answer.get("waits", {}), Waits).renamed(names)

@@ -18,19 +18,19 @@ _SILENCE_S: Final = 60.0
 """A round is told once the run has advanced by the share `_STEP`, or after this time."""
 
 
-def plan_line(experiment: Experiment, node: str, neighbors: Sequence[str]) -> str:
+def plan_line(plan: Experiment, node: str, neighbors: Sequence[str]) -> str:
     """Returns the line that says what a node is about to do."""
-    config = experiment.config
+    config = plan.config
     if config.minutes:
         length = left_text(60 * config.minutes)
     else:
         length = count_text(config.iterations, "iteration")
     work = f"coordinates {count_text(len(neighbors), 'worker')}"
-    if node in experiment.shards:
-        work = f"trains on {count_text(len(experiment.shards[node]), 'image')}"
-        work = "trains" if experiment.streams else work
+    if node in plan.shards:
+        work = f"trains on {count_text(len(plan.shards[node]), 'image')}"
+        work = "trains" if plan.streams else work
         work += f" with {names_text(neighbors)}" if neighbors else " alone"
-    how = f"{experiment.model.name}, {experiment.algorithm.name}"
+    how = f"{plan.model.name}, {plan.algorithm.name}"
     return printable(f"plan: `{node}` {work} for {length} ({how})")
 
 

@@ -53,8 +53,8 @@ class Background:
 
     def __init__(
         self,
-        plan: NodePlan,
-        experiment: Experiment,
+        launch: NodePlan,
+        plan: Experiment,
         say: Say,
         beside: AbstractContextManager[object] | None = None,
     ) -> None:
@@ -62,9 +62,9 @@ class Background:
         self.error: P2PGanError | None = None
         self.started, self.ended = threading.Event(), threading.Event()
         """`started` is also set if the daemon ends before it listens."""
-        self._plan, self._say, self._owner = plan, say, os.getpid()
+        self._launch, self._say, self._owner = launch, say, os.getpid()
         self._pipe, theirs = multiprocessing.Pipe()
-        side = _Daemon(plan, experiment, theirs)
+        side = _Daemon(launch, plan, theirs)
         self._runner: BaseProcess | threading.Thread
         if can_fork():
             self._runner = multiprocessing.get_context("fork").Process(
@@ -111,7 +111,7 @@ class Background:
                     self.address, self.control = news
                     self.started.set()
         except (EOFError, OSError):
-            self.error = _failure(self._plan, "the node's process died unexpectedly")
+            self.error = _failure(self._launch, "the node's process died unexpectedly")
         self._runner.join()
         self._pipe.close()
         self._beside.close()
@@ -127,8 +127,8 @@ class _Daemon:
     it fails, and finally `None`.
     """
 
-    def __init__(self, plan: NodePlan, experiment: Experiment, pipe: Connection) -> None:
-        self._plan, self._experiment, self._pipe = plan, experiment, pipe
+    def __init__(self, launch: NodePlan, plan: Experiment, pipe: Connection) -> None:
+        self._launch, self._plan, self._pipe = launch, plan, pipe
         self._sending, self._steering = threading.Lock(), threading.Lock()
         self._loop: NodeLoop | None = None
         self._requests: list[ev.Event] = []
@@ -171,12 +171,14 @@ class _Daemon:
 
     def _run_node(self) -> None:
         try:
-            run_node(self._plan, self._send, self._experiment, steering=self._steered)
+            run_node(self._launch, self._send, self._plan, steering=self._steered)
         except P2PGanError as error:
             self._send(error)
         except Exception as error:  # noqa: BLE001 - the program must learn of every failure
             self._send(traceback.format_exc().rstrip())
-            self._send(_failure(self._plan, f"the node failed with an internal error: `{error!r}`"))
+            self._send(
+                _failure(self._launch, f"the node failed with an internal error: `{error!r}`")
+            )
 
     @contextmanager
     def _steered(self, loop: NodeLoop) -> Iterator[None]:
@@ -193,9 +195,9 @@ class _Daemon:
             self._pipe.send(news)
 
 
-def _failure(plan: NodePlan, message: str) -> P2PGanError:
+def _failure(launch: NodePlan, message: str) -> P2PGanError:
     return P2PGanError(
         message=message,
-        at=f"node `{plan.node}` of run `{plan.run}`",
+        at=f"node `{launch.node}` of run `{launch.run}`",
         hint="start the node again with `resume=True` to continue from its last checkpoint",
     )

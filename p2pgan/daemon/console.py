@@ -1,5 +1,6 @@
 """Prints a daemon's lines in a thread, so that a held terminal or a full pipe stops nothing."""
 
+import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -29,6 +30,26 @@ def unblocked(say: Callable[[str], None]) -> Iterator[Callable[[str], None]]:
     finally:
         console.close()
         thread.join()
+
+
+@contextmanager
+def notes_through(tell: Callable[[str], None]) -> Iterator[None]:
+    """Hands the package's logged notes to `tell`, since a thread that prints one could block."""
+    logger, handler = logging.getLogger("p2pgan"), _Notes(tell)
+    logger.addHandler(handler)
+    try:
+        yield
+    finally:
+        logger.removeHandler(handler)
+
+
+class _Notes(logging.Handler):
+    def __init__(self, tell: Callable[[str], None]) -> None:
+        super().__init__()
+        self._tell = tell
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self._tell(record.getMessage())
 
 
 class _Console:

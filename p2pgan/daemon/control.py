@@ -10,9 +10,8 @@ from typing import Annotated, Any, Final, get_args
 
 import msgspec
 
-from p2pgan.daemon._waits import Waits
 from p2pgan.daemon.control_socket import ask
-from p2pgan.daemon.health import OPEN, Entrance
+from p2pgan.daemon.health import OPEN, Entrance, Waits
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.statistics import MemberStatistics, PeerMachineStatistics, PeerStatistics

@@ -88,9 +88,9 @@ TOLD_KEYS: Final = 3
 """Maximum number of differing settings that an error message lists."""
 
 
-def run_name(experiment: Experiment) -> str:
+def run_name(plan: Experiment) -> str:
     """Returns the default name of a run; equal settings and overlays give equal names."""
-    config, overlay = experiment.config, experiment.overlay
+    config, overlay = plan.config, plan.overlay
     edges = sorted(map(sorted, overlay.graph.edges))
     settings = common_settings(config)
     settings.pop("classes", None)  # a class mismatch gets its own error, not a new run name
@@ -101,12 +101,12 @@ def run_name(experiment: Experiment) -> str:
             within.pop(name or table, None)
     common = repr((settings, overlay.nodes, edges))
     digest = hashlib.blake2b(common.encode(), digest_size=4).hexdigest()
-    dataset = experiment.data_name
+    dataset = plan.data_name
     return f"{config.algorithm}-{dataset}-n{config.nodes}-s{config.seed}-{digest}"
 
 
 def share_directory(
-    experiment: Experiment, path: Path, run: str, node: str, *, resume: bool = False
+    plan: Experiment, path: Path, run: str, node: str, *, resume: bool = False
 ) -> RunDirectory:
     """Creates or reuses the run directory for a node that the user starts by hand.
 
@@ -122,21 +122,21 @@ def share_directory(
         CheckpointError: if the stored run uses other user-defined networks.
     """
     directory = RunDirectory.open(path) if resume else RunDirectory(path)
-    start = start_of(experiment)
+    start = start_of(plan)
     if not directory.run_toml.is_file():
-        _make_shared(experiment, directory, run)
+        _make_shared(plan, directory, run)
     if resume:
-        _check_same_overlay(whole_overlay(experiment), directory)
+        _check_same_overlay(whole_overlay(plan), directory)
     if resume and name_of(directory) == run and is_there(directory.node_events(node)):
-        extend_daemons(experiment, directory, node)
-    _check_same_keys(whole_overlay(experiment), directory)
-    _check_same_run(experiment.config, directory, run)
+        extend_daemons(plan, directory, node)
+    _check_same_keys(whole_overlay(plan), directory)
+    _check_same_run(plan.config, directory, run)
     _check_log(directory, node, resume=resume and not has_only_begun(directory, node))
     is_first = not (directory.start.is_file() or directory.event_files())
-    if start is not None and is_first and not experiment.config.start_fingerprint:
-        save(directory.start, start, experiment.model)
-    _keep_start(experiment.config, directory)
-    _follow_addresses(whole_overlay(experiment), directory)
+    if start is not None and is_first and not plan.config.start_fingerprint:
+        save(directory.start, start, plan.model)
+    _keep_start(plan.config, directory)
+    _follow_addresses(whole_overlay(plan), directory)
     return directory
 
 
@@ -180,7 +180,7 @@ def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
 
 
 def join_directory(
-    experiment: Experiment, directory: RunDirectory, run: str, node: str, *, resume: bool
+    plan: Experiment, directory: RunDirectory, run: str, node: str, *, resume: bool
 ) -> RunDirectory:
     """Creates or reuses the run directory for a node that joins a run in progress.
 
@@ -191,9 +191,8 @@ def join_directory(
     if resume:
         RunDirectory.open(directory.path)
     elif not directory.run_toml.is_file():
-        _write_run_toml(experiment, directory, run)
-    name = read_tables(directory.run_toml).get(RUN_TABLE, {}).get("name")
-    if name != run:
+        _write_run_toml(plan, directory, run)
+    if (name := name_of(directory)) != run:
         raise RecordError(
             message=f"the directory belongs to run `{name}`, not to run `{run}`",
             at=str(directory.run_toml),
@@ -201,7 +200,7 @@ def join_directory(
         )
     _check_log(directory, node, resume=resume)
     if resume:
-        extend_daemons(experiment, directory, node)
+        extend_daemons(plan, directory, node)
     return directory
 
 
@@ -257,19 +256,19 @@ def _holds_only_beginnings(directory: RunDirectory) -> bool:
     return all(name == first or name.endswith(".part") for name in names)
 
 
-def _make_shared(experiment: Experiment, directory: RunDirectory, run: str) -> None:
+def _make_shared(plan: Experiment, directory: RunDirectory, run: str) -> None:
     """Creates the run directory, tolerating another node that creates it at the same time."""
     claim(directory)
-    keep_private(experiment.config, directory)
-    overlay_files.write(whole_overlay(experiment), directory.overlay_json)
+    keep_private(plan.config, directory)
+    overlay_files.write(whole_overlay(plan), directory.overlay_json)
     if not directory.run_toml.is_file():
-        _write_run_toml(experiment, directory, run)
+        _write_run_toml(plan, directory, run)
 
 
-def _write_run_toml(experiment: Experiment, directory: RunDirectory, run: str) -> None:
+def _write_run_toml(plan: Experiment, directory: RunDirectory, run: str) -> None:
     """Creates `run.toml`. Of nodes that do so at once the first wins, since each relies on it."""
     about = {"name": run, "format": FORMAT, "versions": versions(), "commit": commit() or ""}
-    config = experiment.config
+    config = plan.config
     if config.start_fingerprint and config.start_from:
         config = replace(config, start_from=str(directory.start))
     text = to_toml(config, **{RUN_TABLE: about})
@@ -287,7 +286,7 @@ def _write_run_toml(experiment: Experiment, directory: RunDirectory, run: str) -
 def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> None:
     at = str(directory.run_toml)
     there = config_from(read_settings(directory.run_toml), at=at)
-    name = read_tables(directory.run_toml).get(RUN_TABLE, {}).get("name")
+    name = name_of(directory)
     ours, theirs = flat(common_settings(config)), flat(common_settings(there))
     compared = {*ours, *theirs}
     if not algorithm(config.algorithm).has_coordinator:

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from importlib.metadata import PackageNotFoundError, version
+from importlib.metadata import version
 from pathlib import Path
 from typing import Final, Literal
 from urllib.parse import urlsplit
@@ -21,7 +21,7 @@ from p2pgan._system import limits
 from p2pgan._system.local_sockets import has_unix_sockets
 from p2pgan.daemon import control_socket
 from p2pgan.daemon.network.client import HandshakeResult, greeting_of, numeric, welcome_of
-from p2pgan.daemon.network.keys import Keyring
+from p2pgan.daemon.network.keys import Keyring, visitor_keys
 from p2pgan.daemon.network.sockets import CurveKeys, capabilities
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.data.benchmarks.download import verify
@@ -90,8 +90,11 @@ def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
     """
     yield from _versions()
     yield from _sockets()
-    yield _threads()
-    yield from _memory()
+    yield Finding(check="processors", verdict="ok", found=f"{limits.usable_cores()} usable")
+    if (free := limits.free_memory()) is not None:
+        found = f"{free / 2**30:.1f} GiB free"
+        hint = "close other programs, or raise the container's or job's limit"
+        yield _judged("memory", free >= _MEMORY_BYTES, found, hint, "warning")
     yield _files(neighbors)
     yield _disk(out)
     yield _data(data_dir)
@@ -99,20 +102,9 @@ def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
 
 def _versions() -> Iterator[Finding]:
     have = {"python": platform.python_version(), "libzmq": capabilities().libzmq}
-    for name in ("torch", "pyzmq"):
-        try:
-            have[name] = version(name)
-        except PackageNotFoundError:
-            yield Finding(check=name, verdict="failed", found="not installed")
     for name, tested in TESTED.items():
-        if name in have:
-            is_old = _numbers(have[name]) < _numbers(tested)
-            yield Finding(
-                check=name,
-                verdict="warning" if is_old else "ok",
-                found=have[name],
-                hint=f"tests were run with {tested} and later" if is_old else "",
-            )
+        found, hint = have.get(name) or version(name), f"tests were run with {tested} and later"
+        yield _judged(name, _numbers(found) >= _numbers(tested), found, hint, "warning")
 
 
 def _numbers(text: str) -> tuple[int, ...]:
@@ -136,21 +128,6 @@ def _sockets() -> Iterator[Finding]:
         yield Finding(check="control folder", verdict="failed", found=error.got, hint=error.hint)
     else:
         yield Finding(check="control folder", verdict="ok", found=found)
-
-
-def _threads() -> Finding:
-    return Finding(check="processors", verdict="ok", found=f"{limits.usable_cores()} usable")
-
-
-def _memory() -> Iterator[Finding]:
-    if (free := limits.free_memory()) is not None:
-        is_fine = free >= _MEMORY_BYTES
-        yield Finding(
-            check="memory",
-            verdict="ok" if is_fine else "warning",
-            found=f"{free / 2**30:.1f} GiB free",
-            hint="" if is_fine else "close other programs, or raise the container's or job's limit",
-        )
 
 
 def _files(neighbors: int) -> Finding:
@@ -178,8 +155,8 @@ def _disk(out: Path) -> Finding:
         )  # fmt: skip
     found = f"`{folder}`: {free / 2**30:.1f} GiB free, 8 MiB written in {1000 * took_s:.0f} ms"
     is_fine = free >= FREE_BYTES and took_s <= SLOW_WRITE_S
-    hint = "" if is_fine else "free some space, or choose another directory with `--out`"
-    return Finding(check="disk", verdict="ok" if is_fine else "warning", found=found, hint=hint)
+    hint = "free some space, or choose another directory with `--out`"
+    return _judged("disk", is_fine, found, hint, "warning")
 
 
 def _write_s(folder: Path) -> float:
@@ -193,12 +170,10 @@ def _write_s(folder: Path) -> float:
 
 def _data(data_dir: Path) -> Finding:
     states = [verify(name, data_dir) for name in DATASETS]
-    is_damaged = any(state.state == "corrupt" for state in states)
-    return Finding(
-        check="data sets",
-        verdict="warning" if is_damaged else "ok",
-        found=", ".join(f"{state.name}: {state.state}" for state in states),
-        hint="`p2pgan data list` says what is damaged" if is_damaged else "",
+    is_fine = all(state.state != "corrupt" for state in states)
+    found = ", ".join(f"{state.name}: {state.state}" for state in states)
+    return _judged(
+        "data sets", is_fine, found, "`p2pgan data list` says what is damaged", "warning"
     )
 
 
@@ -248,14 +223,10 @@ def keys(place: Place | None) -> Finding:
             hint="create them with `p2pgan keys new`; without keys, only local nodes can connect",
         )  # fmt: skip
     missing = [peer for peer in place.neighbors if place.keys.key_of(peer) is None]
-    if missing:
-        return Finding(
-            check="keys", verdict="warning", found=f"missing for {', '.join(missing)}",
-            hint=f"put their public keys into {place.keys.folder}",
-        )  # fmt: skip
-    return Finding(
-        check="keys", verdict="ok", found=f"found for all {len(place.neighbors)} neighbors"
-    )
+    found = f"found for all {len(place.neighbors)} neighbors"
+    found = f"missing for {', '.join(missing)}" if missing else found
+    hint = f"put their public keys into {place.keys.folder}"
+    return _judged("keys", not missing, found, hint, "warning")
 
 
 def stand_in(place: Place) -> tuple[Finding, Transport | None]:
@@ -319,29 +290,30 @@ def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
     check = f"neighbor {peer}"
     if address is None:
         return Finding(check=check, verdict="failed", found="no address in the overlay")
-    problem = reach(address, timeout_s)
-    if not problem:
-        shut = _shut(place, peer, address, timeout_s)
-        return Finding(
-            check=check,
-            verdict="warning" if shut else "ok",
-            found=f"{address}: {shut or 'reachable'}",
-            hint="compare the key files of both nodes" if shut else "",
+    if problem := reach(address, timeout_s):
+        hint = (
+            "start it, or run `p2pgan doctor --listen` on its machine; "
+            "if it is behind a firewall, it must be able to connect to this node"
         )
-    return Finding(
-        check=check, verdict="warning", found=f"{address}: {problem}",
-        hint="start it, or run `p2pgan doctor --listen` on its machine; "
-        "if it is behind a firewall, it must be able to connect to this node",
-    )  # fmt: skip
+    else:
+        problem, hint = (
+            _shut(place, peer, address, timeout_s),
+            "compare the key files of both nodes",
+        )
+    return _judged(check, not problem, f"{address}: {problem or 'reachable'}", hint, "warning")
 
 
 def _shut(place: Place, peer: str, address: str, timeout_s: float) -> str:
     """Returns the reason why the handshake with a reachable neighbor fails, or an empty string."""
-    theirs = place.keys.key_of(peer) if place.keys is not None else None
-    if place.keys is not None and theirs is None:
+    keys = place.keys
+    if keys is None:
+        welcome = welcome_of(address, timeout_s, None)
+        keys = visitor_keys(address) if welcome == "unlike" else None  # it may have made its own
+        if keys is None or keys.key_of(peer) is None:
+            return SHUT[welcome]
+    if (theirs := keys.key_of(peer)) is None:
         return "its public key is missing here"
-    pair = CurveKeys(place.keys.own, theirs) if place.keys is not None and theirs else None
-    return SHUT[welcome_of(address, timeout_s, pair)]
+    return SHUT[welcome_of(address, timeout_s, CurveKeys(keys.own, theirs))]
 
 
 def reach(address: str, timeout_s: float) -> str:
@@ -364,10 +336,8 @@ def reach(address: str, timeout_s: float) -> str:
     return "" if greeting else "something else listens there"
 
 
-def _judged(check: str, is_fine: bool, found: str, hint: str) -> Finding:
-    return Finding(
-        check=check,
-        verdict="ok" if is_fine else "failed",
-        found=found,
-        hint="" if is_fine else hint,
-    )
+def _judged(check: str, is_fine: bool, found: str, hint: str, fault: Verdict = "failed") -> Finding:
+    """Returns a finding that is `ok`, or else a `fault` with its hint."""
+    if is_fine:
+        return Finding(check=check, verdict="ok", found=found)
+    return Finding(check=check, verdict=fault, found=found, hint=hint)

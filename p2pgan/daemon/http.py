@@ -7,8 +7,10 @@ authentication: the server is off by default and reveals no more than the log.
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from socketserver import TCPServer, ThreadingMixIn
 from typing import Any, Final
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
@@ -52,10 +54,10 @@ class HealthServer:
         self._clock = clock
         self._health: Health | None = None
         registry = CollectorRegistry(auto_describe=False)
-        registry.register(_Metrics(self._latest))
+        registry.register(_Metrics(lambda: self._health))
         self._metrics: WSGIApplication = make_wsgi_app(registry)
         try:
-            self._server = _server(host, port, self._answer, clock)
+            self._server = _Server((host, port), self._answer, clock)
         except OSError as error:
             raise TransportError(
                 message=f"cannot start the HTTP server: {error.strerror or error}",
@@ -80,9 +82,6 @@ class HealthServer:
         self._server.shutdown()
         self._server.server_close()
         self._thread.join()
-
-    def _latest(self) -> Health | None:
-        return self._health
 
     def _answer(self, asked: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
         health, path = self._health, asked.get("PATH_INFO", "")
@@ -139,7 +138,8 @@ class _Metrics(Collector):
 
 
 def _gauges(health: Health) -> Iterator[Metric]:
-    stats = health.statistics
+    stats, saved_s = health.statistics, health.saved_s
+    saved_age_s = None if saved_s is None else max(0.0, health.at_s - saved_s)
     values: list[tuple[str, str, float | None]] = [
         ("round", "Rounds finished.", stats.round),
         ("iterations", "Iterations finished.", stats.iterations),
@@ -161,7 +161,7 @@ def _gauges(health: Health) -> Iterator[Metric]:
         ("held_bytes", "Bytes of vectors held in memory until mixed.", stats.held_bytes),
         ("waiting_vectors", "Vectors received and not yet mixed.", stats.waiting),
         ("unacknowledged_vectors", "Vectors sent and not yet acknowledged.", stats.unacknowledged),
-        ("saved_age_seconds", "Seconds since the last checkpoint, if there is one.", _age(health)),
+        ("saved_age_seconds", "Seconds since the last checkpoint, if there is one.", saved_age_s),
         *(
             (title.lower(), f"The latest {title} score.", getattr(stats.scores, name, None))
             for name, title in titles_of(health.scorer).items()
@@ -175,60 +175,47 @@ def _gauges(health: Health) -> Iterator[Metric]:
     for name, text, value in values:
         if value is not None:
             yield GaugeMetricFamily(f"p2pgan_{name}", text, value=float(value))
-    phase = GaugeMetricFamily("p2pgan_phase", "1 for the node's current phase.", labels=["phase"])
-    phase.add_metric([stats.phase], 1)
-    yield phase
+    gauge = partial(_labeled, GaugeMetricFamily)
+    yield gauge("phase", "1 for the node's current phase.", "phase", {stats.phase: 1})
     if stats.members is not None:
-        members = GaugeMetricFamily("p2pgan_members", "Members by state.", labels=["state"])
-        for state in ("alive", "suspects", "dead", "left"):
-            members.add_metric([state], getattr(stats.members, state))
-        yield members
-    peers = GaugeMetricFamily("p2pgan_peers", "Neighbors by state.", labels=["state"])
-    states = [peer.state for peer in stats.peers]
-    for state in sorted({"ready", *states}):
-        peers.add_metric([state], states.count(state))
-    yield peers
+        states = ("alive", "suspects", "dead", "left")
+        members = {state: getattr(stats.members, state) for state in states}
+        yield gauge("members", "Members by state.", "state", members)
+    peers = {"ready": 0} | Counter(peer.state for peer in stats.peers)
+    yield gauge("peers", "Neighbors by state.", "state", peers)
 
 
 def _counters(health: Health) -> Iterator[Metric]:
-    vectors = CounterMetricFamily("p2pgan_vectors", "Vectors, by event.", labels=["event"])
-    sizes = CounterMetricFamily(
-        "p2pgan_vector_bytes", "Bytes of vectors, by event.", labels=["event"]
-    )
-    for event in ("sent", "received", "mixed", "dropped"):
-        vectors.add_metric([event], health.records.get(VECTOR + event, 0))
-        sizes.add_metric([event], health.vector_bytes.get(VECTOR + event, 0))
-    yield vectors
-    yield sizes
-    drops = CounterMetricFamily(
-        "p2pgan_vector_drops", "Vectors dropped, by reason.", labels=["reason"]
-    )
-    for reason, times in health.dropped.items():
-        drops.add_metric([reason], times)
-    yield drops
-    saves = health.records.get("checkpoint_saved", 0)
-    failed = health.records.get("checkpoint_failed", 0)
-    yield CounterMetricFamily("p2pgan_saves", "Checkpoints saved.", value=saves)
-    yield CounterMetricFamily("p2pgan_save_failures", "Checkpoints that failed.", value=failed)
-    stats = health.statistics
-    yield CounterMetricFamily(
-        "p2pgan_malformed", "Malformed messages received.", value=float(stats.malformed)
-    )
-    refusals = CounterMetricFamily(
-        "p2pgan_refusals", "Handshakes refused, by reason.", labels=["reason"]
-    )
-    for reason, times in stats.refusals.items():
-        refusals.add_metric([reason], times)
-    yield refusals
-    yield CounterMetricFamily(
-        "p2pgan_turned_away",
-        "Callers rejected because the node does not know their keys.",
-        value=float(health.entrance.turned_away),
-    )
+    stats, records = health.statistics, health.records
+    events = ("sent", "received", "mixed", "dropped")
+    vectors = {event: records.get(VECTOR + event, 0) for event in events}
+    sizes = {event: health.vector_bytes.get(VECTOR + event, 0) for event in events}
+    counter = partial(_labeled, CounterMetricFamily)
+    yield counter("vectors", "Vectors, by event.", "event", vectors)
+    yield counter("vector_bytes", "Bytes of vectors, by event.", "event", sizes)
+    yield counter("vector_drops", "Vectors dropped, by reason.", "reason", health.dropped)
+    yield counter("refusals", "Handshakes refused, by reason.", "reason", stats.refusals)
+    strangers = health.entrance.turned_away
+    for name, text, value in (
+        ("saves", "Checkpoints saved.", records.get("checkpoint_saved", 0)),
+        ("save_failures", "Checkpoints that failed.", records.get("checkpoint_failed", 0)),
+        ("malformed", "Malformed messages received.", stats.malformed),
+        ("turned_away", "Callers rejected because the node does not know their keys.", strangers),
+    ):
+        yield CounterMetricFamily(f"p2pgan_{name}", text, value=value)
 
 
-def _age(health: Health) -> float | None:
-    return None if health.saved_s is None else max(0.0, health.at_s - health.saved_s)
+def _labeled(
+    kind: type[GaugeMetricFamily | CounterMetricFamily],
+    name: str,
+    text: str,
+    label: str,
+    values: Mapping[str, int],
+) -> Metric:
+    family = kind(f"p2pgan_{name}", text, labels=[label])
+    for key, value in values.items():
+        family.add_metric([key], value)
+    return family
 
 
 class _Quiet(WSGIRequestHandler):
@@ -245,12 +232,16 @@ class _Server(ThreadingMixIn, WSGIServer):
     block_on_close = False
     allow_reuse_address = True
 
-    def __init__(self, place: tuple[str, int], clock: Callable[[], float]) -> None:
+    def __init__(
+        self, place: tuple[str, int], answer: WSGIApplication, clock: Callable[[], float]
+    ) -> None:
         self._places = threading.BoundedSemaphore(READERS_MAX)
         self._clock = clock
         self._until_s: dict[socket.socket, float] = {}
         """The deadline of each client."""
+        self.address_family = socket.AF_INET6 if ":" in place[0] else socket.AF_INET
         super().__init__(place, _Quiet)
+        self.set_app(answer)
 
     def server_bind(self) -> None:
         """Binds without the base class's name lookup."""
@@ -284,13 +275,3 @@ class _Server(ThreadingMixIn, WSGIServer):
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Ignores clients that went away."""
         del request, client_address
-
-
-class _Server6(_Server):
-    address_family = socket.AF_INET6
-
-
-def _server(host: str, port: int, answer: WSGIApplication, clock: Callable[[], float]) -> _Server:
-    server = (_Server6 if ":" in host else _Server)((host, port), clock)
-    server.set_app(answer)
-    return server

@@ -10,11 +10,11 @@ from typing import Final
 import msgspec
 
 from p2pgan.daemon._progress import OF_PROGRESS, Progress
-from p2pgan.daemon._waits import Waits
+from p2pgan.daemon.health import Waits
 from p2pgan.daemon.startup import NodePlan, Say, earlier_records, restores_checkpoint
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.inspect.terminal.sentences import Teller
-from p2pgan.node._facts import new_facts
+from p2pgan.node.results import new_facts
 from p2pgan.node.saving import Resumption
 from p2pgan.protocol.instructions import Record
 from p2pgan.record import schema
@@ -116,16 +116,16 @@ class Log:
             now = time.monotonic()
             self._paid_s = max(now, self._paid_s) + _COST * (now - begun_s)
 
-    def begin(self, plan: NodePlan, experiment: Experiment, resumption: Resumption | None) -> None:
+    def begin(self, launch: NodePlan, plan: Experiment, resumption: Resumption | None) -> None:
         """Writes the records that open the log each time the node starts."""
-        self._progress = Progress(plan.config, time.monotonic)
-        if plan.config.membership.preset in ("auto", "lan"):
+        self._progress = Progress(launch.config, time.monotonic)
+        if launch.config.membership.preset in ("auto", "lan"):
             self._slow = SlowLinks()
         if resumption is None:
-            is_anew = restores_checkpoint(plan, experiment)
-            self._write(first_record(experiment, node=plan.node, is_anew=is_anew), clock=0)
-        if plan.node in experiment.attackers:
-            self._write(attacks(experiment.config), clock=0)
+            is_anew = restores_checkpoint(launch, plan)
+            self._write(first_record(plan, node=launch.node, is_anew=is_anew), clock=0)
+        if launch.node in plan.attackers:
+            self._write(attacks(plan.config), clock=0)
         if resumption is None:
             return
         restored = CheckpointRestored(
@@ -134,13 +134,13 @@ class Log:
         )
         self._write(restored, clock=0)
 
-    def expect(self, neighbors: Iterable[str], plan: NodePlan, experiment: Experiment) -> None:
+    def expect(self, neighbors: Iterable[str], launch: NodePlan, plan: Experiment) -> None:
         """Starts collecting the facts that decide the node's outcome, with those in its log."""
-        self._node, self._facts = plan.node, new_facts(experiment, {plan.node: [*neighbors]})
+        self._node, self._facts = launch.node, new_facts(plan, {launch.node: [*neighbors]})
         self._facts.is_daemon = True
-        self._conclude = partial(conclude, experiment, self._directory, nodes=[plan.node])
-        for record in earlier_records(plan):
-            self._facts.tell(plan.node, record.body)
+        self._conclude = partial(conclude, plan, self._directory, nodes=[launch.node])
+        for record in earlier_records(launch):
+            self._facts.tell(launch.node, record.body)
 
     def _assessed(self, stop: schema.NodeStopped) -> schema.RunOutcome:
         """Returns the outcome. It describes the checkpoint only if the node has just saved that."""

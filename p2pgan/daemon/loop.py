@@ -15,8 +15,7 @@ import msgspec
 
 from p2pgan.daemon import control
 from p2pgan.daemon._meeting import send_all
-from p2pgan.daemon._waits import WaitMeter
-from p2pgan.daemon.health import Health, Observed, Reach, Watcher, standing
+from p2pgan.daemon.health import Health, Observed, Reach, WaitMeter, Watcher, standing
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.trainer import Trainer

@@ -2,22 +2,20 @@
 
 import os
 import secrets
-import signal
 import sys
 import time
 import traceback
-from collections.abc import Callable, Collection, Iterator
-from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from collections.abc import Callable, Collection
+from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from types import FrameType
 from typing import Final, NoReturn
 
 import torch
 
-from p2pgan._system.signals import stop_signals
+from p2pgan._system.signals import stopped_by_signals
 from p2pgan._temporary import exit_at_once
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon._local import keep_local
@@ -85,7 +83,7 @@ Steering = Callable[[NodeLoop], AbstractContextManager[None]]
 
 
 def run_node(
-    plan: NodePlan,
+    launch: NodePlan,
     say: Say,
     experiment: Experiment | None = None,
     reached: Reached = unwatched,
@@ -95,111 +93,109 @@ def run_node(
 
     Args:
         say: prints messages for the user, in another thread. It may block or raise `OSError`.
-        experiment: the data and model prepared from `plan.config`; `None` prepares them here.
+        experiment: the data and model prepared from `launch.config`; `None` prepares them here.
         reached: a test hook that the training thread calls at each step of writing a checkpoint.
         steering: given the event loop, returns a context manager that passes stop requests to it
             while the node runs. With `None`, signals such as SIGTERM stop the node.
     """
-    torch.set_num_threads(plan.config.daemon.threads)
-    directory = RunDirectory(plan.directory)
+    torch.set_num_threads(launch.config.daemon.threads)
+    directory = RunDirectory(launch.directory)
     with unblocked(say) as tell:
         if experiment is None:
-            is_hub = plan.node == COORDINATOR
+            is_hub = launch.node == COORDINATOR
             experiment = prepare(
-                plan.config, plan.data_dir, tell, is_coordinator=is_hub, _training=1
+                launch.config, launch.data_dir, tell, is_coordinator=is_hub, _training=1
             )
-        with node_lock(directory, plan.node):
-            keep_private(plan.config, directory)
-            return _run_locked(plan, tell, experiment, reached, steering or _signals)
+        with node_lock(directory, launch.node):
+            keep_private(launch.config, directory)
+            return _run_locked(launch, tell, experiment, reached, steering or _signals)
 
 
 def _run_locked(
-    plan: NodePlan, say: Say, experiment: Experiment, reached: Reached, steering: Steering
+    launch: NodePlan, say: Say, plan: Experiment, reached: Reached, steering: Steering
 ) -> int:
-    experiment = with_secret(experiment)
-    directory = RunDirectory(plan.directory)
-    if guarantee := recorded(experiment, plan.node, directory):
-        for line in notice(experiment, plan.node, guarantee):
+    plan = with_secret(plan)
+    directory = RunDirectory(launch.directory)
+    if guarantee := recorded(plan, launch.node, directory):
+        for line in notice(plan, launch.node, guarantee):
             say(line)
-    overlay = overlay_files.read(plan.overlay_file)
-    keys = keyring_of(plan, overlay, say)
-    place = place_of(plan, experiment, keys, reached, say)
-    known = known_members(plan, experiment, overlay)
+    overlay = overlay_files.read(launch.overlay_file)
+    keys = keyring_of(launch, overlay, say)
+    place = place_of(launch, plan, keys, reached, say)
+    known = known_members(launch, plan, overlay)
     tape = Tape(
-        directory.checkpoint(plan.node).parent,
-        lambda: TapeHeader.of(experiment, overlay, place, known),
-        int(plan.config.daemon.tape_mb * MEGABYTE),
+        directory.checkpoint(launch.node).parent,
+        lambda: TapeHeader.of(plan, overlay, place, known),
+        int(launch.config.daemon.tape_mb * MEGABYTE),
     )
-    parts = assemble(experiment, overlay, place, known, tape.settings)
-    transport = open_transport(plan, overlay, parts.neighbors, keys, say)
-    settings = plan.config.daemon
-    together = min(LANES_MAX, settings.threads) if experiment.model.kind.traits.has_lanes else 1
+    parts = assemble(plan, overlay, place, known, tape.settings)
+    transport = open_transport(launch, overlay, parts.neighbors, keys, say)
+    settings = launch.config.daemon
+    together = min(LANES_MAX, settings.threads) if plan.model.kind.traits.has_lanes else 1
     trainer = Trainer(parts.make_work, transport.wake, settings.stalled_s, together)
     start_s = time.monotonic()
     ended: Ended | None = None
     try:
         with (
-            watchers(plan.config.daemon.http, plan.environment, say) as health_watchers,
+            watchers(launch.config.daemon.http, launch.environment, say) as health_watchers,
             RecordWriter(
-                directory.node_events(plan.node),
-                plan.run,
-                plan.node,
+                directory.node_events(launch.node),
+                launch.run,
+                launch.node,
                 wall=lambda: datetime.now(UTC),
                 time_s=lambda: time.monotonic() - start_s,
                 flush_every=RECORDS_AT_ONCE,
             ) as writer,
             tape,
-            closing(_log_server(plan, directory, transport)) as log_server,
+            closing(_log_server(launch, directory, transport)) as log_server,
         ):
-            if plan.local is not None:
-                keep_local(directory, plan.node, plan.local, say)
-            writer.part_at(plan.config.log.part_bytes)
+            if launch.local is not None:
+                keep_local(directory, launch.node, launch.local, say)
+            writer.part_at(launch.config.log.part_bytes)
             callers = [node for node in overlay.nodes if dials_out(overlay.address(node))]
             log = Log(writer, directory, say, callers)
-            log.expect(parts.neighbors, plan, experiment)
-            log.begin(plan, experiment, place.resumption)
+            log.expect(parts.neighbors, launch, plan)
+            log.begin(launch, plan, place.resumption)
             services = Services(
                 record=log,
                 chunk_bytes=settings.chunk_bytes,
                 settle=log.settle,
                 records_lost=lambda: writer.lost,
-                scorer=experiment.config.scorer,
+                scorer=plan.config.scorer,
                 log_server=log_server,
-                giver=_giver(plan.config, overlay.nodes),
+                giver=_giver(launch.config, overlay.nodes),
             )
             loop = NodeLoop(parts.machine, transport, trainer, services)
             loop.host.provide(
                 parts.snapshot, parts.seal, parts.attacker, parts.write, parts.differences
             )
             loop.host.overhear(tape.through)
-            loop.watch(partial(_stop_if_diverged, plan, experiment, loop))
+            loop.watch(partial(_stop_if_diverged, launch, plan, loop))
             loop.watch(lambda health: log.tell_lasting(health.waits))
             for watcher in health_watchers:
                 loop.watch(watcher)
-            say(_ready_line(plan, transport))
+            say(_ready_line(launch, transport))
             with steering(loop):
                 ended = loop.run(os.getpid())
                 if ended.reason == "finished":
-                    loop.relay_on(plan.config.daemon.final_wait_s, say)
+                    loop.relay_on(launch.config.daemon.final_wait_s, say)
     finally:
         _close(trainer, transport, ended)
     if tape.problem:
         say(f"warning: the recording for `p2pgan logs replay` is incomplete: {tape.problem}")
     assert log.outcome is not None, "a node logs its stop"
-    _tell(log.outcome, ended, plan, experiment, say)
+    _tell(log.outcome, ended, launch, plan, say)
     if log.outcome.state == "failed":
-        _raise_error(ended, plan, say)
+        _raise_error(ended, launch, say)
     return log.outcome.status
 
 
-def _stop_if_diverged(
-    plan: NodePlan, experiment: Experiment, loop: NodeLoop, health: Health
-) -> None:
+def _stop_if_diverged(launch: NodePlan, plan: Experiment, loop: NodeLoop, health: Health) -> None:
     """Asks the node to stop if its training has diverged.
 
     A coordinator's worker keeps running, since the next model that it receives may be sound.
     """
-    is_worker = experiment.algorithm.has_coordinator and plan.node != COORDINATOR
+    is_worker = plan.algorithm.has_coordinator and launch.node != COORDINATOR
     if health.is_diverged and not is_worker and health.standing != "ending":
         loop.wish(ev.StopRequested(reason=_DIVERGED))
 
@@ -211,20 +207,20 @@ def _giver(config: RunConfig, nodes: Collection[str]) -> Giver:
     return Giver(nodes, config.edition, config.start_fingerprint, content)
 
 
-def _log_server(plan: NodePlan, directory: RunDirectory, transport: Transport) -> LogServer:
-    log, readers = directory.node_events(plan.node), plan.config.daemon.readers
-    return LogServer(log, plan.node, plan.run, readers, transport.wake)
+def _log_server(launch: NodePlan, directory: RunDirectory, transport: Transport) -> LogServer:
+    log, readers = directory.node_events(launch.node), launch.config.daemon.readers
+    return LogServer(log, launch.node, launch.run, readers, transport.wake)
 
 
-def with_secret(experiment: Experiment) -> Experiment:
-    """Returns the experiment with a secret random seed added, if it uses differential privacy.
+def with_secret(plan: Experiment) -> Experiment:
+    """Returns the plan with a secret random seed added, if it uses differential privacy.
 
     Batches and noise are then drawn from that seed. The run's own seed would not do: all nodes know
     it, and it would repeat the same noise after a restart.
     """
-    if not experiment.config.privacy.is_on:
-        return experiment
-    return replace(experiment, secret=secrets.randbits(SECRET_BITS))
+    if not plan.config.privacy.is_on:
+        return plan
+    return replace(plan, secret=secrets.randbits(SECRET_BITS))
 
 
 def _close(trainer: Trainer, transport: Transport, ended: Ended | None) -> None:
@@ -249,65 +245,44 @@ def leave_process(status: int) -> NoReturn:
     exit_at_once(status)
 
 
-@contextmanager
-def _signals(loop: NodeLoop) -> Iterator[None]:
-    """Installs signal handlers that stop the node, for as long as the context is active.
-
-    Each of `stop_signals` stops it gracefully. A SIGINT during that stop aborts it at once.
-    """
-    stopping = False
-
-    def on_signal(number: int, frame: FrameType | None) -> None:
-        nonlocal stopping
-        del frame
-        interrupted = number == signal.SIGINT
-        if interrupted and stopping:
-            loop.wish(ev.Abort(reason=ABORTED))
-        elif not stopping:
-            loop.wish(ev.StopRequested(reason="interrupted" if interrupted else "terminated"))
-        stopping = True
-
-    before = {number: signal.signal(number, on_signal) for number in stop_signals()}
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+def _signals(loop: NodeLoop) -> AbstractContextManager[None]:
+    return stopped_by_signals(
+        stop=lambda reason: loop.wish(ev.StopRequested(reason=reason)),
+        abort=lambda: loop.wish(ev.Abort(reason=ABORTED)),
+    )
 
 
-def _ready_line(plan: NodePlan, transport: Transport) -> str:
+def _ready_line(launch: NodePlan, transport: Transport) -> str:
     return (
-        f"node `{plan.node}` of run `{plan.run}` listens at {transport.address} "
+        f"node `{launch.node}` of run `{launch.run}` listens at {transport.address} "
         f"(status: p2pgan node status --control {shell_word(str(transport.control))})"
     )
 
 
-def _tell(
-    outcome: RunOutcome, ended: Ended, plan: NodePlan, experiment: Experiment, say: Say
-) -> None:
+def _tell(outcome: RunOutcome, ended: Ended, launch: NodePlan, plan: Experiment, say: Say) -> None:
     """Prints the node's last lines, apart from an error that `_raise_error` raises."""
     is_raised = outcome.state == "failed"
     told = (one for one in outcome.problems if not (is_raised and one.text == ended.failure))
     for line in warnings_of(told):
         say(f"warning: {printable(line)}")
-    is_site = experiment.images_told and experiment.system.peers([plan.node])
-    is_mixed = experiment.algorithm.mixed and len(experiment.nodes) > 1
-    if ended.reason == "finished" and is_site and is_mixed and plan.config.final == "none":
+    is_site = plan.images_told and plan.system.peers([launch.node])
+    is_mixed = plan.algorithm.mixed and len(plan.nodes) > 1
+    if ended.reason == "finished" and is_site and is_mixed and launch.config.final == "none":
         say("each site's generator differs a little; `--final average` at all nodes avoids that")
     for line in outcome_lines(outcome):
         say(line)
     if outcome.state != "finished":
-        to_sample(plan.directory, "last", say)  # it names any earlier result
+        to_sample(launch.directory, "last", say)  # it names any earlier result
     if outcome.state == "interrupted":
         say("next: continue with the same command and `--resume`")
     else:
-        model = experiment.model.name if experiment.model.objective is None else ""
-        say(f"next: {next_command(outcome, plan.directory, model)}")
+        model = plan.model.name if plan.model.objective is None else ""
+        say(f"next: {next_command(outcome, launch.directory, model)}")
 
 
-def _raise_error(ended: Ended, plan: NodePlan, say: Say) -> None:
+def _raise_error(ended: Ended, launch: NodePlan, say: Say) -> None:
     """Raises the error that has ended the node, if one has."""
-    at = f"node `{plan.node}` of run `{plan.run}`"
+    at = f"node `{launch.node}` of run `{launch.run}`"
     if ended.reason == "refused":
         raise RemoteProtocolError(
             message=f"another node of the run refused this node: {ended.failure}",

@@ -80,10 +80,6 @@ class Mirror:
             P2PGanError: if a named node is unreachable or refuses, the folder holds something other
                 than a copy, or a write fails. Other unreachable nodes only cause warnings.
 
-        Raises:
-            P2PGanError: if a node whose address the user gave is unreachable or refuses, if the
-                folder holds something other than an earlier copy, or if a write fails. Other
-                unreachable nodes only cause warnings.
         """
         charter = self._charter()
         with self._conversation(self._named[0]) as say:
@@ -263,8 +259,6 @@ class Question:
     """A remote reader's request for this node's log, starting at the byte offset `begin`."""
 
     route: bytes
-    caller: str | None
-    """The authenticated node; `None` without keys."""
     begin: int
 
 
@@ -300,7 +294,7 @@ class LogServer:
             self._answers.put((route, refusal))
             return
         try:
-            self._asked.put_nowait(Question(route, caller, asked.begin))
+            self._asked.put_nowait(Question(route, asked.begin))
         except queue.Full:
             return
 

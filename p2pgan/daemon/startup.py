@@ -15,9 +15,8 @@ from p2pgan.config.toml import (
 from p2pgan.daemon._local import Local
 from p2pgan.daemon.joining import Newcomer
 from p2pgan.daemon.network.circuits.routing import Station
-from p2pgan.daemon.network.keys import Keyring, check_exposure, is_local
-from p2pgan.daemon.network.local_keys import local_keys
-from p2pgan.daemon.network.names import is_wildcard, look_up, places_of
+from p2pgan.daemon.network.keys import Keyring, check_exposure, is_local, local_keys
+from p2pgan.daemon.network.names import is_wildcard, look_up
 from p2pgan.daemon.network.sockets import allow_descriptors
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, RecordError
@@ -78,20 +77,18 @@ class NodePlan:
     """What a node that is started by hand stores for `--resume`, once its start has succeeded."""
 
 
-def check_addresses(
-    experiment: Experiment, overlay: Overlay, node: str, address: str | None
-) -> None:
+def check_addresses(plan: Experiment, overlay: Overlay, node: str, address: str | None) -> None:
     """Checks that a node and all its neighbors have addresses.
 
     Raises:
         ConfigError: if a node has no address; it names the first such node.
     """
-    for name in (*([] if address else [node]), *neighbors_of(experiment, overlay, node)):
+    for name in (*([] if address else [node]), *neighbors_of(plan, overlay, node)):
         _address(overlay, name)
 
 
 def place_of(
-    plan: NodePlan, experiment: Experiment, keys: Keyring | None, reached: Reached, say: Say
+    launch: NodePlan, plan: Experiment, keys: Keyring | None, reached: Reached, say: Say
 ) -> NodePlace:
     """Returns a starting node's identity, keys and checkpoint path.
 
@@ -101,59 +98,61 @@ def place_of(
         reached: a test hook that is called at each step of writing a checkpoint.
         say: receives warnings about missing or damaged checkpoints.
     """
-    checkpoint = RunDirectory(plan.directory).checkpoint(plan.node)
+    checkpoint = RunDirectory(launch.directory).checkpoint(launch.node)
     resumption = None
-    if restores_checkpoint(plan, experiment):
-        resumption = Resumption.newest(checkpoint, experiment.model)
+    if restores_checkpoint(launch, plan):
+        resumption = Resumption.newest(checkpoint, plan.model)
         if resumption is None:
-            start = "this run's first generator" if plan.config.start_from else "the beginning"
+            start = "this run's first generator" if launch.config.start_from else "the beginning"
             say(f"warning: no checkpoint at {checkpoint}, so training starts from {start}")
         elif resumption.passed_over:
             say(f"warning: resuming from {resumption.path}: {resumption.passed_over}")
     remove_parts(checkpoint.parent)
     return NodePlace(
-        node=plan.node,
-        run=plan.run,
+        node=launch.node,
+        run=launch.run,
         checkpoint=checkpoint,
         boot=secrets.token_hex(8),
         resumption=resumption,
-        is_fresh=resumption is None and not _has_taken_part(plan),
+        is_fresh=resumption is None and not _has_taken_part(launch),
         keys=_as_bytes(keys),
         write=partial(write_checkpoint, reached=reached),
     )
 
 
-def _has_taken_part(plan: NodePlan) -> bool:
+def _has_taken_part(launch: NodePlan) -> bool:
     """Returns whether the log shows that the node has received networks before this start."""
-    records = earlier_records(plan) if plan.resume else ()
+    records = earlier_records(launch) if launch.resume else ()
     return any(isinstance(record.body, VectorReceived) for record in records)
 
 
-def restores_checkpoint(plan: NodePlan, experiment: Experiment) -> bool:
+def restores_checkpoint(launch: NodePlan, plan: Experiment) -> bool:
     """Returns whether the node should load its own checkpoint at startup.
 
     A resumed worker does not, since it gets its state from the coordinator.
     """
-    return plan.resume and experiment.system.is_owner(plan.node)
+    return launch.resume and plan.system.is_owner(launch.node)
 
 
-def keyring_of(plan: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
+def keyring_of(launch: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
     """Loads the node's key pair and its peers' public keys; `None` if the run uses no keys.
 
     A node that joins late trusts only local key files, not keys in the overlay that it was sent.
     """
     folder = key_folder(
-        plan.config,
-        plan.directory,
+        launch.config,
+        launch.directory,
         overlay,
-        plan.node,
-        address=plan.address,
-        is_insecure=plan.is_insecure,
+        launch.node,
+        address=launch.address,
+        is_insecure=launch.is_insecure,
     )
     if folder is None:
         return None
-    listed = overlay.public_keys if plan.newcomer is None else {}
-    return Keyring(folder, plan.node, listed, say, _old=plan.local.old_keys if plan.local else {})
+    listed = overlay.public_keys if launch.newcomer is None else {}
+    return Keyring(
+        folder, launch.node, listed, say, _old=launch.local.old_keys if launch.local else {}
+    )
 
 
 def key_folder(
@@ -184,12 +183,12 @@ def key_folder(
     return local_keys([node, *overlay.neighbors(node)])
 
 
-def known_members(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> KnownMembers:
+def known_members(launch: NodePlan, plan: Experiment, overlay: Overlay) -> KnownMembers:
     """Returns the members that the node knows at startup."""
-    shared = told_settings(experiment.config)
-    address = plan.advertised or _new_address(plan, overlay)
-    new = plan.newcomer
-    anchors = neighbors_of(experiment, overlay, plan.node)
+    shared = told_settings(plan.config)
+    address = launch.advertised or _new_address(launch, overlay)
+    new = launch.newcomer
+    anchors = neighbors_of(plan, overlay, launch.node)
     if new is None:
         return KnownMembers(base=overlay, config=shared, address=address, anchors=anchors)
     return KnownMembers(
@@ -198,67 +197,56 @@ def known_members(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> K
         members=new.charter.members,
         address=address,
         since=new.since,
-        is_new=not plan.resume,
-        anchors=(*anchors, *_contacts(plan, new)),
+        is_new=not launch.resume,
+        anchors=(*anchors, *_contacts(launch, new)),
     )
 
 
-def _contacts(plan: NodePlan, new: Newcomer) -> list[str]:
+def _contacts(launch: NodePlan, new: Newcomer) -> list[str]:
     """Returns the nodes that a joining node connects to in case its neighbors are unreachable.
 
     That is the node that it asked for admission. If no live node lists the address it asked at, the
     `CONTACTS` longest-standing nodes are used instead.
     """
-    alive = [row for row in new.charter.members if row.state == "alive" and row.node != plan.node]
-    asked = [row for row in alive if row.address == plan.contact]
+    alive = [row for row in new.charter.members if row.state == "alive" and row.node != launch.node]
+    asked = [row for row in alive if row.address == launch.contact]
     return [row.node for row in asked or sorted(alive, key=lambda row: row.since)[:CONTACTS]]
 
 
-def earlier_records(plan: NodePlan) -> Iterator[LogRecord]:
+def earlier_records(launch: NodePlan) -> Iterator[LogRecord]:
     """Yields the readable records of a resuming node's existing log."""
-    if plan.resume:
+    if launch.resume:
         with suppress(RecordError):
-            yield from read(RunDirectory(plan.directory).node_events(plan.node))
+            yield from read(RunDirectory(launch.directory).node_events(launch.node))
 
 
 def open_transport(
-    plan: NodePlan, overlay: Overlay, peers: Sequence[str], keys: Keyring | None, say: Say
+    launch: NodePlan, overlay: Overlay, peers: Sequence[str], keys: Keyring | None, say: Say
 ) -> Transport:
     neighbors = {peer: _address(overlay, peer) for peer in peers}
-    address = plan.address or _address(overlay, plan.node)
-    check_exposure(address, has_keys=keys is not None, is_insecure=plan.is_insecure)
-    address = prepared_address(address, say, is_open=keys is None and plan.is_insecure)
-    station = Station(plan.node, plan.config.daemon.relays, _as_bytes(keys))
-    return Transport(address, neighbors, say=say, keys=keys, station=station)
-
-
-def prepared_address(address: str, say: Callable[[str], None], *, is_open: bool) -> str:
-    """Returns the address to give to the transport, and raises the limit on open files.
-
-    A transport without keys takes a name such as Debian's own host name for a local one. A node
-    that `is_open` to anyone, by `--insecure`, listens on all interfaces instead.
-    """
-    if is_open and (places := places_of(address, may_be_open=True)).remark:
-        say(f"warning: {places.remark}")
-        (address,) = places.addresses
+    address = launch.address or _address(overlay, launch.node)
+    check_exposure(address, has_keys=keys is not None, is_insecure=launch.is_insecure)
     allow_descriptors()
-    return address
+    station = Station(launch.node, launch.config.daemon.relays, _as_bytes(keys))
+    return Transport(
+        address, neighbors, say=say, keys=keys, station=station, is_insecure=launch.is_insecure
+    )
 
 
 def _as_bytes(keys: Keyring | None) -> NodeKeys | None:
     return None if keys is None else NodeKeys(secret=keys.secret_bytes, public_of=keys.bytes_of)
 
 
-def _new_address(plan: NodePlan, overlay: Overlay) -> str:
+def _new_address(launch: NodePlan, overlay: Overlay) -> str:
     """Returns the node's address if it has changed since the node first ran, or an empty string.
 
     A changed address is announced to the other nodes. An address that has always differed from the
     one in the overlay is not, since the node is then behind a router or proxy.
     """
-    address = plan.address or overlay.address(plan.node)
+    address = launch.address or overlay.address(launch.node)
     if not address or is_wildcard(address) or address.endswith((":*", ":0")):
         return ""
-    first = next((r.body for r in earlier_records(plan) if isinstance(r.body, NodeStarted)), None)
+    first = next((r.body for r in earlier_records(launch) if isinstance(r.body, NodeStarted)), None)
     return "" if first is None or first.address in look_up(address).addresses else address
 
 

@@ -23,15 +23,12 @@ class Notifier:
     """Reports a node's state to systemd, through the `sd_notify` protocol.
 
     Pass its `tell` method to `NodeLoop.watch`, so that it receives the node's health snapshots.
-
-    Args:
-        pid: the process id to compare with `WATCHDOG_PID`, by default our own. If they differ, no
-            watchdog pings are sent.
+    It sends no watchdog pings if `WATCHDOG_PID` names another process.
     """
 
-    def __init__(self, environment: Mapping[str, str], pid: int | None = None) -> None:
-        self._address = environment.get("NOTIFY_SOCKET", "")
-        own = str(os.getpid() if pid is None else pid)
+    def __init__(self, environment: Mapping[str, str]) -> None:
+        self._address = environment["NOTIFY_SOCKET"]
+        own = str(os.getpid())
         interval_us = environment.get("WATCHDOG_USEC", "")
         is_ours = environment.get("WATCHDOG_PID", own) == own
         self._alive_every_s: float | None = None
@@ -44,8 +41,6 @@ class Notifier:
 
     def tell(self, health: Health) -> None:
         """Sends systemd the node's state changes, and watchdog pings while it is healthy."""
-        if not self._address:
-            return
         # A node is ready as soon as it listens, since its peers may be started after it.
         lines = [*([] if self._is_ready else ["READY=1"]), *self._alive(health)]
         self._is_ready = True
@@ -100,7 +95,9 @@ def watchers(
     Args:
         http: the address of the HTTP server; if it is empty, no server is started.
     """
-    systemd: list[Watcher] = [Notifier(environment).tell] if "NOTIFY_SOCKET" in environment else []
+    systemd: list[Watcher] = (
+        [Notifier(environment).tell] if environment.get("NOTIFY_SOCKET") else []
+    )
     if not http:
         yield systemd
         return

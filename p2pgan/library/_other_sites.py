@@ -21,8 +21,9 @@ from p2pgan.config.toml import flat, tables_of
 from p2pgan.daemon import joining
 from p2pgan.daemon._meeting import READING_PATIENCE, Attendance
 from p2pgan.daemon.network.keys import Keyring, is_local
+from p2pgan.daemon.network.sockets import allow_descriptors
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.startup import key_folder, prepared_address
+from p2pgan.daemon.startup import key_folder
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images._color import is_color_run
 from p2pgan.data.images._mask_agreement import shortened
@@ -118,8 +119,10 @@ def other_sites(
     unites = is_new and not (compares or arrival.continues) and names_own_classes(config)
     first = READING if compares or unites else NO_IMAGES
     meeting = Meeting(node, overlay.nodes, first, (), terms_of(config), proposal)
-    address = prepared_address(address, say, is_open=keys is None and options.insecure)
-    transport = partial(Transport, address, neighbors, say=say, keys=keys)
+    allow_descriptors()
+    transport = partial(
+        Transport, address, neighbors, say=say, keys=keys, is_insecure=options.insecure
+    )
     with Attendance(meeting, transport, config.daemon, say) as attendance:
         others = Others([], {})
         if compares:

@@ -5,9 +5,8 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import Any, Final
 
-from p2pgan._system.interfaces import interface_names
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon.network.names import is_loopback, look_up, name_in
+from p2pgan.daemon.network.names import interface_names, is_loopback, look_up, name_in
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay._group import dials_out, is_group, listed_in
 from p2pgan.overlay.addresses import host_of, with_host

@@ -119,13 +119,13 @@ class Node:
             raise self._refusal("the node was already started", hint)
         if self._pair is not None:  # a later model of the same structure may have replaced this one
             OWN_MODELS.add(self._pair.name, self._pair)
-        plan, experiment = plan_node(self._given.sources, self._options, self._member, self._say)
-        self._given.warn_of_fitting(experiment.config)
-        plan = dataclasses.replace(plan, directory=absolute(plan.directory))
-        self.id = plan.node
-        run = Run(saved.Run.open(plan.directory), self._given.images, plan.node)
-        tracking = self._tracking.of_node(plan.directory, plan.node)
-        daemon = Background(plan, experiment, self._say, tracking)
+        launch, plan = plan_node(self._given.sources, self._options, self._member, self._say)
+        self._given.warn_of_fitting(plan.config)
+        launch = dataclasses.replace(launch, directory=absolute(launch.directory))
+        self.id = launch.node
+        run = Run(saved.Run.open(launch.directory), self._given.images, launch.node)
+        tracking = self._tracking.of_node(launch.directory, launch.node)
+        daemon = Background(launch, plan, self._say, tracking)
         self._started = daemon, run
         try:
             daemon.started.wait()

@@ -70,7 +70,7 @@ from p2pgan.user_code import identity, is_own, one_line
 
 
 def plan_node(
-    sources: Sources, options: NodeOptions, member: str | None, say: Say
+    sources: Sources, options: NodeOptions, member: str | None, say: Say, tell: Say | None = None
 ) -> tuple[NodePlan, Experiment]:
     """Prepares one networked node: resolves its settings, loads its images and creates its folder.
 
@@ -80,7 +80,8 @@ def plan_node(
         sources: the sources of its settings.
         options: its id, addresses and directory.
         member: the address of a running node to join; `None` if the overlay lists this node.
-        say: receives messages for the user.
+        say: receives messages for the user. It has shown the terms before anything leaves.
+        tell: takes its place once other nodes may wait for this one, and should never block.
     Raises:
         P2PGanError: if it cannot run.
     """
@@ -88,20 +89,21 @@ def plan_node(
         hint = "give a plain name, or use `--out` to choose the run directory"
         raise ConfigError(expected="a run name", got=f"`{options.run}`", at="--run", hint=hint)
     if member is not None:
-        plan, experiment = _joining(sources, member, options, say)
-        _brief(experiment, plan.node, say, resumes=plan.resume)
-        return plan, experiment
+        launch, plan = _joining(sources, member, options, say)
+        _brief(plan, launch.node, say, resumes=launch.resume)
+        return launch, plan
     with ExitStack() as meeting:
-        return _ListedNode(with_group(sources, say, options.out), options, say).plan(meeting)
+        node = _ListedNode(with_group(sources, say, options.out), options, say)
+        return node.launch(meeting, tell or say)
 
 
-def _brief(experiment: Experiment, node: str, say: Say, *, resumes: bool) -> None:
+def _brief(plan: Experiment, node: str, say: Say, *, resumes: bool) -> None:
     """Tells the node's plan, and for a user's own images the expected time and traffic."""
-    neighbors = roles.neighbors_of(experiment, roles.whole_overlay(experiment), node)
-    for line in (*experiment._place.lines(), plan_line(experiment, node, neighbors)):
+    neighbors = roles.neighbors_of(plan, roles.whole_overlay(plan), node)
+    for line in (*plan._place.lines(), plan_line(plan, node, neighbors)):
         say(line)
-    if node in experiment.shards and not resumes and experiment.data_name not in DATASETS:
-        for line in Forecast.of(experiment, is_one_node=True).lines():
+    if node in plan.shards and not resumes and plan.data_name not in DATASETS:
+        for line in Forecast.of(plan, is_one_node=True).lines():
             say(line)
 
 
@@ -127,28 +129,29 @@ class _ListedNode:
     def name(self) -> str:
         return composed(self.options.id or COORDINATOR)
 
-    def plan(self, meeting: ExitStack) -> tuple[NodePlan, Experiment]:
+    def launch(self, meeting: ExitStack, tell: Say) -> tuple[NodePlan, Experiment]:
         """Returns the plan. The node answers the others of a new run until `meeting` closes."""
         if self.there is not None:
             self._take_stored(self.there)
         _check_named(self.config, self.options)
         plain, arrival = with_model(self.config), self._arrive()
+        self.say = tell
         others = meeting.enter_context(
             other_sites(
                 self.config, self.given, self.options, arrival, self.say, is_new=self.is_new
             )
         )
         best = self._settle(arrival, others)
-        experiment, node = self._prepare(plain)
-        start_of(experiment)  # it raises if the networks do not fit
-        arrival.review(experiment, others.sites, self.say)
-        run = self.options.run or _usual_name(experiment, plain, best)
+        plan, node = self._prepare(plain)
+        start_of(plan)  # it raises if the networks do not fit
+        arrival.review(plan, others.sites, self.say)
+        run = self.options.run or _usual_name(plan, plain, best)
         directory = RunDirectory(self.options.out or Path("runs") / run)
-        self._begin(experiment, node, arrival, others.waiting, (run, directory))
+        self._begin(plan, node, arrival, others.waiting, (run, directory))
         options = self.options
-        own = unshared(experiment.config, directory), options.address, options.advertised
-        plan = NodePlan(
-            config=experiment.config,
+        own = unshared(plan.config, directory), options.address, options.advertised
+        launch = NodePlan(
+            config=plan.config,
             node=node,
             run=run,
             directory=directory.path,
@@ -161,7 +164,7 @@ class _ListedNode:
             resume=options.resume,
             local=Local(*own, arrival.old_keys, arrival.start_choice),
         )
-        return plan, experiment
+        return launch, plan
 
     def _run_to_resume(self) -> RunDirectory | None:
         """Returns the run that `--resume` means, and drops that option if a new run must begin."""
@@ -245,28 +248,28 @@ class _ListedNode:
         if line := self.sources.unread(self.config, "daemons"):
             say(line)
         is_hub = COORDINATOR in (options.id, options.role)
-        experiment = prepare(self.config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
-        roles.check_algorithm(experiment)
-        overlay = roles.whole_overlay(experiment)
-        if options.role is Role.coordinator and COORDINATOR not in experiment.system.hubs:
+        plan = prepare(self.config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
+        roles.check_algorithm(plan)
+        overlay = roles.whole_overlay(plan)
+        if options.role is Role.coordinator and COORDINATOR not in plan.system.hubs:
             raise ConfigError(
                 expected="an algorithm with a coordinator, such as `fl-gan` or `md-gan`",
-                got=f"`{experiment.algorithm.name}`",
+                got=f"`{plan.algorithm.name}`",
                 at="--algorithm, --role",
             )
         if options.resume and options.id not in overlay.nodes:
             _check_came_early(options)
         node = _node_id(options.id, options.role, overlay.nodes)
-        _tell_left_out(experiment, node, say)
-        is_judged = self.is_new and experiment.shards
-        if is_judged and (line := failure_warning(experiment, plain, "daemons")):
+        _tell_left_out(plan, node, say)
+        is_judged = self.is_new and plan.shards
+        if is_judged and (line := failure_warning(plan, plain, "daemons")):
             say(line)
-        check_addresses(experiment, overlay, node, options.address)
-        return _in_time(experiment, node, self.given) if self.is_new else experiment, node
+        check_addresses(plan, overlay, node, options.address)
+        return _in_time(plan, node, self.given) if self.is_new else plan, node
 
     def _begin(
         self,
-        experiment: Experiment,
+        plan: Experiment,
         node: str,
         arrival: Arrival,
         waiting: Attendance | None,
@@ -277,7 +280,7 @@ class _ListedNode:
 
         def move_in() -> None:
             arrival.make_room()
-            directories.share_directory(experiment, directory.path, run, node, resume=resumes)
+            directories.share_directory(plan, directory.path, run, node, resume=resumes)
             arrival.move_in(directory)
             if self.edition and self.config.privacy.is_on and has_own_images(self.config):
                 self.edition.note_account(directory)
@@ -287,9 +290,9 @@ class _ListedNode:
         is_deferred = waiting is not None and (has_result or not directory.run_toml.is_file())
         if not is_deferred:
             move_in()
-        _brief(experiment, node, self.say, resumes=resumes)
+        _brief(plan, node, self.say, resumes=resumes)
         if waiting is not None:
-            waiting.start_together(experiment.config.classes)
+            waiting.start_together(plan.config.classes)
             arrival.check_company(waiting.meeting)
         if is_deferred:
             move_in()
@@ -337,16 +340,16 @@ def _in_group(config: RunConfig, options: NodeOptions, say: Say) -> NodeOptions:
     return options
 
 
-def _in_time(experiment: Experiment, node: str, given: Collection[str]) -> Experiment:
+def _in_time(plan: Experiment, node: str, given: Collection[str]) -> Experiment:
     """Returns a new run with no more scorings than fit into its time limit on this machine."""
-    if not (experiment.config.minutes and experiment.system.is_owner(node)):
-        return experiment
-    if not (values := fewer_scorings(experiment, experiment.limit_s, given)):
-        return experiment
-    return dataclasses.replace(experiment, config=with_settings(experiment.config, values))
+    if not (plan.config.minutes and plan.system.is_owner(node)):
+        return plan
+    if not (values := fewer_scorings(plan, plan.limit_s, given)):
+        return plan
+    return dataclasses.replace(plan, config=with_settings(plan.config, values))
 
 
-def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str]) -> str:
+def _usual_name(plan: Experiment, plain: RunConfig, best: Collection[str]) -> str:
     """Returns the default name of a run, derived only from the settings that the user gave.
 
     The keys in `best`, which got tuned defaults, are reset to their values in `plain` first. Nodes
@@ -354,12 +357,12 @@ def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str])
     repeats what the checkpoint of `--from` brings along.
     """
     values = {key: value_of(plain, key) for key in best}
-    if experiment.config.start_from:
+    if plan.config.start_from:
         values |= {key: value_of(RunConfig(), key) for key in COMMON_KEYS}
     if "model" in best:
         values["batch_size"] = plain.batch_size or model(plain.model or "").batch_size
-    config = with_settings(experiment.config, values)
-    return directories.run_name(dataclasses.replace(experiment, config=config))
+    config = with_settings(plan.config, values)
+    return directories.run_name(dataclasses.replace(plan, config=config))
 
 
 def _run_there(sources: Sources, options: NodeOptions) -> RunDirectory | None:
@@ -439,13 +442,13 @@ def _may_read_labels(config: RunConfig) -> bool:
     return is_users and held_images(config) is None
 
 
-def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:
+def _tell_left_out(plan: Experiment, node: str, say: Say) -> None:
     """Warns if a node trains on only its shard of a `folder:` data set.
 
     The user may have meant the whole folder as this node's private data.
     """
-    shard, images = len(experiment.shards.get(node, ())), len(experiment.dataset.images)
-    if experiment.dataset.name == "folder" and 0 < shard < images:
+    shard, images = len(plan.shards.get(node, ())), len(plan.dataset.images)
+    if plan.dataset.name == "folder" and 0 < shard < images:
         say(
             f"warning: node `{node}` trains on {shard:,} of the folder's {images:,} images, its "
             "shard, because the folder is assumed to be the same on all machines. If only this "
@@ -507,9 +510,7 @@ def _joining(
     if line := sources.unread(config, "daemons"):
         say(line)
     try:
-        experiment = prepare(
-            joining.settle(config, directory, new, member), data_dir(), say, _training=1
-        )
+        plan = prepare(joining.settle(config, directory, new, member), data_dir(), say, _training=1)
     except MissingDataError as error:
         if kind_of(config.dataset) != FOLDER or "dataset" in sources.given():
             raise
@@ -520,21 +521,19 @@ def _joining(
             check_classes(config, flat(sources.given()))
         raise
     if new.is_worker:
-        experiment = with_worker(experiment, new.node, new.since)
+        plan = with_worker(plan, new.node, new.since)
     if not options.resume:
-        experiment = _in_time(experiment, new.node, flat(sources.given()))
-    join_directory(experiment, directory, charter.run, new.node, resume=options.resume)
-    for line in experiment._place.lines():
-        say(line)
+        plan = _in_time(plan, new.node, flat(sources.given()))
+    join_directory(plan, directory, charter.run, new.node, resume=options.resume)
     if config.data is not None:
         _remember(directory.path, new.node, config.data, say)
-    plan = NodePlan(
-        config=experiment.config,
+    launch = NodePlan(
+        config=plan.config,
         node=new.node,
         run=charter.run,
         directory=directory.path,
         data_dir=data_dir(),
-        overlay_file=Path(experiment.config.overlay),
+        overlay_file=Path(plan.config.overlay),
         address=options.address or usual_address,
         advertised=options.advertised,
         newcomer=new,
@@ -542,9 +541,9 @@ def _joining(
         is_insecure=options.insecure,
         environment=dict(sources.environment),
         resume=options.resume,
-        local=Local(unshared(experiment.config, directory), options.address, options.advertised),
+        local=Local(unshared(plan.config, directory), options.address, options.advertised),
     )
-    return plan, experiment
+    return launch, plan
 
 
 def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:

@@ -14,14 +14,14 @@ from p2pgan.node.machine_inputs import (
     Snapshot,
     identity_of,
     neighbors_of,
-    sealed_with,
+    sealing,
     sum_settings,
 )
 from p2pgan.node.members import (
     KnownMembers,
     arrivals_of,
 )
-from p2pgan.node.saving import NodePlace, set_positions
+from p2pgan.node.saving import NodePlace
 from p2pgan.node.vectors import (
     of_discriminators,
     of_feedback,
@@ -62,32 +62,32 @@ from p2pgan.types import COORDINATOR
 class _FlGan:
     """Builds the FL-GAN-specific parts of a coordinator or a worker."""
 
-    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
-        self.experiment, self.place = experiment, place
-        self._config = experiment.config.fl
-        self.is_plain = self.is_plain_at_workers = experiment.is_plain
+    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+        self.plan, self.place = plan, place
+        self._config = plan.config.fl
+        self.is_plain = self.is_plain_at_workers = plan.is_plain
         """Whether all that the coordinator, or a worker, receives is float32 numbers."""
 
     def sizes(self) -> FlGan:
-        model_bytes = sum(codec.bytes for codec in self.experiment.codecs.values())
-        if self.experiment.sends_changes:
+        model_bytes = sum(codec.bytes for codec in self.plan.codecs.values())
+        if self.plan.sends_changes:
             return FlGan(
                 model_bytes=model_bytes,
-                update_max=most_update_bytes(self.experiment),
-                is_asynchronous=bool(self.experiment.algorithm.staleness),
+                update_max=most_update_bytes(self.plan),
+                is_asynchronous=bool(self.plan.algorithm.staleness),
             )
         if not self._config.secure:
             return FlGan(model_bytes=model_bytes)
-        workers = self.experiment.round_nodes
+        workers = self.plan.round_nodes
         return FlGan(
             model_bytes=model_bytes, masks_bytes=most_bytes(workers), least=least_of(workers)
         )
 
     def draws(self) -> tuple[Selection, np.random.Generator]:
-        rng = stream(self.experiment.config.seed, EVERYONE, "selection")
+        rng = stream(self.plan.config.seed, EVERYONE, "selection")
 
         def draw(ready: Sequence[str], round_: int) -> tuple[Sequence[str], int]:
-            workers = max(len(self.experiment.nodes), len(ready))  # newcomers count too
+            workers = max(len(self.plan.nodes), len(ready))  # newcomers count too
             needed = count(self._config.fraction, workers)
             number = asked(needed, self._config.over_selection, len(ready))
             return select(ready, number, rng), min(needed, len(ready))
@@ -95,41 +95,39 @@ class _FlGan:
         return Selection(select=draw), rng
 
     def coordinator_gate(self) -> Inspection:
-        return of_updates(self.experiment, self.place)
+        return of_updates(self.plan, self.place)
 
     def worker_gate(self) -> Inspection:
-        return of_networks(self.experiment, self.place)
+        return of_networks(self.plan, self.place)
 
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
         """Returns a factory for the coordinator's job runner, and the model's initial weights.
 
         The model is built right away, since workers need it before the coordinator runs any job.
         """
-        plain = AsyncModelWork if self.experiment.algorithm.staleness else ModelWork
-        work = (MaskedModelWork if self._config.secure else plain)(self.experiment, self.place)
+        plain = AsyncModelWork if self.plan.algorithm.staleness else ModelWork
+        work = (MaskedModelWork if self._config.secure else plain)(self.plan, self.place)
         return work.in_this_thread, work.snapshot()
 
     def worker_work(self) -> NodeWork:
-        return (MaskedUpdateWork if self._config.secure else UpdateWork)(
-            self.experiment, self.place
-        )
+        return (MaskedUpdateWork if self._config.secure else UpdateWork)(self.plan, self.place)
 
 
 class _MdGan:
     """Builds the MD-GAN-specific parts of a coordinator or a worker."""
 
-    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
-        self.experiment, self.place = experiment, place
-        self._parties = Parties(experiment)
-        self.is_plain = experiment.is_plain
-        self.is_plain_at_workers = experiment.is_plain and experiment.config.md.images != "bytes"
+    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+        self.plan, self.place = plan, place
+        self._parties = Parties(plan)
+        self.is_plain = plan.is_plain
+        self.is_plain_at_workers = plan.is_plain and plan.config.md.images != "bytes"
 
     def _payload_bytes(self) -> tuple[int, int]:
         payloads = Payloads.of(self._parties)
         return payloads.batches_bytes, payloads.feedback_bytes
 
     def sizes(self) -> MdGan:
-        parties, config = self._parties, self.experiment.config
+        parties, config = self._parties, self.plan.config
         (batches_bytes, feedback_bytes), kinds = self._payload_bytes(), range(len(parties.kinds))
         return MdGan(
             batches_bytes=batches_bytes,
@@ -152,9 +150,9 @@ class _MdGan:
             return moved(dict(places), workers, rng)
 
         placing = Placing(
-            first=first_places(self.experiment.nodes, self._parties.discriminators, rng),
+            first=first_places(self.plan.nodes, self._parties.discriminators, rng),
             replacement=replaced,
-            moved=move if self.experiment.config.md.moves else None,
+            moved=move if self.plan.config.md.moves else None,
         )
         return placing, rng
 
@@ -174,8 +172,8 @@ class _MdGan:
 class _JointMdGan(_MdGan):
     """Builds MD-GAN's parts for a `joint-` model, whose payloads hold more than images."""
 
-    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
-        super().__init__(experiment, place)
+    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+        super().__init__(plan, place)
         self.is_plain = self.is_plain_at_workers
 
     def _payload_bytes(self) -> tuple[int, int]:
@@ -221,12 +219,12 @@ def work_of(plan: Experiment, place: NodePlace) -> tuple[Callable[[], NodeWork],
 
 
 def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
-    experiment, place = system.experiment, system.place
-    config = experiment.config
-    neighbors = neighbors_of(experiment, experiment.overlay, place.node)
+    plan, place = system.plan, system.place
+    config = plan.config
+    neighbors = neighbors_of(plan, plan.overlay, place.node)
     since = known.since if known is not None else 0
     settings = WorkerSettings(
-        identity=identity_of(experiment, place),
+        identity=identity_of(plan, place),
         # The coordinator introduces the other workers.
         neighbors=(COORDINATOR,) if since else neighbors,
         address=known.address if known is not None else "",
@@ -235,12 +233,12 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
         coordinator=COORDINATOR,
         system=system.sizes(),
         iterations=config.iterations,
-        exchange_every=experiment.exchange_every,
-        limit_s=experiment.limit_s,
+        exchange_every=plan.exchange_every,
+        limit_s=plan.limit_s,
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
         alone_s=config.coordinator.wait_s,
-        common=sum_settings(experiment, place, ways=1),
+        common=sum_settings(plan, place, ways=1),
         is_plain=system.is_plain_at_workers,
         inspect=system.worker_gate(),
     )
@@ -261,26 +259,24 @@ def _pacing(plan: Experiment) -> Pacing:
 
 
 def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
-    experiment, place = system.experiment, system.place
-    config = experiment.config
+    plan, place = system.plan, system.place
+    config = plan.config
     rule, rng = system.draws()
     sealed = place.resumption.sealed if place.resumption is not None else None
-    if sealed is not None:
-        set_positions([rng], sealed.draws)
     limits = config.coordinator
     settings = CoordinatorSettings(
-        identity=identity_of(experiment, place),
-        neighbors=experiment.nodes,
+        identity=identity_of(plan, place),
+        neighbors=plan.nodes,
         system=system.sizes(),
         rule=rule,
         iterations=config.iterations,
-        exchange_every=experiment.exchange_every,
-        limit_s=experiment.limit_s,
-        timed_scores=experiment.timed_scores,
-        pacing=_pacing(experiment),
-        is_watchful=experiment.is_watchful,
-        is_defended=experiment.is_defended,
-        is_scored=experiment.is_scored,
+        exchange_every=plan.exchange_every,
+        limit_s=plan.limit_s,
+        timed_scores=plan.timed_scores,
+        pacing=_pacing(plan),
+        is_watchful=plan.is_watchful,
+        is_defended=plan.is_defended,
+        is_scored=plan.is_scored,
         patience=config.score.patience,
         deadline=DeadlineSettings(
             first_s=limits.deadline_first_s,
@@ -290,8 +286,8 @@ def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
         lost_after_s=limits.lost_after_s,
         alone_s=limits.wait_s,
         checkpoint_every=limits.checkpoint_every,
-        arrivals=arrivals_of(experiment, place, known),
-        common=sum_settings(experiment, place, ways=1),
+        arrivals=arrivals_of(plan, place, known),
+        common=sum_settings(plan, place, ways=1),
         state=sealed.machine if sealed is not None else b"",
         is_again=sealed is not None,
         wait_s=config.daemon.wait_s,
@@ -299,4 +295,4 @@ def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
         is_plain=system.is_plain,
         inspect=system.coordinator_gate(),
     )
-    return MachineInputs(settings, partial(sealed_with, [rng]))
+    return MachineInputs(settings, sealing(place, [rng]))

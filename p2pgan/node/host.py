@@ -197,7 +197,7 @@ class Host:
         self,
         snapshot: Mapping[Net, bytes],
         seal: Callable[[bytes], bytes],
-        voice: Forger | None = None,
+        attacker: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
         differences: "Differences | None" = None,
     ) -> None:
@@ -206,11 +206,11 @@ class Host:
         Args:
             snapshot: the weights to send until a job produces newer ones, by network.
             seal: adds the state of the random generators to the state machine's saved state.
-            voice: forges outgoing weights, if the node simulates an attacker.
+            attacker: forges outgoing weights, if the node simulates an attacker.
             write: encodes one network's float32 weights for sending.
             differences: the encoder and decoder for sparse gossip, if the run uses it.
         """
-        self._snapshot, self._seal, self._attacker, self._encode = snapshot, seal, voice, write
+        self._snapshot, self._seal, self._attacker, self._encode = snapshot, seal, attacker, write
         self._differences = differences
         self._joined.clear()
 

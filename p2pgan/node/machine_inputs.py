@@ -10,7 +10,7 @@ from p2pgan.mixing.common_sum import Masks
 from p2pgan.node.members import (
     links_workers,
 )
-from p2pgan.node.saving import NodePlace, SealedState, positions
+from p2pgan.node.saving import NodePlace, SealedState, positions, set_positions
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.settings import (
@@ -38,20 +38,22 @@ class MachineInputs(NamedTuple):
     seal: Callable[[bytes], bytes] = lambda state: state
 
 
-def neighbors_of(design: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...]:
+def neighbors_of(plan: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...]:
     """Returns the nodes that a node connects to, in the run's order."""
-    if not design.system.hubs:
-        exchanges = design.algorithm.groups or design.config.final != "none"
+    if not plan.system.hubs:
+        exchanges = plan.algorithm.groups or plan.config.final != "none"
         return overlay.neighbors(node) if exchanges else ()
     if node == COORDINATOR:
-        return design.nodes
-    others = tuple(other for other in design.nodes if other != node)
-    return (COORDINATOR, *(others if links_workers(design) else ()))
+        return plan.nodes
+    others = tuple(other for other in plan.nodes if other != node)
+    return (COORDINATOR, *(others if links_workers(plan) else ()))
 
 
-def sealed_with(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
-    """Serializes a state machine's saved `state` together with its random generator states."""
-    return SealedState(machine=state, draws=positions(streams)).encode()
+def sealing(place: NodePlace, streams: Sequence[np.random.Generator]) -> Callable[[bytes], bytes]:
+    """Returns the `seal` that saves a machine's random streams, and restores them if it resumes."""
+    if place.resumption is not None:
+        set_positions(streams, place.resumption.sealed.draws)
+    return lambda state: SealedState(machine=state, draws=positions(streams)).encode()
 
 
 def identity_of(plan: RunPlan, place: NodePlace) -> Identity:

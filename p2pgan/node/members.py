@@ -117,55 +117,55 @@ def shuffled(rng: np.random.Generator, peers: Sequence[str]) -> Sequence[str]:
 
 
 def around_of(
-    design: RunPlan, seat: NodePlace, company: KnownMembers, timing: Timing, views: Views
+    plan: RunPlan, place: NodePlace, known: KnownMembers, timing: Timing, views: Views
 ) -> OverlaySettings:
     """Returns a gossip peer's settings for failure detection, overlay repair and admitting nodes.
 
     Args:
-        design: the run's plan.
-        seat: this node's identity and keys.
-        company: the members that the node knows at startup.
+        plan: the run's plan.
+        place: this node's identity and keys.
+        known: the members that the node knows at startup.
         timing: the failure detector's intervals and timeouts.
-        views: computes the current overlay; it must start from the overlay `company.base`.
+        views: computes the current overlay; it must start from the overlay `known.base`.
     """
-    is_closed = design.config.final == "agree"  # an election needs a fixed list of voters
+    is_closed = plan.config.final == "agree"  # an election needs a fixed list of voters
     settings = MembershipSettings(
-        members=_rows(seat, company),
+        members=_rows(place, known),
         timing=timing,
-        order=partial(shuffled, stream(design.config.seed, seat.node, "probes")),
-        admits=design.config.membership.joins and not is_closed,
-        knows=known_to(seat),
+        order=partial(shuffled, stream(plan.config.seed, place.node, "probes")),
+        admits=plan.config.membership.joins and not is_closed,
+        knows=known_to(place),
     )
     around = OverlaySettings(
         membership=settings,
         overlay_of=views.of,
-        is_new=company.is_new,
-        anchors=company.anchors,
+        is_new=known.is_new,
+        anchors=known.anchors,
     )
-    is_open = company.config and settings.admits
-    return replace(around, charter=_charter_of(seat, company)) if is_open else around
+    is_open = known.config and settings.admits
+    return replace(around, charter=_charter_of(place, known)) if is_open else around
 
 
 def arrivals_of(
-    design: RunPlan, seat: NodePlace, company: KnownMembers | None
+    plan: RunPlan, place: NodePlace, known: KnownMembers | None
 ) -> "JoinSettings | str":
     """Returns a coordinator's settings for admitting workers that join during the run.
 
     If it admits none, the result is a string instead, which gives the reason or is empty.
     """
-    config = design.config
-    if company is None or not company.config:
+    config = plan.config
+    if known is None or not known.config:
         return ""
     if not config.membership.joins:
         return "`membership.joins=false`"
-    if reason := design.system.closed_because:
+    if reason := plan.system.closed_because:
         return reason
-    workers = (Member(node=n, address=company.base.address(n) or "") for n in design.nodes)
+    workers = (Member(node=n, address=known.base.address(n) or "") for n in plan.nodes)
     return JoinSettings(
         workers=tuple(workers),
-        charter=_charter_of(seat, company),
-        knows=known_to(seat),
-        are_told=links_workers(design),
+        charter=_charter_of(place, known),
+        knows=known_to(place),
+        are_told=links_workers(plan),
     )
 
 

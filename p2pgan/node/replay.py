@@ -157,11 +157,11 @@ class _QuestionError(Exception):
 class _Player:
     """Replays a recording step by step on a rebuilt state machine, and compares the outputs."""
 
-    def __init__(self, path: Path, birth: TapeHeader) -> None:
-        check_tape(birth.version, birth.made_by, str(path))
-        self._path, self._birth = path, birth
+    def __init__(self, path: Path, header: TapeHeader) -> None:
+        check_tape(header.version, header.made_by, str(path))
+        self._path, self._header = path, header
         self._asked: deque[tuple[str, Any]] = deque()
-        self._machine = machine(birth, self._answer)
+        self._machine = machine(header, self._answer)
         self._story: deque[TapeStep] = deque(maxlen=STORY_EVENTS)
         self._events = self._instructions = 0
         self._begun_s: float | None = None
@@ -169,7 +169,7 @@ class _Player:
 
     def played(self, ended: str = "") -> Played:
         return Played(
-            self._path, self._birth.node, self._events, self._instructions, self._lasted_s, ended
+            self._path, self._header.node, self._events, self._instructions, self._lasted_s, ended
         )
 
     def play(self, step: TapeStep) -> None:
@@ -221,11 +221,11 @@ class _Player:
         failed = CheckFailed(
             expected=expected,
             got=got,
-            at=f"event {self._events} of node `{self._birth.node}`, at {step.now:.6f} s of its "
+            at=f"event {self._events} of node `{self._header.node}`, at {step.now:.6f} s of its "
             f"clock, in {self._path}",
-            hint=_hint(self._birth.made_by),
+            hint=_hint(self._header.made_by),
         )
-        lines = [f"the last {len(self._story)} events of `{self._birth.node}` before it:"]
+        lines = [f"the last {len(self._story)} events of `{self._header.node}` before it:"]
         lines += [line_of(earlier) for earlier in self._story]
         failed.story = "\n".join([*lines, "and the one that differs:", line_of(step)])
         return failed
@@ -239,61 +239,61 @@ def _hint(made_by: Mapping[str, str]) -> str:
     return f"it was written with {', '.join(unlike)}" if unlike else ""
 
 
-def machine(birth: TapeHeader, ask: Ask) -> Machine:
+def machine(header: TapeHeader, ask: Ask) -> Machine:
     """Rebuilds a node's state machine as it was when its recording began.
 
     Args:
-        birth: the header of the recording.
+        header: the header of the recording.
         ask: supplies the recorded results of the state machine's callbacks.
     """
-    overlay = _overlay(birth.overlay)
-    experiment = _experiment(birth, overlay)
-    seat = NodePlace(
-        node=birth.node,
-        run=birth.run,
+    overlay = _overlay(header.overlay)
+    plan = _plan(header, overlay)
+    place = NodePlace(
+        node=header.node,
+        run=header.run,
         checkpoint=Path(),
-        boot=birth.boot,
-        resumption=_resumption(birth, experiment),
-        is_fresh=birth.is_fresh,
+        boot=header.boot,
+        resumption=_resumption(header, plan),
+        is_fresh=header.is_fresh,
     )
     return machine_of(
-        listening(machine_inputs(experiment, overlay, seat, _company(birth)).settings, ask)
+        listening(machine_inputs(plan, overlay, place, _known_members(header)).settings, ask)
     )
 
 
-def _experiment(birth: TapeHeader, overlay: Overlay) -> Experiment:
-    """Rebuilds the experiment from a recording's header, without loading any images."""
-    config = msgspec.convert(birth.config, RunConfig)
+def _plan(header: TapeHeader, overlay: Overlay) -> Experiment:
+    """Rebuilds the plan from a recording's header, without loading any images."""
+    config = msgspec.convert(header.config, RunConfig)
     pair, chosen = model_of(config), algorithm(config.algorithm)
-    data = without_images(birth.data, pair.image_shape).dataset
+    data = without_images(header.data, pair.image_shape).dataset
     workers = system_of(config, chosen).without_hubs(overlay)
     run = Experiment(
         *with_schedule(config, chosen, workers), workers, pair, data, shards={}, whole=data
     )
-    if birth.gives_sums is None:
+    if header.gives_sums is None:
         return run
-    images = images_min(run.scoring.scorer.features) if birth.gives_sums else 1
-    return replace(run, tests={birth.node: np.arange(images)})
+    images = images_min(run.scoring.scorer.features) if header.gives_sums else 1
+    return replace(run, tests={header.node: np.arange(images)})
 
 
-def _resumption(birth: TapeHeader, experiment: Experiment) -> Resumption | None:
+def _resumption(header: TapeHeader, plan: Experiment) -> Resumption | None:
     """Returns the saved state that the recorded node resumed from, or `None` if it started anew.
 
     The network weights in it are placeholders, since a recording does not store weights.
     """
-    if birth.sealed is None:
+    if header.sealed is None:
         return None
     nothing = Checkpoint(
-        vectors=dict(experiment.first_vectors), run=birth.run, node=birth.node, iterations=0
+        vectors=dict(plan.first_vectors), run=header.run, node=header.node, iterations=0
     )
-    sealed = msgspec.msgpack.decode(birth.sealed, type=SealedState)
+    sealed = msgspec.msgpack.decode(header.sealed, type=SealedState)
     return Resumption(
-        path=Path(), checkpoint=nothing, kept=WorkState(sealed=birth.sealed), sealed=sealed
+        path=Path(), checkpoint=nothing, kept=WorkState(sealed=header.sealed), sealed=sealed
     )
 
 
-def _company(birth: TapeHeader) -> KnownMembers | None:
-    known = birth.known
+def _known_members(header: TapeHeader) -> KnownMembers | None:
+    known = header.known
     if known is None:
         return None
     return KnownMembers(

@@ -2,17 +2,18 @@
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 import torch
 
+from p2pgan.config.toml import to_tables
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.inspect.summary import gate_warnings, read_summary
 from p2pgan.mixing.averaging import consensus_distance
-from p2pgan.node._facts import new_facts
 from p2pgan.node.machine_inputs import neighbors_of
+from p2pgan.node.partial_views import has_partial_views
 from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import ledger_beside
 from p2pgan.record._outcome import Facts
@@ -28,13 +29,14 @@ from p2pgan.types import COORDINATOR, Net
 
 
 def sum_up(
-    design: RunPlan,
+    plan: RunPlan,
     directory: RunDirectory,
     *,
     wall_s: float,
     interrupted: bool,
     busy_s: float | None = None,
     counted: Collection[str] | None = None,
+    failed: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
     """Summarizes a finished run from its logs and checkpoints, as the content of `summary.json`.
 
@@ -46,45 +48,15 @@ def sum_up(
         wall_s: the run's duration in seconds, including startup.
         busy_s: seconds spent on training and exchanging; `None` takes them from the logs.
         counted: the nodes included in the consensus distance; `None` means all honest nodes.
+        failed: the cause for which each process has ended abnormally.
     Raises:
         RecordError, CheckpointError: if a log or a checkpoint cannot be read.
     """
-    return _sum_up(design, directory, _Seen(wall_s, interrupted, busy_s, counted))
-
-
-def sum_up_processes(
-    design: RunPlan,
-    directory: RunDirectory,
-    *,
-    wall_s: float,
-    interrupted: bool,
-    failed: Mapping[str, str],
-) -> dict[str, Any]:
-    """Does what `sum_up` does, knowing the causes for which processes have ended abnormally."""
-    problems = [
-        Problem(code="process_failed", nodes=[node], text=f"`{node}` failed: {cause}")
-        for node, cause in failed.items()
-    ]
-    return _sum_up(design, directory, _Seen(wall_s, interrupted, problems=problems))
-
-
-class _Seen(NamedTuple):
-    """What the caller knows about a run, beyond its logs."""
-
-    wall_s: float
-    interrupted: bool
-    busy_s: float | None = None
-    counted: Collection[str] | None = None
-    problems: Sequence[Problem] = ()
-
-
-def _sum_up(design: RunPlan, directory: RunDirectory, seen: _Seen) -> dict[str, Any]:
-    wall_s, interrupted, busy_s, counted, problems = seen
     logged, history = read_summary(directory)
-    if isinstance(design, Experiment):
-        design.read_local_states({node: directory.checkpoint(node) for node in design.nodes})
-    if design.attackers:
-        honest = {*design.honest, COORDINATOR}
+    if isinstance(plan, Experiment):
+        plan.read_local_states({node: directory.checkpoint(node) for node in plan.nodes})
+    if plan.attackers:
+        honest = {*plan.honest, COORDINATOR}
         counted = honest if counted is None else honest.intersection(counted)
     standing = [node for node in logged.nodes if counted is None or node.node in counted]
     # Nodes work in parallel, so the slowest one's time is that of all.
@@ -97,34 +69,37 @@ def _sum_up(design: RunPlan, directory: RunDirectory, seen: _Seen) -> dict[str, 
         standing=Standing(
             scores=[(node.fid, node.ms) for node in logged.counted],
             of_all=[node.of_all for node in logged.counted if node.of_all is not None],
-            consensus=consensus(design, directory, counted),
-            quality={} if interrupted else quality(design, directory),
+            consensus=consensus(plan, directory, counted),
+            quality={} if interrupted else quality(plan, directory),
             recognition={
                 node: known
                 for node, known in logged.recognition.items()
                 if counted is None or node in counted
             },
         ),
-        last_step=last_step(design, directory, logged.rounds),
+        last_step=last_step(plan, directory, logged.rounds),
         messages=logged.sent,
         bytes_total=logged.bytes_sent,
         wall_s=wall_s,
         busy_s=logged_s if busy_s is None else busy_s,
         interrupted=interrupted,
-        epsilon=epsilon_of(design, directory),
+        epsilon=epsilon_of(plan, directory),
         kinds=measure(directory).kinds,
         history=history,
-        facts=_logged_facts(design, directory),
-        problems=problems,
+        facts=_logged_facts(plan, directory),
+        problems=[
+            Problem(code="process_failed", nodes=[node], text=f"`{node}` failed: {cause}")
+            for node, cause in (failed or {}).items()
+        ],
     )
-    base = summary(directory, design, outcome)
+    base = summary(directory, plan, outcome)
     if outcome.last_step is not None and not interrupted:
         apart = (one["nodes"] for one in base["outcome"]["problems"] if one["code"] == "apart")
         base["final"]["apart"] = [node for nodes in apart for node in nodes]
     return {
         **base,
         "warnings": [*base["warnings"], *gate_warnings(logged.too_large)],
-        **({"minutes": design.config.minutes} if design.config.minutes else {}),
+        **({"minutes": plan.config.minutes} if plan.config.minutes else {}),
         "node_iterations": {
             node.node: node.iterations for node in logged.nodes if node.node != COORDINATOR
         },
@@ -136,6 +111,15 @@ def _sum_up(design: RunPlan, directory: RunDirectory, seen: _Seen) -> dict[str, 
     }
 
 
+def new_facts(plan: RunPlan, neighbors: Mapping[str, Sequence[str]]) -> Facts:
+    """Returns the facts of a run before its first record, given the nodes' neighbors."""
+    # A worker's coordinator judges its part in the run.
+    awaited = {node: peers for node, peers in neighbors.items() if plan.system.is_owner(node)}
+    facts = Facts(to_tables(plan.config), plan.honest, awaited)
+    facts.has_partial_views = has_partial_views(plan)
+    return facts
+
+
 def _logged_facts(plan: RunPlan, directory: RunDirectory) -> Facts:
     overlay = whole_overlay(plan)
     facts = new_facts(plan, {node: neighbors_of(plan, overlay, node) for node in overlay.nodes})
@@ -144,19 +128,19 @@ def _logged_facts(plan: RunPlan, directory: RunDirectory) -> Facts:
     return facts
 
 
-def epsilon_of(design: RunPlan, directory: RunDirectory) -> float | None:
+def epsilon_of(plan: RunPlan, directory: RunDirectory) -> float | None:
     """Returns the largest ε in the nodes' privacy ledgers, or `None` if there are none."""
-    ledgers = [read_ledger(ledger_beside(directory.checkpoint(node))) for node in design.nodes]
-    delta = design.config.privacy.delta
+    ledgers = [read_ledger(ledger_beside(directory.checkpoint(node))) for node in plan.nodes]
+    delta = plan.config.privacy.delta
     return max((epsilon(spent, delta) for spent in ledgers if spent), default=None)
 
 
-def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep | None:
+def last_step(plan: RunPlan, directory: RunDirectory, rounds: int) -> LastStep | None:
     """Returns the outcome of the final step (`--final`), or `None` if no node completed it.
 
     `rounds` is the number of training rounds that came before that step.
     """
-    step = design.config.final
+    step = plan.config.final
     if step == "none":  # skip the pass over the logs
         return None
     scores: dict[str, tuple[float | None, float | None]] = {}
@@ -174,19 +158,17 @@ def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep
                 last_round = max(last_round, record.body.round)
     if not is_taken:
         return None
-    votes, order = Counter(origins), design.nodes.index
+    votes, order = Counter(origins), plan.nodes.index
     origin = min(votes, key=lambda o: (-votes[o], order(o)), default=None)  # as in lockstep
     agreed = votes[origin] if origin is not None else None
-    before = Standing(
-        scores=[scores[node] for node in design.honest if node in scores], consensus={}
-    )
+    before = Standing(scores=[scores[node] for node in plan.honest if node in scores], consensus={})
     return LastStep(
         step=step, rounds=last_round - rounds, agreed=agreed, origin=origin, before=before
     )
 
 
 def consensus(
-    design: RunPlan, directory: RunDirectory, counted: Collection[str] | None = None
+    plan: RunPlan, directory: RunDirectory, counted: Collection[str] | None = None
 ) -> dict[Net, float]:
     """Returns how far the nodes' saved weights are from each other, for each network.
 
@@ -194,14 +176,14 @@ def consensus(
     missing, and for FL-GAN, which has a single model. For MD-GAN it covers only the discriminators,
     and only if they share an architecture.
     """
-    nets = design.system.consensus_nets
+    nets = plan.system.consensus_nets
     if not nets:
         return {}
-    nodes = [node for node in design.nodes if counted is None or node in counted]
-    model = design.model
+    nodes = [node for node in plan.nodes if counted is None or node in counted]
+    model = plan.model
     if "G" not in nets:
-        assert isinstance(design, Experiment), "discriminators without data"
-        parties = Parties(design)
+        assert isinstance(plan, Experiment), "discriminators without data"
+        parties = Parties(plan)
         model = parties.model(0)
         nodes = [node for node in nodes if directory.checkpoint(node).is_file()]
         if len(parties.kinds) > 1 or len(nodes) < parties.discriminators:
@@ -213,19 +195,19 @@ def consensus(
     return {net: consensus_distance(torch.stack([v[net] for v in saved])) for net in nets}
 
 
-def quality(design: RunPlan, directory: RunDirectory) -> dict[str, Quality]:
+def quality(plan: RunPlan, directory: RunDirectory) -> dict[str, Quality]:
     """Measures the final image quality of the nodes' saved generators, and returns it by node.
 
     Only the nodes selected for this measurement are included, if they have a checkpoint. The result
     is empty if `score.final_samples` is 0.
     """
-    if not design.config.score.final_samples:
+    if not plan.config.score.final_samples:
         return {}
-    assert isinstance(design, Experiment), "quality needs real networks and data"
-    measured = design.system.owners(design.scoring.measured_nodes)
+    assert isinstance(plan, Experiment), "quality needs real networks and data"
+    measured = plan.system.owners(plan.scoring.measured_nodes)
     saved = {node: directory.checkpoint(node) for node in measured}
     return {
-        node: design.scoring.quality(load(path, design.model).generator, node)
+        node: plan.scoring.quality(load(path, plan.model).generator, node)
         for node, path in saved.items()
         if path.is_file()
     }

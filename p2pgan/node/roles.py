@@ -8,7 +8,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal
 
 import numpy as np
 
@@ -22,7 +22,7 @@ from p2pgan.node.machine_inputs import (
     Snapshot,
     identity_of,
     neighbors_of,
-    sealed_with,
+    sealing,
     sum_settings,
 )
 from p2pgan.node.members import (
@@ -32,7 +32,7 @@ from p2pgan.node.members import (
     timing_of,
 )
 from p2pgan.node.partial_views import has_partial_views, with_partial_views
-from p2pgan.node.saving import NodePlace, Resumption, set_positions
+from p2pgan.node.saving import NodePlace, Resumption
 from p2pgan.node.vectors import (
     Attacker,
     VectorEncoder,
@@ -85,10 +85,10 @@ class NodeParts:
 
 
 def assemble(
-    experiment: RunPlan,
+    plan: RunPlan,
     overlay: Overlay,
-    seat: NodePlace,
-    company: KnownMembers | None = None,
+    place: NodePlace,
+    known: KnownMembers | None = None,
     listen: Callable[[NodeSettings], NodeSettings] = lambda settings: settings,
     *,
     row: Row | None = None,
@@ -96,19 +96,19 @@ def assemble(
     """Builds a node's state machine, and the other parts needed to run it in its role.
 
     Args:
-        experiment: the run's plan. It must include the images, unless `row` is given.
+        plan: the run's plan. It must include the images, unless `row` is given.
         overlay: the graph of all nodes, including any coordinator.
-        seat: the node's identity and files.
-        company: the members known at startup; `None` disables failure detection and joining.
+        place: the node's identity and files.
+        known: the members known at startup; `None` disables failure detection and joining.
         listen: changes the settings before the state machine is built, for example to record it.
         row: a peer's place in a batch of simulated nodes that train together; with `None`, the peer
             trains by itself.
     """
-    settings, seal = machine_inputs(experiment, overlay, seat, company)
-    make_work, snapshot = _work_of(experiment, seat, row)
+    settings, seal = machine_inputs(plan, overlay, place, known)
+    make_work, snapshot = _work_of(plan, place, row)
     differences = None
     if isinstance(settings, PeerSettings) and settings.encoded_max:
-        differences = Differences(experiment, settings.inspect)
+        differences = Differences(plan, settings.inspect)
         settings = replace(settings, encode=differences.encode, inspect=differences.inspect)
     return NodeParts(
         machine=machine_of(listen(settings)),
@@ -116,23 +116,23 @@ def assemble(
         make_work=make_work,
         seal=seal,
         snapshot=snapshot,
-        write=VectorEncoder(experiment),
-        attacker=attacker_of(experiment, seat.node),
-        restored=seat.resumption,
+        write=VectorEncoder(plan),
+        attacker=attacker_of(plan, place.node),
+        restored=place.resumption,
         differences=differences,
     )
 
 
 def machine_inputs(
-    experiment: RunPlan, overlay: Overlay, seat: NodePlace, company: KnownMembers | None = None
+    plan: RunPlan, overlay: Overlay, place: NodePlace, known: KnownMembers | None = None
 ) -> MachineInputs:
     """Returns the settings of a node's state machine.
 
     They need no images, so a replay can rebuild them.
     """
-    if experiment.system.hubs:
-        return coordinated.machine_inputs(_with_data(experiment), seat, company)
-    return _peer(experiment, overlay, seat, company)
+    if plan.system.hubs:
+        return coordinated.machine_inputs(_with_data(plan), place, known)
+    return _peer(plan, overlay, place, known)
 
 
 def _work_of(
@@ -148,115 +148,133 @@ def _with_data(plan: RunPlan) -> Experiment:
     return plan
 
 
-def check_algorithm(experiment: Experiment) -> None:
+def check_algorithm(plan: Experiment) -> None:
     """Raises `ConfigError` if daemons cannot run the settings, or a custom peer draw is invalid."""
-    compatibility.check(experiment.config, "daemons", experiment.algorithm)
-    check_own_draw(experiment)
+    compatibility.check(plan.config, "daemons", plan.algorithm)
+    check_own_draw(plan)
 
 
-def whole_overlay(design: RunPlan) -> Overlay:
+def whole_overlay(plan: RunPlan) -> Overlay:
     """Returns the overlay including any coordinator, with its address and key from the file."""
-    return design.system.with_hubs(design.overlay)
+    return plan.system.with_hubs(plan.overlay)
 
 
 # -- gossip ----------------------------------------------------------------------------------------
 
 
 def _peer(
-    experiment: RunPlan, overlay: Overlay, place: NodePlace, known: KnownMembers | None
+    plan: RunPlan, overlay: Overlay, place: NodePlace, known: KnownMembers | None
 ) -> MachineInputs:
-    draws = peer_draws(experiment, place)
-    settings = peer_settings(experiment, overlay, place, draws)
-    timing = timing_of(experiment.config.membership, "lan")
-    if known is not None and timing is not None and has_partial_views(experiment):
-        settings = with_partial_views(settings, experiment, place, known, timing)
-    elif known is not None and timing is not None and settings.neighbors:
-        views = known.views or Views(known.base, mend=experiment.config.membership.mend)
-        around = around_of(experiment, place, known, timing, views)
-        now = views.of(around.membership.members).neighbors[place.node]
-        neighbors = tuple(node for node in overlay.nodes if node in now)
-        settings = replace(settings, around=around, neighbors=neighbors)
-    return MachineInputs(settings, draws.seal)
+    """Returns a gossip peer's settings, of which each step decides one concern."""
+    targets, judges = (stream(plan.config.seed, place.node, use) for use in ("draws", "judges"))
+    seal = sealing(place, [targets, judges])
+    settings = _exchanging(plan, overlay, place, targets)
+    settings = _with_timing(settings, plan, place)
+    settings = _with_saving(settings, plan, place)
+    settings = _with_checks(settings, plan, place)
+    settings = _with_slow_links(settings, plan)
+    settings = replace(settings, last_step=_last_step(plan, overlay, place.node, judges))
+    if known is not None:
+        settings = _with_members(settings, plan, overlay, place, known)
+    return MachineInputs(settings, seal)
 
 
-class PeerDraws(NamedTuple):
-    """A gossip peer's random generators: one picks whom to send to, and one picks judges.
-
-    Judges are the peers that score this node's generator when the nodes vote on a final model.
-    """
-
-    targets: np.random.Generator
-    judges: np.random.Generator
-
-    def seal(self, state: bytes) -> bytes:
-        """Serializes a state machine's saved `state` together with these generators' states."""
-        return sealed_with(self, state)
-
-
-def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
-    """Creates a gossip peer's random generators, restored from its checkpoint if it resumes."""
-    seed, node = design.config.seed, seat.node
-    draws = PeerDraws(stream(seed, node, "draws"), stream(seed, node, "judges"))
-    if seat.resumption is not None:
-        set_positions(draws, seat.resumption.sealed.draws)
-    return draws
-
-
-def peer_settings(
-    design: RunPlan, overlay: Overlay, seat: NodePlace, draws: PeerDraws
+def _exchanging(
+    plan: RunPlan, overlay: Overlay, place: NodePlace, rng: np.random.Generator
 ) -> PeerSettings:
-    """Returns the settings of a gossip peer's state machine.
-
-    Failure detection and joining are not included; the caller adds them.
-    """
-    config, exchange = design.config, design.config.exchange
-    rng, resumption = draws.targets, seat.resumption
+    """Returns the settings that say what a peer sends, to whom and how often."""
+    algorithm, exchange = plan.algorithm, plan.config.exchange
 
     def draw(ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
         return push_targets(ready, exchange.fanout, rng, exchange.probability, taken)
 
     return PeerSettings(
-        identity=identity_of(design, seat),
-        neighbors=neighbors_of(design, overlay, seat.node),
-        groups=design.algorithm.groups,
-        net_bytes={net: codec.bytes for net, codec in design.codecs.items()},
-        iterations=config.iterations,
-        exchange_every=design.exchange_every,
-        limit_s=design.limit_s,
-        timed_scores=design.timed_scores,
+        identity=identity_of(plan, place),
+        neighbors=neighbors_of(plan, overlay, place.node),
+        is_couple=len(overlay.nodes) == 2,
+        iterations=plan.config.iterations,
+        exchange_every=plan.exchange_every,
+        exchange=algorithm.traits.trade,
+        groups=algorithm.groups,
+        net_bytes={net: codec.bytes for net, codec in plan.codecs.items()},
+        images_bytes=plan.images_bytes,
+        rounds_alone=plan.rounds_alone,
         draw=draw,
-        draw_apart=draw if design.sends_apart else None,
-        exchange=design.algorithm.traits.trade,
-        pairing=(lambda now: design.pairings.of(now).partner) if design.is_paired else None,
-        own=_own(design, seat),
-        swap=_swap(design, rng) if design.algorithm.swapped else None,
-        images_bytes=design.images_bytes,
-        rounds_alone=design.rounds_alone,
-        weighting=design.algorithm.weighting(exchange, design.counted(seat.node)),
-        is_scored=design.is_scored,
-        patience=config.score.patience,
-        checkpoint_every=config.daemon.checkpoint_every,
-        checkpoint_s=config.daemon.checkpoint_s,
-        state=resumption.sealed.machine if resumption is not None else b"",
-        is_again=resumption is not None,
-        is_site=bool(design.images_told and design.algorithm.groups),
-        is_paced=design.model.kind.traits.is_paced,
-        inherits=config.daemon.inherit,
-        is_fresh=seat.is_fresh,
-        trusts_time=config.robust.is_trusting,
-        last_step=_last_step(design, overlay, seat.node, draws.judges),
-        common=sum_settings(design, seat, ways=2),
+        draw_apart=draw if plan.sends_apart else None,
+        pairing=(lambda now: plan.pairings.of(now).partner) if plan.is_paired else None,
+        own=_own(plan, place),
+        swap=_swap(plan, rng) if algorithm.swapped else None,
+        weighting=algorithm.weighting(exchange, plan.counted(place.node)),
+    )
+
+
+def _with_timing(settings: PeerSettings, plan: RunPlan, place: NodePlace) -> PeerSettings:
+    """Adds for how long the peer trains and waits, and when it scores."""
+    config = plan.config
+    return replace(
+        settings,
+        limit_s=plan.limit_s,
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
-        is_plain=design.is_plain,
-        inspect=of_networks(design, seat),
-        encoded_max=design.copies(design.algorithm.mixed).most_bytes if design.change_codecs else 0,
-        slow_transfer_s=None if design.sparse else _slow_transfer_s(design),
-        is_couple=len(overlay.nodes) == 2,
-        is_guarded=design.is_guarded,
-        push_guard=push_guard(design),
-        earlier_iterations=design.earlier_iterations,
+        is_scored=plan.is_scored,
+        timed_scores=plan.timed_scores,
+        patience=config.score.patience,
+        common=sum_settings(plan, place, ways=2),
     )
+
+
+def _with_saving(settings: PeerSettings, plan: RunPlan, place: NodePlace) -> PeerSettings:
+    """Adds when the peer saves, and what it starts from: its own state, or a neighbor's."""
+    daemon, resumption = plan.config.daemon, place.resumption
+    return replace(
+        settings,
+        checkpoint_every=daemon.checkpoint_every,
+        checkpoint_s=daemon.checkpoint_s,
+        state=resumption.sealed.machine if resumption is not None else b"",
+        is_again=resumption is not None,
+        is_fresh=place.is_fresh,
+        is_site=bool(plan.images_told and plan.algorithm.groups),
+        inherits=daemon.inherit,
+        earlier_iterations=plan.earlier_iterations,
+    )
+
+
+def _with_checks(settings: PeerSettings, plan: RunPlan, place: NodePlace) -> PeerSettings:
+    """Adds how far the peer trusts what its neighbors send."""
+    return replace(
+        settings,
+        is_plain=plan.is_plain,
+        inspect=of_networks(plan, place),
+        is_guarded=plan.is_guarded,
+        push_guard=push_guard(plan),
+        trusts_time=plan.config.robust.is_trusting,
+    )
+
+
+def _with_slow_links(settings: PeerSettings, plan: RunPlan) -> PeerSettings:
+    """Adds how the peer saves traffic: by fewer transfers, and by sending only changes."""
+    return replace(
+        settings,
+        is_paced=plan.model.kind.traits.is_paced,
+        encoded_max=plan.copies(plan.algorithm.mixed).most_bytes if plan.change_codecs else 0,
+        slow_transfer_s=None if plan.sparse else _slow_transfer_s(plan),
+    )
+
+
+def _with_members(
+    settings: PeerSettings, plan: RunPlan, overlay: Overlay, place: NodePlace, known: KnownMembers
+) -> PeerSettings:
+    """Adds failure detection and joining, unless they are off or the peer has no neighbors."""
+    timing = timing_of(plan.config.membership, "lan")
+    if timing is not None and has_partial_views(plan):
+        return with_partial_views(settings, plan, place, known, timing)
+    if timing is None or not settings.neighbors:
+        return settings
+    views = known.views or Views(known.base, mend=plan.config.membership.mend)
+    around = around_of(plan, place, known, timing, views)
+    now = views.of(around.membership.members).neighbors[place.node]
+    neighbors = tuple(node for node in overlay.nodes if node in now)
+    return replace(settings, around=around, neighbors=neighbors)
 
 
 def _slow_transfer_s(plan: RunPlan) -> float:

@@ -158,7 +158,7 @@ COLUMNS: Final = 8
 
 
 def save_samples(
-    design: RunPlan, node: str, vector_P: Tensor, folder: Path, iterations: int
+    plan: RunPlan, node: str, vector_P: Tensor, folder: Path, iterations: int
 ) -> SamplesSaved | None:
     """Saves a PNG grid of images under `folder/samples`, generated from fixed noise.
 
@@ -168,12 +168,12 @@ def save_samples(
     Returns:
         The record to log, or `None` if nothing was saved.
     """
-    images_KCHW = design.samples(vector_P, node)
+    images_KCHW = plan.samples(vector_P, node)
     if images_KCHW is None:
         return None
     count = len(images_KCHW)
     columns = min(count, COLUMNS)
-    sheet = png_sheet(stretched(images_KCHW.numpy(), design.config.site.aspect), columns)
+    sheet = png_sheet(stretched(images_KCHW.numpy(), plan.config.site.aspect), columns)
     try:
         path = _write(folder / "samples", iterations, sheet)
     except OSError:
@@ -227,7 +227,7 @@ RELEASED: Final = "released.bin"
 class Ledger:
     """Tracks the privacy budget that one node has spent, across restarts."""
 
-    def __init__(self, experiment: Experiment, node: str, path: Path) -> None:
+    def __init__(self, plan: Experiment, node: str, path: Path) -> None:
         """Loads the privacy spending already recorded in the file `path`, if it exists.
 
         The node's guarantee is recorded beside that file, and the ledger never spends more.
@@ -236,13 +236,13 @@ class Ledger:
             CheckpointError: if it cannot be read.
             ConfigError: if an earlier start has recorded another guarantee.
         """
-        guarantee = recorded_in(path.parent, experiment, node)
+        guarantee = recorded_in(path.parent, plan, node)
         assert guarantee is not None, "only a private node with images has a ledger"
-        self._path, self._delta = path, experiment.config.privacy.delta
-        self._price, self._shard = experiment.price, experiment.units(node)
+        self._path, self._delta = path, plan.config.privacy.delta
+        self._price, self._shard = plan.price, plan.units(node)
         self._before, self.is_once = read_ledger(path), self._price.is_once
         self._used = self._booked = 0
-        total, budget = experiment.config.iterations, experiment.config.privacy.budget
+        total, budget = plan.config.iterations, plan.config.privacy.budget
         self._budget = budget or guarantee.epsilon * (1 + 1e-9)
         self._ahead = min(AHEAD, total // 50)
         self.left = bisect_right(range(1, 2**40), self._budget, key=self._after)
@@ -316,24 +316,24 @@ class Ledger:
         return self._price.spending(self._shard, iterations)
 
 
-def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
+def ledger_of(plan: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
     """Returns the tracker of a node's spent privacy budget, stored beside its checkpoint.
 
-    The result is `None` if differential privacy is off, or if the plan `design` has no real data.
+    The result is `None` if differential privacy is off, or if the plan `plan` has no real data.
 
     Raises:
         CheckpointError: if the tracker's file cannot be read, or if privacy is now off although
             that file or the record of a guarantee exists.
     """
     path = ledger_beside(checkpoint)
-    if not design.config.privacy.is_on and (path.is_file() or stored(path.parent)):
+    if not plan.config.privacy.is_on and (path.is_file() or stored(path.parent)):
         message = "this node was trained with differential privacy and cannot resume without it"
         raise CheckpointError(
             message=message, at=str(path), hint="resume without `privacy.noise=0`"
         )
-    if not design.config.privacy.is_on or not isinstance(design, Experiment):
+    if not plan.config.privacy.is_on or not isinstance(plan, Experiment):
         return None
-    return Ledger(design, node, ledger_beside(checkpoint))
+    return Ledger(plan, node, ledger_beside(checkpoint))
 
 
 def write_checkpoint(path: Path, data: bytes, reached: Reached = unwatched) -> None:
@@ -376,7 +376,5 @@ class NodePlace:
         self.write(self.checkpoint, encode(checkpoint, model))
         return self.checkpoint
 
-    def save_samples(
-        self, design: RunPlan, vector_P: Tensor, iterations: int
-    ) -> SamplesSaved | None:
-        return save_samples(design, self.node, vector_P, self.checkpoint.parent, iterations)
+    def save_samples(self, plan: RunPlan, vector_P: Tensor, iterations: int) -> SamplesSaved | None:
+        return save_samples(plan, self.node, vector_P, self.checkpoint.parent, iterations)

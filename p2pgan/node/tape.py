@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import Any, Final, Self, TypeGuard, TypeVar
+from typing import Any, Final, Protocol, Self, TypeGuard, TypeVar
 
 import msgspec
 
@@ -151,8 +151,12 @@ CLOSE_S: Final = 2.0
 """Time that an ending node waits for the tape to be written."""
 
 T = TypeVar("T")
-Ask = Callable[[str, Callable[[], Any]], Any]
-"""Intercepts a named callback of a machine: runs and records it, or returns a recorded result."""
+
+
+class Ask(Protocol):
+    """Runs and records a named callback of a machine, or returns its recorded result."""
+
+    def __call__(self, name: str, find_out: Callable[[], T], /) -> T: ...
 
 
 class TapedMembers(msgspec.Struct, frozen=True, kw_only=True):
@@ -165,7 +169,7 @@ class TapedMembers(msgspec.Struct, frozen=True, kw_only=True):
     address: str
     since: int
     is_new: bool
-    anchors: tuple[str, ...] = ()
+    anchors: tuple[str, ...]
 
 
 class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="birth"):
@@ -185,38 +189,38 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
     known: TapedMembers | None
     sealed: bytes | None
     """The saved state that the machine resumed from, if any."""
-    gives_sums: bool | None = None
+    gives_sums: bool | None
     """Whether the node contributes to the summed test statistics; `None` if the run sums none."""
-    is_fresh: bool = False
+    is_fresh: bool
 
     @classmethod
     def of(
-        cls, experiment: Experiment, overlay: Overlay, seat: NodePlace, company: KnownMembers | None
+        cls, plan: Experiment, overlay: Overlay, place: NodePlace, known: KnownMembers | None
     ) -> "TapeHeader":
         text = nodelink.render(overlay).decode()
         known = None
-        if company is not None:
+        if known is not None:
             known = TapedMembers(
-                base=nodelink.render(company.base).decode(),
-                config=company.config,
-                members=company.members,
-                address=company.address,
-                since=company.since,
-                is_new=company.is_new,
-                anchors=company.anchors,
+                base=nodelink.render(known.base).decode(),
+                config=known.config,
+                members=known.members,
+                address=known.address,
+                since=known.since,
+                is_new=known.is_new,
+                anchors=known.anchors,
             )
         return cls(
             made_by={name: str(version) for name, version in versions().items()},
-            node=seat.node,
-            run=seat.run,
-            boot=seat.boot,
-            config=all_settings(without_places(experiment.config)),
-            data=experiment.data_name,
+            node=place.node,
+            run=place.run,
+            boot=place.boot,
+            config=all_settings(without_places(plan.config)),
+            data=plan.data_name,
             overlay=text,
             known=known,
-            sealed=seat.resumption.sealed.encode() if seat.resumption is not None else None,
-            gives_sums=experiment.gives_sums(seat.node) if experiment.sums_bytes else None,
-            is_fresh=seat.is_fresh,
+            sealed=place.resumption.sealed.encode() if place.resumption is not None else None,
+            gives_sums=plan.gives_sums(place.node) if plan.sums_bytes else None,
+            is_fresh=place.is_fresh,
         )
 
 
@@ -252,8 +256,10 @@ def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
     """
 
     def inspect(arrival: Arrival, round: int) -> str:
-        reason: str = ask("inspect", lambda: settings.inspect(arrival, round))
-        return reason
+        return ask("inspect", lambda: settings.inspect(arrival, round))
+
+    def asking(knows: Callable[[str], bool]) -> Callable[[str], bool]:
+        return lambda node: ask("knows", lambda: knows(node))
 
     wrapped = replace(
         settings, inspect=inspect, new_digest=lambda: _Digest(settings.new_digest(), ask)
@@ -268,23 +274,12 @@ def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
         masks = _Masks(wrapped.common.masks, ask)
         wrapped = replace(wrapped, common=replace(wrapped.common, masks=masks))
     if isinstance(wrapped, CoordinatorSettings) and isinstance(wrapped.arrivals, JoinSettings):
-        arrivals = wrapped.arrivals
-
-        def is_let_in(node: str) -> bool:
-            may_come: bool = ask("knows", lambda: arrivals.knows(node))
-            return may_come
-
-        return replace(wrapped, arrivals=replace(arrivals, knows=is_let_in))
-    if settings.around is None:
-        return wrapped
-    membership = settings.around.membership
-
-    def knows(node: str) -> bool:
-        is_known: bool = ask("knows", lambda: membership.knows(node))
-        return is_known
-
-    around = replace(settings.around, membership=replace(membership, knows=knows))
-    return replace(wrapped, around=around)
+        arrivals = replace(wrapped.arrivals, knows=asking(wrapped.arrivals.knows))
+        return replace(wrapped, arrivals=arrivals)
+    if (around := wrapped.around) is not None:
+        membership = replace(around.membership, knows=asking(around.membership.knows))
+        return replace(wrapped, around=replace(around, membership=membership))
+    return wrapped
 
 
 def _sized(ask: Ask, name: str, make: Callable[[], bytes]) -> bytes:
@@ -298,7 +293,7 @@ def _sized(ask: Ask, name: str, make: Callable[[], bytes]) -> bytes:
         results.append(make())
         return len(results[0])
 
-    length: int = ask(name, size)
+    length = ask(name, size)
     return results[0] if results else bytes(length)
 
 
@@ -312,8 +307,7 @@ class _Digest:
         self._digest.update(data)
 
     def digest(self) -> bytes:
-        digest: bytes = self._ask("digest", self._digest.digest)
-        return digest
+        return self._ask("digest", self._digest.digest)
 
 
 class _Masks:
@@ -328,27 +322,22 @@ class _Masks:
 
     @property
     def public(self) -> bytes:
-        key: bytes = self._ask("public", lambda: self._masks.public)
-        return key
+        return self._ask("public", lambda: self._masks.public)
 
     def accepts(self, public: bytes, node: str = "") -> bool:
-        is_accepted: bool = self._ask("accepts", lambda: self._masks.accepts(public, node))
-        return is_accepted
+        return self._ask("accepts", lambda: self._masks.accepts(public, node))
 
     def key(self, roster: Mapping[str, bytes], boot: str = "") -> bytes:
-        key: bytes = self._ask("key", lambda: self._masks.key(roster, boot))
-        return key
+        return self._ask("key", lambda: self._masks.key(roster, boot))
 
     def mask(self, words: bytes, roster: Mapping[str, bytes]) -> bytes:
         return _sized(self._ask, "mask", lambda: self._masks.mask(words, roster))
 
     def total(self, masked: Sequence[tuple[bytes, bytes]]) -> bytes:
-        total: bytes = self._ask("total", lambda: self._masks.total(masked))
-        return total
+        return self._ask("total", lambda: self._masks.total(masked))
 
     def learn(self, total: bytes) -> bytes:
-        learned: bytes = self._ask("learn", lambda: self._masks.learn(total))
-        return learned
+        return self._ask("learn", lambda: self._masks.learn(total))
 
 
 class Tape:
@@ -357,12 +346,12 @@ class Tape:
     Use it as a context manager, entered before the first event and exited after the last.
 
     Args:
-        birth: returns the header of the recording.
+        header: returns the header of the recording.
         most_bytes: the limit on the file's size; 0 turns recording off.
     """
 
-    def __init__(self, folder: Path, birth: Callable[[], TapeHeader], most_bytes: int) -> None:
-        self._folder, self._birth, self._most_bytes = folder, birth, most_bytes
+    def __init__(self, folder: Path, header: Callable[[], TapeHeader], most_bytes: int) -> None:
+        self._folder, self._header, self._most_bytes = folder, header, most_bytes
         self._spool: Spool | None = None
         self._asked: list[tuple[str, Any]] = []
         self._machine: EventHandler | None = None
@@ -370,7 +359,7 @@ class Tape:
     def __enter__(self) -> Self:
         if self._most_bytes:
             self._spool = Spool(next_tape(self._folder), self._most_bytes)
-            self._spool.add(self._birth())
+            self._spool.add(self._header())
         return self
 
     def __exit__(self, *exception: object) -> None:

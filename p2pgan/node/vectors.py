@@ -35,8 +35,8 @@ class VectorEncoder:
     It keeps any state that the compression carries from one message to the next.
     """
 
-    def __init__(self, design: RunPlan) -> None:
-        self._senders = {net: design.sender(net) for net in NETS}
+    def __init__(self, plan: RunPlan) -> None:
+        self._senders = {net: plan.sender(net) for net in NETS}
 
     def __call__(self, net: Net, data: bytes) -> bytes:
         """Encodes one network from its float32 bytes."""
@@ -56,16 +56,16 @@ def read(codec: Codec, data: bytes | memoryview) -> Tensor:
     return codec.decode(_row(data, "u1"))[0]
 
 
-def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
+def part(plan: RunPlan, arrival: Arrival, net: Net) -> Tensor:
     """Extracts the network `net` from a received message, as a flat tensor.
 
     The tensor holds the weights, followed by Adam's moments if the run sends them.
     """
-    if design.change_codecs:  # `Differences` has already expanded mixed vectors to float32
-        sizes = [design.codecs[other].values for other in arrival.nets]
+    if plan.change_codecs:  # `Differences` has already expanded mixed vectors to float32
+        sizes = [plan.codecs[other].values for other in arrival.nets]
         if len(arrival.data) == WORD_BYTES * sum(sizes):
             return torch.split(_row(arrival.data, "<f4")[0], sizes)[arrival.nets.index(net)]
-    codecs = design.codecs
+    codecs = plan.codecs
     begin = sum(codecs[other].bytes for other in arrival.nets[: arrival.nets.index(net)])
     return read(codecs[net], memoryview(arrival.data)[begin : begin + codecs[net].bytes])
 
@@ -178,29 +178,29 @@ def _parts_of(plan: RunPlan, net: Net, vector_P: Tensor, values: int) -> list[Se
     return parts
 
 
-def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
+def of_networks(plan: RunPlan, place: NodePlace) -> Inspection:
     """Builds the check that refuses received network weights whose norm is unusually large.
 
     The reference norms start from the run's initial weights, or from the node's checkpoint if it
     resumes. Gossip peers and FL-GAN nodes use this check.
     """
-    own = design.first_vectors if seat.resumption is None else seat.resumption.checkpoint.vectors
-    parts = {net: _parts_of(design, net, own[net], design.exchanged_size(net)) for net in NETS}
-    return _of_written(design, lambda arrival: [(net, parts[net]) for net in arrival.nets])
+    own = plan.first_vectors if place.resumption is None else place.resumption.checkpoint.vectors
+    parts = {net: _parts_of(plan, net, own[net], plan.exchanged_size(net)) for net in NETS}
+    return _of_written(plan, lambda arrival: [(net, parts[net]) for net in arrival.nets])
 
 
-def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
+def of_updates(plan: Experiment, place: NodePlace) -> Inspection:
     """Builds the check by which FL-GAN's coordinator refuses updates with an unusually large norm.
 
     If workers send weight changes instead of weights, the usual norm is learned from the first
     updates.
     """
-    if experiment.sends_changes:
-        return _of_changes(experiment)
-    if experiment.config.fl.send == "weights":
-        return of_networks(experiment, seat)
-    pieces = [(net, _change_parts(experiment, net)) for net in NETS]
-    return _of_written(experiment, lambda arrival: pieces)
+    if plan.sends_changes:
+        return _of_changes(plan)
+    if plan.config.fl.send == "weights":
+        return of_networks(plan, place)
+    pieces = [(net, _change_parts(plan, net)) for net in NETS]
+    return _of_written(plan, lambda arrival: pieces)
 
 
 def _of_changes(plan: RunPlan) -> Inspection:
@@ -347,9 +347,9 @@ class Attacker:
     The rest of the node behaves honestly. An attacker knows only what other nodes have sent it.
     """
 
-    def __init__(self, design: RunPlan, node: str) -> None:
-        self._plan, self._attack = design, design.config.attack
-        self._rng = stream(design.config.seed, node, "attack")
+    def __init__(self, plan: RunPlan, node: str) -> None:
+        self._plan, self._attack = plan, plan.config.attack
+        self._rng = stream(plan.config.seed, node, "attack")
         self._known: dict[Net, dict[str, torch.Tensor]] = {net: {} for net in self._attack.poisoned}
         """The latest vector received from each peer, by network."""
 
@@ -382,9 +382,9 @@ class Attacker:
         return attacks.forged(self._attack, own_E, self._rng, known.get(receiver), crowd)
 
 
-def attacker_of(design: RunPlan, node: str) -> Attacker | None:
+def attacker_of(plan: RunPlan, node: str) -> Attacker | None:
     """Returns the forger of a node's outgoing weights, or `None` unless it is a malicious peer.
 
     Malicious workers of FL-GAN and MD-GAN get `None` too: they forge their data while computing it.
     """
-    return Attacker(design, node) if node in design.system.peers(design.attackers) else None
+    return Attacker(plan, node) if node in plan.system.peers(plan.attackers) else None

@@ -21,7 +21,7 @@ from p2pgan.cli import node as commands
 from p2pgan.cli.app import app
 from p2pgan.cli.node_control import _tell_faults
 from p2pgan.daemon import control
-from p2pgan.daemon._waits import Waits
+from p2pgan.daemon.health import Waits
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up.supervisor import reserve_ports

@@ -1,5 +1,6 @@
 """Small experiments and node plans for tests that run a daemon."""
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -49,3 +50,13 @@ def addressed(tmp_path, **addresses):
     overlay = experiment_of(tmp_path).overlay.with_addresses(places)
     overlay_files.write(overlay, tmp_path / "given.json")
     return experiment_of(tmp_path, overlay=str(tmp_path / "given.json"), **changes)
+
+
+def pair(path, ports):
+    """Writes and returns an overlay of the nodes `a` and `b` at these loopback ports."""
+    rows = [
+        {"id": node, "address": f"tcp://127.0.0.1:{port}"}
+        for node, port in zip("ab", ports, strict=True)
+    ]
+    path.write_text(json.dumps({"nodes": rows, "edges": [{"source": "a", "target": "b"}]}))
+    return overlay_files.read(path)

@@ -1,21 +1,20 @@
 """Other users of the machine can neither read nor join a run on a user's own images."""
 
-import json
 import os
 import random
 
 import pytest
 
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon import joining
+from p2pgan.daemon import doctor, joining
 from p2pgan.daemon.startup import key_folder
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import RecordError, TransportError
 from p2pgan.files import made_whole, write_atomic
-from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.private_folder import keep_private
 from tests.daemon.forked import Forked, node_start
+from tests.daemon.plans import pair
 from tests.sites import write_sites
 
 QUICK = "--model mlp-digits --set score.scorer=random --set score.samples=16 --set score.times=1"
@@ -31,15 +30,6 @@ def usual_user(tmp_path, monkeypatch):
 
 def open_to_others(folder):
     return [path for path in (folder, *folder.rglob("*")) if path.stat().st_mode & 0o077]
-
-
-def pair(path, ports):
-    rows = [
-        {"id": node, "address": f"tcp://127.0.0.1:{port}"}
-        for node, port in zip("ab", ports, strict=True)
-    ]
-    path.write_text(json.dumps({"nodes": rows, "edges": [{"source": "a", "target": "b"}]}))
-    return overlay_files.read(path)
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -98,6 +88,8 @@ def test_only_their_own_user_can_join_daemons_on_own_images(tmp_path, monkeypatc
         with node_start(*words.split(), cwd=tmp_path) as late:
             until(lambda: "node a joined" in late.output or late.poll())
             assert late.poll() is None, late.output
+        place = doctor.Place(node="b", address=None, neighbors={"a": address})
+        assert doctor.neighbor(place, "a", 30.0).verdict == "ok"
         monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "another user"))
         with pytest.raises(TransportError, match="requires keys"):
             joining.ask(address)

@@ -9,8 +9,11 @@ import pytest
 from p2pgan.daemon import console, process
 from p2pgan.daemon.network import keys
 from p2pgan.daemon.network.transport import Transport
+from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.record.rundir import RunDirectory
-from tests.daemon.plans import experiment_of, plan_of
+from p2pgan.text.notes import note
+from tests.daemon.forked import Forked, node_start
+from tests.daemon.plans import experiment_of, pair, plan_of
 
 
 @pytest.mark.parametrize("count", [0, 1, console.WAITING_MAX, console.WAITING_MAX + 7])
@@ -44,6 +47,61 @@ def test_a_node_trains_to_its_end_before_its_first_line_is_printed(tmp_path, unt
     assert process.run_node(plan_of(experiment, tmp_path), say, experiment) == 0
     assert "listens at" in said[0]
     assert any(line.startswith("outcome: finished") for line in said)
+
+
+def test_a_note_does_not_wait_for_the_terminal():
+    said, is_free = [], threading.Event()
+    with (
+        console.unblocked(lambda line: is_free.wait() and said.append(line)) as tell,
+        console.notes_through(tell),
+    ):
+        note("the budget is spent", "a held terminal")
+        is_free.set()
+    assert said == ["note: the budget is spent - at a held terminal"]
+
+
+HELD = """
+import threading
+from pathlib import Path
+from p2pgan.cli import app, node
+
+def say(line, is_held=threading.Event()):
+    print(line, flush=True)
+    if line.startswith("waiting for"):
+        is_held.set()
+    while is_held.is_set() and not Path("free").exists():
+        threading.Event().wait(0.05)
+
+node.say = say
+app.app()
+"""
+
+
+@pytest.mark.slow
+def test_a_node_whose_terminal_is_held_while_it_waits_starts_with_the_others(
+    tmp_path, monkeypatch, until
+):
+    monkeypatch.chdir(tmp_path)
+    held, ports = reserve_ports(2)
+    pair(tmp_path / "two.json", ports)
+    words = [
+        "--overlay",
+        "two.json",
+        "-i",
+        "20",
+        "--set",
+        "daemon.start_wait_s=600",
+        "--set",
+        "score.samples=8",
+    ]
+    with held[0], held[1], Forked("-c", HELD, "node", "start", "--id", "a", *words) as a:
+        until(lambda: "waiting for `b`" in a.output)
+        with node_start("--id", "b", *words) as b:
+            assert b.wait() == 0, b.output
+        assert "warning" not in b.output
+        assert "outcome" not in a.output
+        (tmp_path / "free").touch()
+        assert a.wait() == 0, a.output
 
 
 def test_polls_go_on_while_the_key_files_hang(tmp_path, monkeypatch, until):

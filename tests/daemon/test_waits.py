@@ -5,7 +5,7 @@ import random
 import networkx as nx
 import pytest
 
-from p2pgan.daemon._waits import WaitMeter, Waits
+from p2pgan.daemon.health import WaitMeter, Waits
 from p2pgan.daemon.log import Log
 from p2pgan.library.planning import new_config
 from p2pgan.library.sources import Sources

@@ -1,7 +1,7 @@
 """The part that each node of a run takes."""
 
 from pathlib import Path
-from types import NoneType, SimpleNamespace
+from types import NoneType
 from typing import Any
 
 import msgspec
@@ -23,8 +23,6 @@ from p2pgan.node.roles import (
     assemble,
     check_algorithm,
     machine_inputs,
-    peer_draws,
-    peer_settings,
     whole_overlay,
 )
 from p2pgan.node.saving import NodePlace, Resumption, SealedState, WorkState
@@ -60,7 +58,7 @@ def part(experiment: Experiment, node: str, resumption: Resumption | None = None
 
 
 def settings_of(experiment: Experiment, seat: NodePlace) -> PeerSettings:
-    return peer_settings(experiment, experiment.overlay, seat, peer_draws(experiment, seat))
+    return machine_inputs(experiment, experiment.overlay, seat).settings
 
 
 @pytest.mark.parametrize(
@@ -279,11 +277,17 @@ def resumed_from(sealed: bytes) -> Resumption:
 
 
 def test_a_resumed_peer_goes_on_drawing_targets_and_judges_where_it_was_saved():
-    plan = SimpleNamespace(config=RunConfig())
-    draws = peer_draws(plan, seat_of("0", Path()))
-    assert draws.targets.random() != draws.judges.random()
-    again = peer_draws(plan, seat_of("0", Path(), resumed_from(draws.seal(b""))))
-    assert [rng.random() for rng in again] == [rng.random() for rng in draws]
+    plan, ready = small_plan("algorithm=gossip exchange.draw=push final=agree"), [*"abcdefgh"]
+
+    def draws(settings):
+        return [(settings.draw(ready), settings.last_step.judges(ready)) for _ in range(9)]
+
+    settings, seal = machine_inputs(plan, plan.overlay, seat_of("0", Path()))
+    first = draws(settings)
+    resumption = resumed_from(seal(b""))
+    resumption.checkpoint.vectors.update(plan.first_vectors)
+    again, _ = machine_inputs(plan, plan.overlay, seat_of("0", Path(), resumption))
+    assert draws(again) == draws(settings) != first
 
 
 @pytest.mark.parametrize(
@@ -316,7 +320,7 @@ def test_a_worker_that_joins_knows_only_the_coordinator_and_says_if_it_was_there
 def settings_with(assignments: str) -> PeerSettings:
     """Returns the settings of node 1 in a small gossip run."""
     plan, seat = small_plan(assignments), seat_of("1", Path())
-    return peer_settings(plan, plan.overlay, seat, peer_draws(plan, seat))
+    return machine_inputs(plan, plan.overlay, seat).settings
 
 
 @pytest.mark.parametrize(("draw", "firsts"), [("tour", "c"), ("random", "abc")])

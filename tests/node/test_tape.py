@@ -12,7 +12,7 @@ import pytest
 from p2pgan.errors import LocalProtocolError
 from p2pgan.node import tape as module
 from p2pgan.node.replay import read
-from p2pgan.node.roles import peer_draws, peer_settings
+from p2pgan.node.roles import machine_inputs
 from p2pgan.node.tape import (
     EVENTS,
     End,
@@ -38,7 +38,7 @@ from tests.sim.lockstep.untrained import small_plan
 
 BIRTH = TapeHeader(
     made_by={}, node="a", run="r", boot="b", config={}, data="digits", overlay="", known=None,
-    sealed=None,
+    sealed=None, gives_sums=None, is_fresh=False,
 )  # fmt: skip
 EVENT = ev.TimerFired(name="probe")
 
@@ -230,7 +230,7 @@ def test_values_are_the_same_but_for_their_last_digits(one: Any, other: Any, sam
 def heard(ask, **changes: Any):
     """Returns a peer's settings with some `changes`, whose callbacks go through `ask`."""
     plan, seat = small_plan("algorithm=gossip"), seat_of("1", Path())
-    settings = peer_settings(plan, plan.overlay, seat, peer_draws(plan, seat))
+    settings = machine_inputs(plan, plan.overlay, seat).settings
     return listening(replace(settings, **changes), ask)
 
 

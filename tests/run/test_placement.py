@@ -173,7 +173,7 @@ def test_up_spreads_its_nodes_over_the_sound_cards(tmp_path, monkeypatch, device
     with stand_in(cards=3), monkeypatch.context() as patch:
         patch.setattr(device_check, "fault_of", lambda card, _: "bad" * (card.index == broken))
         with gathered(config(device, nodes=5), Path(), tmp_path, UpOptions()) as family:
-            taken = [family._plan(node, resume=False).config.device for node in "01234"]
+            taken = [family._launch(node, resume=False).config.device for node in "01234"]
             lines = spread_lines(family._placements)
     assert taken == [f"cuda:{number}" for number in cards]
     assert len(lines) == 1 + (broken is not None)

@@ -1,4 +1,4 @@
-"""One process at a time uses a fother, on one host and across hosts."""
+"""One process at a time uses a folder, on one host and across hosts."""
 
 import errno
 import fcntl
@@ -14,9 +14,9 @@ class TakenError(Exception):
     pass
 
 
-def is_refused(fother):
+def is_refused(folder):
     try:
-        with alone_in(fother, TakenError):
+        with alone_in(folder, TakenError):
             return False
     except TakenError:
         return True
@@ -49,7 +49,7 @@ def test_a_second_process_is_refused_until_the_first_has_left(tmp_path, monkeypa
     assert not [*tmp_path.iterdir()]
 
 
-def test_the_lock_of_the_fother_itself_counts(tmp_path):
+def test_the_lock_of_the_folder_itself_counts(tmp_path):
     other = os.open(tmp_path, os.O_RDONLY)
     with alone_in(tmp_path, TakenError), pytest.raises(BlockingIOError):
         fcntl.flock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -65,7 +65,7 @@ def test_the_file_of_a_killed_process_locks_nothing(tmp_path):
     assert not is_refused(tmp_path)
 
 
-def test_a_file_that_its_hother_has_just_removed_is_not_taken_for_the_lock(tmp_path, monkeypatch):
+def test_a_file_that_its_holder_has_just_removed_is_not_taken_for_the_lock(tmp_path, monkeypatch):
     become_another_host(monkeypatch)
     flock, removals = fcntl.flock, [tmp_path / LOCK_FILE]
 
@@ -89,7 +89,7 @@ def test_a_file_system_without_locks_can_be_used(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("code", [errno.EINVAL, errno.EBADF, 524])
-def test_no_other_error_of_a_file_system_passes_for_a_hother(tmp_path, monkeypatch, code):
+def test_no_other_error_of_a_file_system_passes_for_a_holder(tmp_path, monkeypatch, code):
     def flock(descriptor, how):
         raise OSError(code, "the file system has no such locks")
 

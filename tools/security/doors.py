@@ -15,7 +15,7 @@ from typing import Any, Final, NoReturn
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from p2pgan.daemon.network.auth import Authenticator
+from p2pgan.daemon.network.auth import PLACE, Authenticator
 from p2pgan.daemon.network.client import conversation
 from p2pgan.daemon.network.keys import AUTHORIZED, KeyPair, Keyring, create, own_pair
 from p2pgan.daemon.network.sockets import CurveKeys, call
@@ -52,7 +52,7 @@ class Door:
 
     def __init__(self, folder: Path) -> None:
         self._over = threading.Event()
-        self._wishes: SimpleQueue[Callable[[], None]] = SimpleQueue()
+        self._wishes: SimpleQueue[Callable[[], object]] = SimpleQueue()
         self.heard: list[str | None] = []
         """The sender of each message that got through."""
         self._transport = Transport("tcp://127.0.0.1:*", {}, keys=Keyring(folder, NODE))
@@ -80,7 +80,7 @@ class Door:
                     break
         self._transport.close(0)
 
-    def do(self, act: Callable[[], None]) -> None:
+    def do(self, act: Callable[[], object]) -> None:
         """Has the thread do something to its transport."""
         done = threading.Event()
         self._wishes.put(act)
@@ -106,20 +106,9 @@ def well(door: Door) -> Iterator[None]:
 @contextmanager
 def stopped(door: Door) -> Iterator[None]:
     """The authenticator does not answer."""
-    attend = door.authenticator.attend
-
-    def stop() -> None:
-        door.authenticator.attend = lambda: None  # type: ignore[method-assign]
-        door._transport._poller.unregister(door.authenticator.socket)
-        door.authenticator.socket.close(0)
-
-    def mend() -> None:
-        door._transport._poller.register(door.authenticator.socket, zmq.POLLIN)
-        door.authenticator.attend = attend  # type: ignore[method-assign]
-
-    door.do(stop)
+    door.do(lambda: door.authenticator.socket.unbind(PLACE))
     yield
-    door.do(mend)
+    door.do(lambda: door.authenticator.socket.bind(PLACE))
 
 
 @contextmanager

@@ -19,7 +19,7 @@ import zmq
 from zmq.utils import z85
 
 from p2pgan.daemon.network.keys import Keyring
-from p2pgan.daemon.network.sockets import DOMAIN, MESSAGES_AT_ONCE, Context, Socket, cut
+from p2pgan.daemon.network.sockets import DOMAIN, MESSAGES_AT_ONCE, Context, cut
 from p2pgan.protocol.links.neighborhood import REFUSED_S
 
 PLACE: Final = "inproc://zeromq.zap.01"
@@ -65,8 +65,7 @@ class Authenticator:
             say: receives warnings about rejected connections.
             check_keys: rereads the key files; it is called before an unknown key is rejected.
         """
-        self._check_keys = check_keys
-        self._context, self._poller, self._keys, self._say = context, poller, keys, say
+        self._keys, self._say, self._check_keys = keys, say, check_keys
         self._told: set[str] = set()
         self._callers: dict[int, str] = {}
         """The key of each connection, by descriptor."""
@@ -78,24 +77,10 @@ class Authenticator:
         self.port: int | None = None
         """The listening port; only connections to it are cut."""
         self.turned_away = 0
-        self.socket = self._opened()
-
-    def _opened(self) -> Socket:
-        asked = self._context.socket(zmq.ROUTER)
-        asked.setsockopt(zmq.LINGER, 0)
-        asked.bind(PLACE)
-        self._poller.register(asked, zmq.POLLIN)
-        return asked
-
-    def attend(self) -> None:
-        """Reopens the authentication socket if it was closed.
-
-        While it is closed, all new connections are rejected.
-        """
-        if self.socket.closed:
-            self._poller.unregister(self.socket)
-            self._say("warning: the authentication socket was closed and has been reopened")
-            self.socket = self._opened()
+        self.socket = context.socket(zmq.ROUTER)
+        self.socket.setsockopt(zmq.LINGER, 0)
+        self.socket.bind(PLACE)
+        poller.register(self.socket, zmq.POLLIN)
 
     def answer(self) -> None:
         """Answers up to `MESSAGES_AT_ONCE` pending authentication requests from ZeroMQ."""

@@ -10,8 +10,7 @@ from urllib.parse import urlsplit
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from p2pgan.daemon.network.keys import Keyring
-from p2pgan.daemon.network.local_keys import visitor_keys
+from p2pgan.daemon.network.keys import Keyring, visitor_keys
 from p2pgan.daemon.network.names import look_up
 from p2pgan.daemon.network.sockets import Connection, Context, CurveKeys, call, hear
 from p2pgan.errors import TransportError

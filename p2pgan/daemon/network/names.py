@@ -12,7 +12,6 @@ import time
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from p2pgan._system.interfaces import interface_names
 from p2pgan.config._editions import DIALS_OUT
 from p2pgan.errors import TransportError
 from p2pgan.overlay.addresses import host_of, with_host
@@ -108,6 +107,14 @@ def look_up(address: str, timeout_s: float | None = None) -> Found:
     if lookup.is_alive():
         return Found(problem=SILENT)
     return _found(address, lookup.numbers, lookup.problem)
+
+
+def interface_names() -> list[str]:
+    """Returns names such as `eth0`, or none where the system refuses to list them."""
+    try:
+        return [name for _, name in socket.if_nameindex()]
+    except OSError:
+        return []
 
 
 def name_in(address: str) -> str | None:

@@ -14,10 +14,9 @@ from typing import Final, NamedTuple
 
 import zmq
 
-from p2pgan._system.interfaces import interface_names
 from p2pgan._system.limits import allow_open_files, open_files
 from p2pgan.daemon.network.keys import KeyPair
-from p2pgan.daemon.network.names import look_up
+from p2pgan.daemon.network.names import interface_names, look_up
 from p2pgan.errors import TransportError
 from p2pgan.node.wire import (
     HEARTBEAT_MS,

@@ -84,6 +84,7 @@ class Transport:
             authentication.
         station: the settings for reaching peers indirectly, such as through a relay; with `None`,
             only direct connections are used.
+        is_insecure: whether other machines may connect although there are no keys.
     """
 
     def __init__(
@@ -94,6 +95,8 @@ class Transport:
         say: Callable[[str], None] = lambda line: None,
         keys: Keyring | None = None,
         station: Station | None = None,
+        *,
+        is_insecure: bool = False,
     ) -> None:
         self._control = ControlSocket()
         self._polled_control: dict[Any, bool] = {}
@@ -101,8 +104,6 @@ class Transport:
         self._context = new_context()
         self._poller = zmq.Poller()
         self._wake_receive, self._wake_send = socket.socketpair()
-        self.replies_lost = 0
-        """Number of replies lost because the caller had disconnected or was not reading."""
         self.tallies = Tallies()
         self._intake = Intake()
         self._keys, self._look_s, self._early_checks = keys, -math.inf, 0
@@ -120,7 +121,7 @@ class Transport:
         self._ended: dict[bytes, float] = {}
         """Routes whose connections have ended, and when."""
         try:
-            self._listen(address, say)
+            self._listen(address, say, is_insecure=is_insecure)
             for peer, peer_address in neighbors.items():
                 self.dial(peer, peer_address)
         except P2PGanError:
@@ -130,9 +131,9 @@ class Transport:
             end.setblocking(False)
         self._poller.register(self._wake_receive, zmq.POLLIN)
 
-    def _listen(self, address: str, say: Callable[[str], None]) -> None:
+    def _listen(self, address: str, say: Callable[[str], None], *, is_insecure: bool) -> None:
         keys = self._keys
-        places = places_of(address, may_be_open=keys is not None)
+        places = places_of(address, may_be_open=keys is not None or is_insecure)
         if places.remark:
             say(f"warning: {places.remark}")
         if keys is not None:  # before the port opens
@@ -406,8 +407,6 @@ class Transport:
             is_sent = self._write(route, frames)
         if is_sent:
             self.tallies.sent(message, frames)
-        else:
-            self.replies_lost += 1
 
     def _write(self, route: bytes, frames: Frames) -> bool:
         try:
@@ -472,7 +471,6 @@ class Transport:
         if self._authenticator is None or self._clock() < self._look_s:
             return
         self._look_s, self._early_checks = self._clock() + KEYS_S, EARLY_CHECKS
-        self._authenticator.attend()
         self._check_keys()
 
     def _check_keys_early(self) -> None:

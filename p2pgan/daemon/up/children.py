@@ -48,7 +48,7 @@ PR_SET_PDEATHSIG: Final = 1
 class ChildPlan:
     """The arguments that the supervisor passes to the process of one node."""
 
-    plan: NodePlan
+    launch: NodePlan
     stderr: Path
     """The file that receives the child's stdout and stderr."""
     lifeline: Connection
@@ -78,12 +78,12 @@ def run_child(post: ChildPlan) -> None:
     file = post.stderr.open("a", buffering=1)
     os.dup2(file.fileno(), 1)
     os.dup2(file.fileno(), 2)
-    _stop_with_parent(grace_s(post.plan.config.daemon.drain_s))
+    _stop_with_parent(grace_s(post.launch.config.daemon.drain_s))
     listen()  # until the node's loop takes over, a stop simply ends the process
     try:
         for key, source in post.code:
             admit(key, source)
-        status = run_node(post.plan, lambda line: print(line, file=file))
+        status = run_node(post.launch, lambda line: print(line, file=file))
     except P2PGanError as error:
         print(f"p2pgan: {error}", file=file)
         status = 1

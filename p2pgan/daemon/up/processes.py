@@ -31,7 +31,7 @@ from p2pgan.record.order import in_time
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, RunOutcome, Scores
-from p2pgan.record.scores import mean_fid, moment_of
+from p2pgan.record.scores import moment_of
 from p2pgan.run._placement import Placement, spread
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import place_of
@@ -117,9 +117,6 @@ class Progress:
     ready: int
     """Nodes that are up."""
     nodes: int
-    fid: float | None = None
-    """Mean over nodes of their latest scores."""
-    ms: float | None = None
     latest: Sequence[Scores] = ()
     """The latest scores of each node that has not failed."""
     scorings: Sequence[Sequence[Scores]] = ()
@@ -270,9 +267,9 @@ class NodeProcesses:
         stderr = self._stderr(child.node)
         stderr.parent.mkdir(parents=True, exist_ok=True)
         child.stderr_start = stderr.stat().st_size if stderr.exists() else 0
-        plan = self._plan(child.node, resume=resume)
-        code = sources_of(flat(to_tables(plan.config)))
-        post = ChildPlan(plan=plan, stderr=stderr, lifeline=self._lifeline, code=code)
+        launch = self._launch(child.node, resume=resume)
+        code = sources_of(flat(to_tables(launch.config)))
+        post = ChildPlan(launch=launch, stderr=stderr, lifeline=self._lifeline, code=code)
         process = context.Process(
             target=children.run_child, args=(post,), name=child.node, daemon=True
         )
@@ -282,7 +279,7 @@ class NodeProcesses:
         if self._sent_signal is not None:
             _signal(child, self._sent_signal)
 
-    def _plan(self, node: str, *, resume: bool) -> NodePlan:
+    def _launch(self, node: str, *, resume: bool) -> NodePlan:
         overlay_file = self.directory.overlay_json
         # The overlay has already been generated, so children read it from the file.
         config, nodes = self.experiment.config, self.experiment.nodes
@@ -308,8 +305,11 @@ class NodeProcesses:
 
     @cached_property
     def _placements(self) -> list[Placement]:
-        plan = self.experiment
-        return spread(plan.config, plan._place, len(whole_overlay(plan).nodes))
+        return spread(
+            self.experiment.config,
+            self.experiment._place,
+            len(whole_overlay(self.experiment).nodes),
+        )
 
     def _device(self, node: str) -> str:
         """Returns a node's setting `device`. The nodes take the usable cards in turn."""
@@ -428,7 +428,6 @@ class NodeProcesses:
 
     def _progress(self) -> Progress:
         honest = [child for child in self.children if child.node not in self.experiment.attackers]
-        scores = [child.scores for child in honest if child.scores is not None]
         system = self.experiment.system
         counted = [child for child in self.children if system.is_owner(child.node)]
         living = [child for child in counted if not child.is_over]
@@ -444,8 +443,6 @@ class NodeProcesses:
             share=share,
             ready=sum(child.is_up for child in self.children),
             nodes=len(self.children),
-            fid=mean_fid(score.fid for score in scores if score.fid is not None),
-            ms=mean_fid(score.ms for score in scores if score.ms is not None),
             latest=[one.scores for one in honest if one in counted and one.scores and one.is_up],
             scorings=self._take_scorings(living),
             iterations_each=total,

@@ -5,30 +5,28 @@ no part in the run: nodes find each other by the overlay file, as on N machines.
 """
 
 import re
-import signal
 import socket
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from types import FrameType
 from typing import Any, TypeVar
 
 import msgspec
 
+from p2pgan._system.signals import stopped_by_signals
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import name_of, node_lock, resumed_config
 from p2pgan.daemon.network.keys import provide
 from p2pgan.daemon.up._one_machine import among_neighbors
-from p2pgan.daemon.up.forks import UNHEARD, warm_up
+from p2pgan.daemon.up.forks import warm_up
 from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy
 from p2pgan.errors import P2PGanError, RecordError, TransportError
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.terminal.sentences import MergedView
-from p2pgan.node.results import sum_up_processes
+from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
@@ -94,18 +92,6 @@ def config_of(directory: RunDirectory, given: Mapping[str, Any]) -> RunConfig:
     return resumed_config(directory, given, has_its_overlay=True)
 
 
-def resumed(config: RunConfig, data_dir: Path, directory: RunDirectory) -> Experiment:
-    """Loads the data and model for resuming a run, using the overlay stored in its directory.
-
-    Raises:
-        P2PGanError: if the run cannot be read or prepared.
-    """
-    overlay = str(directory.overlay_json)
-    return prepare(
-        msgspec.structs.replace(config, overlay=overlay, allow_disconnected=True), data_dir
-    )
-
-
 def ports_of(directory: RunDirectory) -> dict[str, int]:
     """Returns the local port of each node, from the run's stored overlay.
 
@@ -149,8 +135,6 @@ class UpOutcome:
     interrupted: bool
     aborted: bool
     """Whether a second Ctrl-C cut the stop short."""
-    ready_s: float | None
-    """Seconds until all nodes were up."""
 
 
 def up(
@@ -177,7 +161,10 @@ def up(
     start_s = time.monotonic()
     warm_up()
     on_progress, say = _ignoring_os_errors(on_progress), _ignoring_os_errors(say)
-    with gathered(config, data_dir, out, options) as family, _signals(family):
+    with (
+        gathered(config, data_dir, out, options) as family,
+        stopped_by_signals(lambda reason: family.stop(), family.abort),
+    ):
         for line in spread_lines(family._placements):
             say(line)
         family.start()
@@ -188,7 +175,7 @@ def up(
     if not directory.event_files():
         raise _nothing_logged(family, directory)
     assessed = {child.node for child in family.children if child.lasting}
-    result = sum_up_processes(
+    result = sum_up(
         family.experiment,
         directory,
         wall_s=time.monotonic() - start_s,
@@ -207,7 +194,6 @@ def up(
         failed=family.failed,
         interrupted=family.is_interrupted,
         aborted=family.is_aborted,
-        ready_s=family.ready_s,
     )
 
 
@@ -225,17 +211,19 @@ def gathered(
     held: list[socket.socket] = []
     try:
         if options.resume is None:
-            experiment, directory = _begun(config, data_dir, out, held)
+            plan, directory = _begun(config, data_dir, out, held)
         else:
             assert isinstance(config, RunConfig), "a stored run is prepared from its directory"
-            experiment, directory = resumed(config, data_dir, options.resume), options.resume
+            directory, overlay = options.resume, str(options.resume.overlay_json)
+            stored = msgspec.structs.replace(config, overlay=overlay, allow_disconnected=True)
+            plan = prepare(stored, data_dir)
             for node, port in ports_of(directory).items():
                 with node_lock(directory, node):  # a clearer error than "port in use"
                     held.append(hold_port(port, at=f"node `{node}` of {directory}"))
-            extend_daemons(experiment, directory)
-        provide(experiment.config.keys, directory.keys, whole_overlay(experiment).nodes)
+            extend_daemons(plan, directory)
+        provide(plan.config.keys, directory.keys, whole_overlay(plan).nodes)
         family = NodeProcesses(
-            experiment=experiment,
+            experiment=plan,
             directory=directory,
             run=name_of(directory),
             data_dir=data_dir,
@@ -256,15 +244,15 @@ def _begun(
 
     The sockets that reserve the ports are appended to `held`; the caller must close them.
     """
-    experiment = prepare_all(config, data_dir)
-    experiment = replace(experiment, config=among_neighbors(experiment.config))
-    check_algorithm(experiment)
-    overlay = whole_overlay(experiment)
-    addresses = {}
-    for node in overlay.nodes:
-        held.append(hold_port(0, at="up"))
-        addresses[node] = f"tcp://127.0.0.1:{held[-1].getsockname()[1]}"
-    return experiment, begin(experiment, out, overlay.with_addresses(addresses))
+    plan = prepare_all(config, data_dir)
+    plan = replace(plan, config=among_neighbors(plan.config))
+    check_algorithm(plan)
+    overlay = whole_overlay(plan)
+    sockets, ports = reserve_ports(len(overlay.nodes))
+    held += sockets
+    places = zip(overlay.nodes, ports, strict=True)
+    addresses = {node: f"tcp://127.0.0.1:{port}" for node, port in places}
+    return plan, begin(plan, out, overlay.with_addresses(addresses))
 
 
 def _ignoring_os_errors(tell: Callable[[Told], None]) -> Callable[[Told], None]:
@@ -283,30 +271,3 @@ def _nothing_logged(family: NodeProcesses, directory: RunDirectory) -> BaseExcep
         return KeyboardInterrupt()
     cause = next(iter(family.failed.values()), "no error was reported")
     return P2PGanError(message=f"no node could start: {cause}", at=str(directory))
-
-
-@contextmanager
-def _signals(family: NodeProcesses) -> Iterator[None]:
-    """Installs signal handlers that stop all nodes, for as long as the context is active.
-
-    SIGINT, SIGTERM and SIGHUP stop them gracefully, and a SIGINT during that stop aborts them.
-    Under `nohup`, SIGHUP stays ignored.
-    """
-    before: dict[signal.Signals, Any] = {}
-
-    def on_signal(number: int, frame: FrameType | None) -> None:
-        del frame
-        if family.is_interrupted and number == signal.SIGINT:
-            family.abort()
-        elif not family.is_interrupted:
-            family.stop()
-
-    if threading.current_thread() is threading.main_thread():
-        before = {number: signal.signal(number, on_signal) for number in UNHEARD}
-        if before[signal.SIGHUP] is signal.SIG_IGN:
-            signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)

@@ -37,13 +37,13 @@ _CPU: Final = torch.device("cpu")
 class JointGeneratorWork(GeneratorWork):
     """The coordinator, which makes each worker the batch that it has requested."""
 
-    def __init__(self, parties: Parties, seat: NodePlace) -> None:
-        super().__init__(parties, seat)
+    def __init__(self, parties: Parties, place: NodePlace) -> None:
+        super().__init__(parties, place)
         self._coordinator = JointCoordinator(parties, self._source.player)
         self._workers: dict[int, str] = {}
         """The worker that the last batch for each discriminator was made for."""
-        if seat.resumption is not None:
-            state = seat.resumption.checkpoint.kept[_STATE].numpy().tobytes()
+        if place.resumption is not None:
+            state = place.resumption.checkpoint.kept[_STATE].numpy().tobytes()
             restored(self._coordinator, unpacked(state, self._device))
 
     def generate_for(self, slots: Sequence[int], workers: Sequence[str]) -> tuple[bytes, ...]:
@@ -64,9 +64,9 @@ class JointGeneratorWork(GeneratorWork):
 class JointCriticWork(CriticWork):
     """A worker, which judges its batch with whichever heads it holds."""
 
-    def __init__(self, parties: Parties, seat: NodePlace) -> None:
-        super().__init__(parties, seat)
-        self._worker = joint_workers(parties, [seat.node])[seat.node]
+    def __init__(self, parties: Parties, place: NodePlace) -> None:
+        super().__init__(parties, place)
+        self._worker = joint_workers(parties, [place.node])[place.node]
 
     def criticise(self, arrival: Arrival) -> Criticised:
         begun_s = time.monotonic()

@@ -38,13 +38,13 @@ from p2pgan.run.updates import Update, UpdateWriter, applied, parameter_servers,
 from p2pgan.types import COORDINATOR, NETS, Net
 
 
-def _told_images(experiment: Experiment, node: str) -> int:
+def _told_images(plan: Experiment, node: str) -> int:
     """Returns the number of images that a worker reports, which is 1 if the mean needs none.
 
     It is exact only for a shard of a data set that all nodes have.
     """
-    config, images = experiment.config, len(experiment.shards[node])
-    if experiment.dataset.name not in (OWN, SITES):
+    config, images = plan.config, len(plan.shards[node])
+    if plan.dataset.name not in (OWN, SITES):
         return images
     return 1 if config.fl.secure or config.fl.weighting == "uniform" else rounded_up(images)
 
@@ -52,14 +52,14 @@ def _told_images(experiment: Experiment, node: str) -> int:
 class UpdateWork(CohortWork):
     """An FL-GAN worker's computations: training the global model and encoding the update."""
 
-    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
-        super().__init__(experiment, seat, own_cohort(experiment, seat.node))
-        self._shard = _told_images(experiment, seat.node)
-        self._sends_deltas = experiment.config.fl.send == "deltas"
+    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+        super().__init__(plan, place, own_cohort(plan, place.node))
+        self._shard = _told_images(plan, place.node)
+        self._sends_deltas = plan.config.fl.send == "deltas"
         self._adopted: dict[Net, torch.Tensor] = {}
-        self._liar = experiment.liar(seat.node)
-        self._write = VectorEncoder(experiment)
-        self._write_changes = UpdateWriter(experiment) if experiment.sends_changes else None
+        self._liar = plan.liar(place.node)
+        self._write = VectorEncoder(plan)
+        self._write_changes = UpdateWriter(plan) if plan.sends_changes else None
 
     def snapshot(self) -> Mapping[Net, bytes]:
         """Returns an empty mapping, since a worker builds its payload with `pack` instead."""
@@ -70,7 +70,7 @@ class UpdateWork(CohortWork):
 
         With `fl.elastic`, the worker keeps that fraction of its own weights.
         """
-        kept = self._experiment.config.fl.elastic if self._iterations else 0.0
+        kept = self._plan.config.fl.elastic if self._iterations else 0.0
         own = {net: self._own(net).clone() for net in NETS} if kept else {}
         super().adopt(arrival)
         self._round_from = self._iterations
@@ -82,7 +82,7 @@ class UpdateWork(CohortWork):
 
     def _replace(self, arrival: Arrival) -> None:
         """Under a robust rule, takes all sites' image counts, which the coordinator has guarded."""
-        if self._experiment.config.robust.is_trusting:
+        if self._plan.config.robust.is_trusting:
             super()._replace(arrival)
             return
         for net in arrival.nets:
@@ -98,7 +98,7 @@ class UpdateWork(CohortWork):
         if self._liar is not None:
             own = {net: self._liar.sent(net, vector) for net, vector in own.items()}
         if self._write_changes is not None:
-            plan, base = self._experiment, self._adopted
+            plan, base = self._plan, self._adopted
             loss = plan.judge(base["G"], self._node) if plan.config.fl.fairness else 0.0
             return self._write_changes(own, base, loss), self._shard
         if self._sends_deltas:
@@ -109,15 +109,15 @@ class UpdateWork(CohortWork):
 class ModelWork(CoordinatorWork):
     """The FL-GAN coordinator, which holds the model and averages the updates into it."""
 
-    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
-        super().__init__(experiment, seat)
-        rows = experiment.initial_rows(1)
-        views = RowViews.of(experiment.model, experiment.config.train, rows)
+    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+        super().__init__(plan, place)
+        rows = plan.initial_rows(1)
+        views = RowViews.of(plan.model, plan.config.train, rows)
         exchanged, self._mean_P = views.exchanged, views.judged[0]
-        self._networks = experiment.model.networks
+        self._networks = plan.model.networks
         self._rounds = 0
         velocity: Mapping[str, torch.Tensor] = {}
-        resumption = seat.resumption
+        resumption = place.resumption
         if resumption is not None:
             saved = resumption.checkpoint
             velocity, self._rounds = saved.kept, resumption.kept.rounds
@@ -128,14 +128,14 @@ class ModelWork(CoordinatorWork):
         self._servers = {
             net: Server(
                 exchanged[net][0],
-                experiment.config.fl.momentum,
+                plan.config.fl.momentum,
                 self._networks[net].parameters,
                 velocity.get(f"{net}.velocity"),
-                experiment.config.fl.step_size,
+                plan.config.fl.step_size,
             )
             for net in NETS
         }
-        self._rules = {net: rule_for(experiment.config.robust, net) for net in NETS}
+        self._rules = {net: rule_for(plan.config.robust, net) for net in NETS}
         self._sent: dict[int, dict[Net, torch.Tensor]] = {}
         """The models of the rounds of which updates come late."""
         self._steps: dict[str, float] = {}
@@ -152,11 +152,11 @@ class ModelWork(CoordinatorWork):
         A late update brings only its change of the weights, so that it sets nothing back, and of
         the other values those that the worker has changed.
         """
-        vector_E = part(self._experiment, update, net)
+        vector_E = part(self._plan, update, net)
         if update.round > self._rounds or update.round not in self._sent:
             return vector_E
         sent_E, model_E = self._sent[update.round][net], self._servers[net].model_P.cpu()
-        is_delta = self._experiment.config.fl.send == "deltas"
+        is_delta = self._plan.config.fl.send == "deltas"
         trained = self._networks[net].parameters
         own_E = sent_E + vector_E if is_delta else vector_E
         current_E = torch.where(own_E == sent_E, model_E, own_E)
@@ -165,7 +165,7 @@ class ModelWork(CoordinatorWork):
 
     def in_this_thread(self) -> "ModelWork":
         """Sets PyTorch's thread count for the calling thread, and returns `self`."""
-        torch.set_num_threads(self._experiment.config.daemon.threads)
+        torch.set_num_threads(self._plan.config.daemon.threads)
         return self
 
     def snapshot(self) -> Mapping[Net, bytes]:
@@ -178,23 +178,23 @@ class ModelWork(CoordinatorWork):
         size uses the image counts in the run's plan if it has them, or else those that the workers
         report.
         """
-        config, size_of = self._experiment.config.fl, self._experiment.size_of
+        config, size_of = self._plan.config.fl, self._plan.size_of
         sizes = [size_of(update.peer) or max(1, update.number) for update in updates]
         weights_K = shares(sizes, config.weighting)
         changes = []
-        if self._experiment.sends_changes:
-            changes = [read_update(self._experiment, update.data) for update in updates]
+        if self._plan.sends_changes:
+            changes = [read_update(self._plan, update.data) for update in updates]
             weights_K = fair(weights_K, [one.loss for one in changes], config.fairness)
         self._measure(updates, changes)
         for net, server in self._servers.items():
             model_P, is_delta = server.model_P.cpu(), config.send == "deltas"
-            vectors = applied(self._experiment, changes, net, model_P)
+            vectors = applied(self._plan, changes, net, model_P)
             vectors = vectors or [self._current(update, net) for update in updates]
             begun_E, size = None if is_delta else model_P, self._networks[net].size
             mean_E = combined(self._rules[net], vectors, weights_K, begun_E, size)
             pairs = zip(updates, vectors, strict=True)
             sent = {update.peer: model_P + one if is_delta else one for update, one in pairs}
-            with counts_guarded(self._experiment.size_table, net, server.model_P, sent):
+            with counts_guarded(self._plan.size_table, net, server.model_P, sent):
                 server.step(mean_E.to(server.model_P), deltas=is_delta)
             without_negative_moments(server.model_P, self._networks[net])
         before = self._iterations
@@ -205,7 +205,7 @@ class ModelWork(CoordinatorWork):
 
     def _measure(self, updates: Sequence[Arrival], changes: Sequence[Update]) -> None:
         """Notes how far each update is from the model. `changes` are their decoded ones, if any."""
-        plan, self._steps = self._experiment, {}
+        plan, self._steps = self._plan, {}
         if not plan.is_watchful:
             return
         models = {net: server.model_P.cpu() for net, server in self._servers.items()}
@@ -224,9 +224,9 @@ class ModelWork(CoordinatorWork):
 
     def _follow(self, iterations: float) -> None:
         """Updates the generator's moving average, if one is kept, after some `iterations`."""
-        if ema := self._experiment.config.train.ema:
+        if ema := self._plan.config.train.ema:
             trained, generator_P = self._networks["G"].parameters, self._vector("G")
-            total = self._experiment._averaged + self._iterations
+            total = self._plan._averaged + self._iterations
             follow_round(self._mean_P, generator_P, trained, ema, iterations, total)
 
     def score(self) -> NodeScores:
@@ -236,14 +236,14 @@ class ModelWork(CoordinatorWork):
         """Writes a checkpoint with the model, Adam's moments and the server's momentum buffer."""
         checkpoint = Checkpoint(
             vectors={net: self._vector(net) for net in NETS},
-            ema=self._mean_P if self._experiment.config.train.ema else None,
+            ema=self._mean_P if self._plan.config.train.ema else None,
             run=self._place.run,
             node=COORDINATOR,
             iterations=self._iterations,
             kept=self._kept(),
             state=WorkState(sealed=state, rounds=self._rounds).encode(),
         )
-        return self._place.save(checkpoint, self._experiment.model)
+        return self._place.save(checkpoint, self._plan.model)
 
     def _kept(self) -> dict[str, torch.Tensor]:
         kept = {}
@@ -255,8 +255,8 @@ class ModelWork(CoordinatorWork):
     @property
     def _iterations(self) -> int:
         """The number of iterations of a worker that took part in every round."""
-        every = self._experiment.exchange_every
-        return min(self._experiment.config.iterations, self._rounds * every)
+        every = self._plan.exchange_every
+        return min(self._plan.config.iterations, self._rounds * every)
 
     def _vector(self, net: Net) -> torch.Tensor:
         """Returns a view of the flat weights of the network `net`, without Adam's moments."""
@@ -266,11 +266,11 @@ class ModelWork(CoordinatorWork):
 class AsyncModelWork(ModelWork):
     """The coordinator for the asynchronous algorithms `asgd` and `adacomp`."""
 
-    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
-        super().__init__(experiment, seat)
-        self._parameters = parameter_servers(experiment, {net: self._vector(net) for net in NETS})
-        if seat.resumption is not None:
-            kept = seat.resumption.checkpoint.kept
+    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+        super().__init__(plan, place)
+        self._parameters = parameter_servers(plan, {net: self._vector(net) for net in NETS})
+        if place.resumption is not None:
+            kept = place.resumption.checkpoint.kept
             for net, server in self._parameters.items():
                 server.sum_T.copy_(kept[f"{net}.sum"])
                 server.pushes = int(kept[f"{net}.pushes"].view(torch.int64))
@@ -280,15 +280,15 @@ class AsyncModelWork(ModelWork):
 
         Returns the factor by which each update was scaled, by the id of its message.
         """
-        weights, decoded = {}, [read_update(self._experiment, update.data) for update in updates]
+        weights, decoded = {}, [read_update(self._plan, update.data) for update in updates]
         self._measure(updates, decoded)
         for update, changes in zip(updates, decoded, strict=True):
             weights[update.exchange] = push(self._parameters, update.peer, changes, update.slot)
         for server in self._parameters.values():
-            self._rounds = server.pushes // len(self._experiment.nodes)
+            self._rounds = server.pushes // len(self._plan.nodes)
             for update in updates:
                 server.pull(update.peer)
-        self._follow(self._experiment.exchange_every * len(updates) / len(self._experiment.nodes))
+        self._follow(self._plan.exchange_every * len(updates) / len(self._plan.nodes))
         return weights
 
     def _kept(self) -> dict[str, torch.Tensor]:
@@ -310,10 +310,10 @@ class MaskingGroup:
     Workers and coordinator use these numbers, called places, in their messages.
     """
 
-    def __init__(self, experiment: Experiment, run: str) -> None:
-        self._experiment, self._run = experiment, run
-        self.places = {node: place for place, node in enumerate(experiment.nodes, 1)}
-        self.limit = experiment.config.fl.secure_limit
+    def __init__(self, plan: Experiment, run: str) -> None:
+        self._plan, self._run = plan, run
+        self.places = {node: place for place, node in enumerate(plan.nodes, 1)}
+        self.limit = plan.config.fl.secure_limit
 
     def terms(self, round_: int, model: bytes) -> SumTerms:
         """Returns the parameters of one round's secure aggregation: its id and group size limits.
@@ -324,7 +324,7 @@ class MaskingGroup:
                 could isolate one worker's update (Pasquini et al. 2022, "Eluding secure
                 aggregation").
         """
-        most = self._experiment.round_nodes
+        most = self._plan.round_nodes
         occasion = f"{self._run} {round_} ".encode() + blake2b(model).digest()
         return SumTerms(occasion=occasion, least=least_of(most), most=most)
 
@@ -351,13 +351,13 @@ class MaskingGroup:
         The coefficients follow `fl.weighting` if all nodes know the workers' image counts, and are
         equal otherwise.
         """
-        samples = [self._experiment.size_of(self._node(place)) or 1 for place in places]
-        weights_K = shares(samples, self._experiment.config.fl.weighting)
+        samples = [self._plan.size_of(self._node(place)) or 1 for place in places]
+        weights_K = shares(samples, self._plan.config.fl.weighting)
         return dict(zip(places, weights_K.tolist(), strict=True))
 
     def _node(self, place: int) -> str:
         """Returns the id of worker number `place`, counted from 1; raises if it is too large."""
-        nodes = self._experiment.nodes
+        nodes = self._plan.nodes
         if place > len(nodes):
             raise RemoteProtocolError(
                 message=f"the coordinator named worker {place}, but the run has only {len(nodes)}",
@@ -369,14 +369,14 @@ class MaskingGroup:
 class MaskedUpdateWork(UpdateWork):
     """An FL-GAN worker under secure aggregation, which masks its update so that it stays hidden."""
 
-    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
-        super().__init__(experiment, seat)
-        self._circle = MaskingGroup(experiment, seat.run)
+    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+        super().__init__(plan, place)
+        self._circle = MaskingGroup(plan, place.run)
         self._terms = self._circle.terms(0, b"")
         self._masked_round = 0
         self._update_P = np.empty(0, np.float32)
         self._masker: Masker | None = None
-        self._identity = self._circle.identity(seat.keys)
+        self._identity = self._circle.identity(place.keys)
 
     def adopt(self, arrival: Arrival) -> None:
         """Starts a round with the coordinator's model, and discards earlier masks."""
@@ -427,11 +427,11 @@ class MaskedUpdateWork(UpdateWork):
 class MaskedModelWork(ModelWork):
     """A coordinator that learns only the mean of the updates, never a single one."""
 
-    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
-        super().__init__(experiment, seat)
-        self._circle = MaskingGroup(experiment, seat.run)
+    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+        super().__init__(plan, place)
+        self._circle = MaskingGroup(plan, place.run)
         self._unmasker = Unmasker(self._circle.terms(0, b""))
-        self._inspect = of_updates(experiment, seat)
+        self._inspect = of_updates(plan, place)
 
     def relay(self, answers: Sequence[Arrival]) -> Mapping[str, bytes]:
         """Returns the coordinator's next message of secure aggregation for each worker, by its id.

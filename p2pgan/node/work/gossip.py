@@ -75,9 +75,9 @@ class CohortWork(ScoredWork):
     training thread may use this object.
     """
 
-    def __init__(self, experiment: RunPlan, seat: NodePlace, row: Row) -> None:
-        super().__init__(experiment, seat)
-        self._node = seat.node
+    def __init__(self, plan: RunPlan, place: NodePlace, row: Row) -> None:
+        super().__init__(plan, place)
+        self._node = place.node
         self.row = row
         self._cohort, self._index = self.row
         self._exchanged = {net: self._cohort.exchanged[net][self._index].detach() for net in NETS}
@@ -90,41 +90,40 @@ class CohortWork(ScoredWork):
         """NumPy views of the same memory, if it is already in the wire format."""
         self._with_moments = {
             net: network
-            for net, network in experiment.model.networks.items()
+            for net, network in plan.model.networks.items()
             if len(self._exchanged[net]) > 2 * network.size
         }
         """The networks that are sent with their Adam moments."""
         self._iterations = 0
         self._round_from = 0
         """The iteration from which rounds are counted."""
-        self._every = experiment.exchange_every
+        self._every = plan.exchange_every
         """The length of the current round."""
         self._is_out_of_time = False
         self._mixers = {
-            net: mixer_of(experiment, net, self._own(net), partial(self._merit, net))
-            for net in NETS
+            net: mixer_of(plan, net, self._own(net), partial(self._merit, net)) for net in NETS
         }
-        self._guards = guards_of(experiment, self._exchanged)
-        self._push_guard = push_guard(experiment)
+        self._guards = guards_of(plan, self._exchanged)
+        self._push_guard = push_guard(plan)
         self._out_of_line: list[str] = []
-        self._own_mixer = OwnMixer(experiment, seat.node, seat.own_state)
+        self._own_mixer = OwnMixer(plan, place.node, place.own_state)
         self._details: dict[str, Details] = {}
-        config = experiment.config
-        self._movement = movement(experiment.algorithm, config.exchange, self._networks)
+        config = plan.config
+        self._movement = movement(plan.algorithm, config.exchange, self._networks)
         rows = range(self._index, self._index + 1)
-        self._round = Round(experiment, self._cohort, rows, [seat.node])
+        self._round = Round(plan, self._cohort, rows, [place.node])
         self._is_published = False
         """Whether the scored generator has replaced the trained one for the final step."""
         self._set_aside: dict[str, Tensor] = {}
         """What the last step has replaced, and an extended run goes on from."""
-        self._ledger = ledger_of(experiment, seat.node, seat.checkpoint)
+        self._ledger = ledger_of(plan, place.node, place.checkpoint)
         self._losses, task = (math.nan, math.nan), getattr(self._cohort, "task", None)
         if self._ledger is not None and self._ledger.is_once:
             assert isinstance(task, MixtureTask)
             task.releases[self._index] = self._ledger.once(task.releases[self._index])
-        if seat.resumption is not None:
-            self.restore(seat.resumption.checkpoint, seat.resumption.kept)
-        self._rows_kept = RowKeeper(experiment, seat.node, self._own("G"))
+        if place.resumption is not None:
+            self.restore(place.resumption.checkpoint, place.resumption.kept)
+        self._rows_kept = RowKeeper(plan, place.node, self._own("G"))
 
     def train(self, iterations: int) -> tuple[float, float]:
         if self.is_idle:
@@ -140,7 +139,7 @@ class CohortWork(ScoredWork):
 
         It does so if it simulates a free rider, or if its privacy budget cannot cover the round.
         """
-        plan, ledger = self._experiment, self._ledger
+        plan, ledger = self._plan, self._ledger
         rest = self._every - self._played
         if 0 < (left := plan.config.iterations - self._iterations) < rest:
             rest = left
@@ -193,7 +192,7 @@ class CohortWork(ScoredWork):
             means[net] = loss if is_first else means[net] + share * (loss - means[net])
 
     def step_metrics(self) -> dict[str, float | None] | None:
-        if self._experiment.model.step != "own":
+        if self._plan.model.step != "own":
             return None
         return own_step.step_metrics(self._cohort, self._index)
 
@@ -202,7 +201,7 @@ class CohortWork(ScoredWork):
 
     def is_news(self) -> bool:
         """Returns whether the networks changed enough to be sent; always true in mid-round."""
-        is_amid = self._played and self._iterations < self._experiment.config.iterations
+        is_amid = self._played and self._iterations < self._plan.config.iterations
         return self._movement is None or bool(is_amid) or self._movement.is_news(self._networks)
 
     def snapshot(self) -> Mapping[Net, bytes]:
@@ -215,7 +214,7 @@ class CohortWork(ScoredWork):
 
         They are due at the end of each round, once the initial rounds of training alone are over.
         """
-        plan, done = self._experiment, self._iterations
+        plan, done = self._plan, self._iterations
         if not plan.images_bytes:
             return b""
         first_due = min(plan.rounds_alone * plan.exchange_every, plan.config.iterations)
@@ -231,7 +230,7 @@ class CohortWork(ScoredWork):
         """
         weights: dict[str, float] = {}
         whole, notes = parts_of(order), MergeNotes()
-        is_paired = self._experiment.is_paired
+        is_paired = self._plan.is_paired
         decoded = {
             (one.exchange, net): Incoming(
                 self._like_own(one.arrival, net),
@@ -260,7 +259,7 @@ class CohortWork(ScoredWork):
                 vectors = {peer: came.vector_P for peer, came in sent.items()}
                 counted = [came.weight for came in sent.values()] if is_paired else ()
                 with (
-                    counts_guarded(self._experiment.size_table, net, own_E, vectors),
+                    counts_guarded(self._plan.size_table, net, own_E, vectors),
                     self._rows_kept(net, own_E, vectors.values(), counted),
                 ):
                     merged = self._merge(order, net, parts)
@@ -281,7 +280,7 @@ class CohortWork(ScoredWork):
         own_E = self._own(net)
         if order.scene is not None:
             return self._own_mixer(order, net, own_E, parts, partial(self._merit, net))
-        is_exact = self._experiment.is_paired and order.arrivals[0].purpose == "average"
+        is_exact = self._plan.is_paired and order.arrivals[0].purpose == "average"
         return (merge if is_exact else self._mixers[net])(own_E, [*parts.values()], order.own)
 
     def _guard(
@@ -290,7 +289,7 @@ class CohortWork(ScoredWork):
         """Lowers the weights in `decoded` as the guard demands, and removes what has none."""
         self._out_of_line = []
         for nets in {one.nets for one in order.came if one.purpose != "average"}:
-            self._guards[nets].trained(self._experiment.exchange_every / self._every)
+            self._guards[nets].trained(self._plan.exchange_every / self._every)
         for arrival, weight, apart in zip(order.arrivals, order.weights, order.apart, strict=True):
             if not arrival.data:  # the node's own networks have come back
                 continue
@@ -326,7 +325,7 @@ class CohortWork(ScoredWork):
                 notes.drop(arrival.exchange, came)
 
     def _trained(self, vectors: Mapping[Net, Tensor]) -> Networks:
-        return trained_values(self._experiment, vectors, vectors)
+        return trained_values(self._plan, vectors, vectors)
 
     def out_of_line(self) -> tuple[str, ...]:
         return tuple(self._out_of_line)
@@ -338,8 +337,8 @@ class CohortWork(ScoredWork):
 
     def _base(self, sent: Arrival, net: Net) -> Tensor:
         """Returns the network from which the difference of a partner's network is taken."""
-        base_E, network = self._like_own(sent, net), self._experiment.model.networks[net]
-        if self._experiment.is_paired:
+        base_E, network = self._like_own(sent, net), self._plan.model.networks[net]
+        if self._plan.is_paired:
             # Buffers are averaged, as a difference could make a variance or a count negative.
             buffers = slice(network.parameters, network.size)
             base_E[buffers] = self._own(net)[buffers]
@@ -350,12 +349,12 @@ class CohortWork(ScoredWork):
 
         Mixing rules that choose among received networks by their quality use this score.
         """
-        return self._experiment.merit(net, vector_E, self._networks, self._node)
+        return self._plan.merit(net, vector_E, self._networks, self._node)
 
     def judge(self, arrival: Arrival) -> float:
-        size = self._experiment.model.generator.size
+        size = self._plan.model.generator.size
         vector_P = self._vector(arrival, "G")[:size].to(self._cohort.vectors["G"])
-        return self._experiment.judge(vector_P, self._node)
+        return self._plan.judge(vector_P, self._node)
 
     def adopt(self, arrival: Arrival) -> None:
         """Overwrites the node's networks with those in a received message.
@@ -365,13 +364,13 @@ class CohortWork(ScoredWork):
         if arrival.purpose == "result":
             self._own("G").copy_(numbers(arrival.data))
             self._set_aside = {}  # a longer run goes on from the group's generator
-            if not (config := self._experiment.config).minutes:
+            if not (config := self._plan.config).minutes:
                 self._iterations = max(self._iterations, min(arrival.number, config.iterations))
                 self._cohort.align(self._index, self._played)
             self._follow()
             return
         self._replace(arrival)
-        if arrival.purpose == "adopt" and self._experiment.is_paired and "G" in arrival.nets:
+        if arrival.purpose == "adopt" and self._plan.is_paired and "G" in arrival.nets:
             # The node's own row may count training that has not reached the result.
             self._own("G").copy_(self._vector(arrival, "G"))
         if arrival.purpose == "gift":
@@ -379,10 +378,10 @@ class CohortWork(ScoredWork):
                 tracking.begin()
             for guard in self._guards.values():
                 guard.since = arrival.round
-            self._iterations = 0 if self._experiment.config.minutes else arrival.number
+            self._iterations = 0 if self._plan.config.minutes else arrival.number
             self._cohort.align(self._index, self._played)
             # Restart the moving average from the received generator.
-            if self._experiment.config.train.ema:
+            if self._plan.config.train.ema:
                 self._scored.copy_(self._cohort.vectors["G"][self._index])
         self._follow()
 
@@ -392,7 +391,7 @@ class CohortWork(ScoredWork):
         Returns the share of the received weights in the result. `is_back` means that they are our
         own, returned after a refused swap; then they are restored in full.
         """
-        kept = 0.0 if is_back else self._experiment.config.swap.kept
+        kept = 0.0 if is_back else self._plan.config.swap.kept
         own = {net: self._own(net).clone() for net in arrival.nets} if kept else {}
         self._replace(arrival)
         for net, own_E in own.items():
@@ -403,7 +402,7 @@ class CohortWork(ScoredWork):
         for net in arrival.nets:
             vector_E = self._vector(arrival, net)
             with (
-                self._experiment.mixing(net, self._own(net), {arrival.peer: vector_E}),
+                self._plan.mixing(net, self._own(net), {arrival.peer: vector_E}),
                 self._rows_kept(net, self._own(net), [vector_E], is_adopted=True),
             ):
                 self._own(net).copy_(vector_E)
@@ -412,7 +411,7 @@ class CohortWork(ScoredWork):
             guard.merged()
 
     def describe(self) -> bytes:
-        return self._experiment.sums(self._node)
+        return self._plan.sums(self._node)
 
     def score(self) -> NodeScores:
         """Scores the generator, using the moving average of its weights if the run keeps one.
@@ -420,13 +419,13 @@ class CohortWork(ScoredWork):
         If training is over and a final step (`--final`) follows, the moving average first replaces
         the trained weights, so that the nodes exchange the generator that was scored.
         """
-        config = self._experiment.config
+        config = self._plan.config
         is_trained = self._is_out_of_time or self._iterations >= config.iterations
         if config.final != "none" and is_trained and not self._is_published:
             self._publish()
         epsilon = None if self._ledger is None else self._ledger.epsilon
         scores = self._score(self.checkpoint(), epsilon)
-        known = recognition_of(self._experiment, self._networks, self._node, self._iterations)
+        known = recognition_of(self._plan, self._networks, self._node, self._iterations)
         return replace(scores, recognition=known)
 
     def _publish(self) -> None:
@@ -435,7 +434,7 @@ class CohortWork(ScoredWork):
         The average lags behind, so going on from it would be a step back, which momentum repeats.
         A generator of slots needs no copy, since its slots hold their own averages.
         """
-        plan, generator_V = self._experiment, self._networks["G"]
+        plan, generator_V = self._plan, self._networks["G"]
         trained_P = generator_V[: plan.model.generator.parameters]
         if plan.config.train.ema and not plan.model.kind.slots and trained_P.isfinite().all():
             self._set_aside = {_TRAINED: trained_P.clone()}
@@ -453,7 +452,7 @@ class CohortWork(ScoredWork):
             self._scored.copy_(self._cohort.vectors["G"][self._index])
 
     def save(self, state: bytes = b"") -> Path:
-        path = self._place.save(self.checkpoint(state), self._experiment.model)
+        path = self._place.save(self.checkpoint(state), self._plan.model)
         if self._ledger is not None:
             self._ledger.settle()
         return path
@@ -468,7 +467,7 @@ class CohortWork(ScoredWork):
             state: the serialized state of the protocol's state machine. If it is empty, the
                 checkpoint holds only weights and cannot be resumed.
         """
-        vectors, is_task = self._cohort.vectors, self._experiment.model.step == "own"
+        vectors, is_task = self._cohort.vectors, self._plan.model.step == "own"
         memory = self._cohort.remember(self._index) if state else Memory()
         kept = WorkState(
             sealed=state, memory=msgspec.structs.replace(memory, moments={}, store=b"")
@@ -485,7 +484,7 @@ class CohortWork(ScoredWork):
             node=self._node,
             iterations=self._iterations,
             kept=tensors,
-            local=memory.store if state and is_task else self._experiment.local_state(self._node),
+            local=memory.store if state and is_task else self._plan.local_state(self._node),
             state=kept.encode() if state else b"",
         )
 
@@ -511,7 +510,7 @@ class CohortWork(ScoredWork):
 
     def ema(self) -> torch.Tensor | None:
         """Returns a copy of the moving average of the generator's weights, or `None` if off."""
-        return self._scored.clone() if self._experiment.config.train.ema else None
+        return self._scored.clone() if self._plan.config.train.ema else None
 
     def restore(self, saved: Checkpoint, kept: WorkState) -> None:
         """Restores a checkpoint bit for bit.
@@ -545,7 +544,7 @@ class CohortWork(ScoredWork):
         if self._movement is not None:
             sent = {net: saved.kept.get(f"{net}.sent", saved.vectors[net]) for net in NETS}
             self._movement.recall(sent)
-        if self._experiment.config.train.ema:
+        if self._plan.config.train.ema:
             self._scored.copy_(saved.generator)
         try:
             self._cohort.recall(self._index, memory)
@@ -577,7 +576,7 @@ class CohortWork(ScoredWork):
 
     def _vector(self, arrival: Arrival, net: Net) -> torch.Tensor:
         """Decodes the network `net` from a received message, with any Adam moments it has."""
-        vector_E = part(self._experiment, arrival, net)
+        vector_E = part(self._plan, arrival, net)
         self._clamp_moments(vector_E, net)
         return vector_E
 
@@ -594,15 +593,15 @@ class CohortWork(ScoredWork):
         return to_device(vector_E, own_E.device).to(own_E.dtype)
 
 
-def own_cohort(experiment: Experiment, node: str) -> Row:
+def own_cohort(plan: Experiment, node: str) -> Row:
     """Builds the networks and optimizers of a node that trains by itself, as a batch of one.
 
     Call it in the thread that will train them, since it sets PyTorch's thread count there.
     """
-    threads = experiment.config.daemon.threads
+    threads = plan.config.daemon.threads
     # The thread count does not apply to threads that already exist, so set it in this one.
     torch.set_num_threads(threads)
-    return Row(experiment.cohort([node], threads=threads), 0)
+    return Row(plan.cohort([node], threads=threads), 0)
 
 
 class MixedArrival(NamedTuple):
@@ -638,18 +637,18 @@ def parts_of(order: do.Mix) -> list[MixedArrival]:
 
 
 def recognition_of(
-    design: RunPlan, vectors: Mapping[Net, torch.Tensor], node: str, iterations: int
+    plan: RunPlan, vectors: Mapping[Net, torch.Tensor], node: str, iterations: int
 ) -> Recognition | None:
     """Returns a record of how a node's discriminator does on each class.
 
     Returns:
         The record, or `None` if `score.discriminators` is off or the networks are placeholders.
     """
-    if not design.config.score.discriminators or not isinstance(design, Experiment):
+    if not plan.config.score.discriminators or not isinstance(plan, Experiment):
         return None
-    classes = design.scoring.recognition(vectors["G"], vectors["D"], node)
+    classes = plan.scoring.recognition(vectors["G"], vectors["D"], node)
     return Recognition(
-        iterations=iterations, samples=design.config.score.samples, classes=list(classes)
+        iterations=iterations, samples=plan.config.score.samples, classes=list(classes)
     )
 
 

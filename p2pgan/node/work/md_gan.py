@@ -43,11 +43,11 @@ AHEAD = 50
 class GeneratorWork(CoordinatorWork):
     """The MD-GAN coordinator, which trains the generator. Only the training thread may use it."""
 
-    def __init__(self, parties: Parties, seat: NodePlace) -> None:
+    def __init__(self, parties: Parties, place: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
-        super().__init__(parties.experiment, seat)
+        super().__init__(parties.experiment, place)
         self._parties = parties
-        resumption = seat.resumption
+        resumption = place.resumption
         self._payloads = Payloads.of(parties)
         self._device = parties.experiment.device
         self._asynchronous = parties.config.md.asynchronous
@@ -175,21 +175,21 @@ class GeneratorWork(CoordinatorWork):
 class CriticWork(NodeWork):
     """An MD-GAN worker, which trains a discriminator. Only the training thread may use it."""
 
-    def __init__(self, parties: Parties, seat: NodePlace) -> None:
+    def __init__(self, parties: Parties, place: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
-        self._parties, self._place, self._node = parties, seat, seat.node
+        self._parties, self._place, self._node = parties, place, place.node
         self._payloads = Payloads.of(parties)
         self._device = parties.experiment.device
         self._travels = parties.config.md.moments == "travel"
         self._real = self._draw_real()
-        looks, batch = parties.proportions([seat.node]), parties.batch_shape[0]
+        looks, batch = parties.proportions([place.node]), parties.batch_shape[0]
         self._proportions = iter(lambda: looks.proportions(range(1), batch), None)
         self._iterations = 0
         self._slot = 0
         self._row_1E = torch.empty(1, 0)
         self._critics: Critics | None = None
-        self._liar = parties.experiment.liar(seat.node)
-        self._ledger = ledger_of(parties.experiment, seat.node, seat.checkpoint)
+        self._liar = parties.experiment.liar(place.node)
+        self._ledger = ledger_of(parties.experiment, place.node, place.checkpoint)
 
     def describe(self) -> bytes:
         return self._parties.experiment.sums(self._node)

@@ -20,13 +20,13 @@ from p2pgan.types import Net
 class ScoredWork(NodeWork):
     """Base class for the work of a node that owns a generator and scores it."""
 
-    def __init__(self, experiment: RunPlan, place: NodePlace) -> None:
-        self._experiment, self._place = experiment, place
+    def __init__(self, plan: RunPlan, place: NodePlace) -> None:
+        self._plan, self._place = plan, place
         self._reference: SharedReference | None = None
         """Statistics of all nodes' test images, once they are known."""
 
     def learn_of(self, totals: Sequence[do.Total]) -> None:
-        self._reference = self._experiment.everybody((len(one.nodes), one.data) for one in totals)
+        self._reference = self._plan.everybody((len(one.nodes), one.data) for one in totals)
 
     def _score(
         self, networks: Checkpoint, epsilon: float | None, *, has_tests: bool = True
@@ -38,7 +38,7 @@ class ScoredWork(NodeWork):
             has_tests: whether the node has test images. If not, it is scored only against the
                 combined statistics of the other nodes' test images, if those are known.
         """
-        plan, place, shared = self._experiment, self._place, self._reference
+        plan, place, shared = self._plan, self._place, self._reference
         saved = place.save_samples(plan, networks.generator, networks.iterations)
         compared = sites_compared(plan, networks.generator, networks.iterations)
         if not has_tests and shared is None:
@@ -67,12 +67,12 @@ class CoordinatorWork(ScoredWork):
     A coordinator has no training images, so the privacy cost that it reports is its workers'.
     """
 
-    _experiment: Experiment
+    _plan: Experiment
 
     def _score_model(self, vectors: Mapping[Net, Tensor], iterations: int) -> NodeScores:
-        experiment, place = self._experiment, self._place
+        plan, place = self._plan, self._place
         networks = Checkpoint(
             vectors=vectors, run=place.run, node=place.node, iterations=iterations
         )
-        epsilon = experiment.epsilon(iterations)
-        return self._score(networks, epsilon, has_tests=experiment.scoring.can_score)
+        epsilon = plan.epsilon(iterations)
+        return self._score(networks, epsilon, has_tests=plan.scoring.can_score)

@@ -236,10 +236,10 @@ def test_the_end_of_a_peer_is_noticed_and_its_return(
     assert received.message == Leave(clock=2), "what was for the old connection is forgotten"
 
 
-def test_an_answer_to_nobody_is_counted(open_party: Callable[..., Party]) -> None:
+def test_an_answer_to_nobody_is_no_traffic(open_party: Callable[..., Party]) -> None:
     a = open_party()
     a.transport.reply(b"\0gone", LeaveAck(clock=1))
-    assert a.transport.replies_lost == 1
+    assert a.transport.tallies.take() == ({}, {})
 
 
 def test_other_threads_wake_a_poll(open_party: Callable[..., Party]) -> None:

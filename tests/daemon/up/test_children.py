@@ -182,7 +182,7 @@ def test_a_node_has_the_environment_of_its_own_run_and_not_of_an_earlier_one(tmp
     for name in ("first", "second"):
         monkeypatch.setenv("P2PGAN_WEIGHTS_DIR", name)
         context, plan = warm_up(), SimpleNamespace(config=RunConfig())
-        post = children.ChildPlan(plan=plan, stderr=tmp_path / name, lifeline=context.Pipe()[0])
+        post = children.ChildPlan(launch=plan, stderr=tmp_path / name, lifeline=context.Pipe()[0])
         process = context.Process(target=run_telling, args=(post,))
         process.start()
         process.join()
@@ -210,7 +210,9 @@ def system(monkeypatch: pytest.MonkeyPatch) -> Mock:
 
 def child_plan() -> children.ChildPlan:
     plan = SimpleNamespace(config=RunConfig())
-    return children.ChildPlan(plan=plan, stderr=Mock(), lifeline=Mock(), code=(("key", "source"),))
+    return children.ChildPlan(
+        launch=plan, stderr=Mock(), lifeline=Mock(), code=(("key", "source"),)
+    )
 
 
 @pytest.mark.always
@@ -232,7 +234,7 @@ def test_an_orphan_is_asked_to_stop_and_killed_only_after_its_grace(system):
         children.run_child(post)
     system.threading.Thread.call_args.kwargs["target"]()
     steps = [one for one in system.mock_calls if one[0] in ("os.kill", "threading.Event().wait")]
-    grace_s, pid = post.plan.config.daemon.drain_s + children.STOP_EXTRA_S, system.os.getpid()
+    grace_s, pid = post.launch.config.daemon.drain_s + children.STOP_EXTRA_S, system.os.getpid()
     assert [one.args for one in steps] == [(pid, signal.SIGTERM), (grace_s,), (pid, signal.SIGKILL)]
 
 

@@ -235,7 +235,7 @@ def watched_once(family: NodeProcesses) -> Any:
 @pytest.mark.parametrize("resume", [False, True])
 def test_each_started_node_gets_its_own_port_and_the_run_s_folders(mocked, tmp_path, resume):
     family = mocked.start("daemon.http=127.0.0.1:8100", but="1", resume=resume)
-    plans = [child.process.args[0].plan for child in family.children]
+    plans = [child.process.args[0].launch for child in family.children]
     assert [(one.node, one.config.daemon.http[-4:]) for one in plans] == [
         ("0", "8100"),
         ("2", "8102"),
@@ -309,7 +309,8 @@ def test_progress_sums_iterations_averages_scores_and_waits_for_the_slowest(mock
         child.follower = Mock(**{"poll.return_value": records})
     found = watched_once(family)
     assert (found.iterations, found.iterations_total, found.ready) == (90, 200, 2)
-    assert (found.fid, found.ms, found.left_s) == (15, 1.5, pytest.approx(70))
+    assert found.left_s == pytest.approx(70)
+    assert sorted(one.fid for one in found.latest) == [10, 20]
     assert [[one.iterations for one in scoring] for scoring in found.scorings] == [[30]]
 
 

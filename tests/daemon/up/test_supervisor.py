@@ -195,7 +195,7 @@ def test_progress_counts_all_nodes(finished: Any) -> None:
     assert seen[0].nodes == 3
     assert seen[-1].iterations == seen[-1].iterations_total == 180
     assert seen[-1].ready == 3
-    assert seen[-1].fid is not None
+    assert len(seen[-1].latest) == 3
     assert [p.iterations for p in seen] == sorted(p.iterations for p in seen)
 
 
@@ -282,14 +282,14 @@ def test_an_interrupt_in_the_middle_of_starting_forgets_nobody(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, before: int
 ) -> None:
     """Nodes that start after the interrupt have to hear of it too."""
-    plan, calls = NodeProcesses._plan, iter(range(10))
+    plan, calls = NodeProcesses._launch, iter(range(10))
 
     def interrupted_plan(family: Any, node: str, **options: Any) -> Any:
         if next(calls) == before:
             signal.raise_signal(signal.SIGINT)
         return plan(family, node, **options)
 
-    monkeypatch.setattr(NodeProcesses, "_plan", interrupted_plan)
+    monkeypatch.setattr(NodeProcesses, "_launch", interrupted_plan)
     with suppress(KeyboardInterrupt):  # as it is if no node has come as far as its log
         outcome, _ = run(ENDLESS, tmp_path / "run", lambda progress: None)
         assert outcome.interrupted
@@ -357,5 +357,5 @@ def test_every_node_has_a_port_of_its_own_for_questions(
         run="run",
         data_dir=tmp_path,
     )
-    found = [family._plan(node, resume=False).config.daemon.http for node in "01"]
+    found = [family._launch(node, resume=False).config.daemon.http for node in "01"]
     assert found == places

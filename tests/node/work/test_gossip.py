@@ -259,7 +259,7 @@ def test_what_another_node_remembers_cannot_be_recalled(tmp_path: Path) -> None:
 
 def test_nobody_goes_on_from_what_was_saved_without_a_state(work: CohortWork) -> None:
     work.train(1)
-    assert not load(work.save(), work._experiment.model).kept
+    assert not load(work.save(), work._plan.model).kept
 
 
 def exchanging(moments: Any, tmp_path: Path) -> Experiment:

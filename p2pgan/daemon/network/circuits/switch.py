@@ -75,7 +75,7 @@ RETRY_S: Final = 0.01
 """Retry interval for a full trunk; a ROUTER does not signal which caller has room."""
 
 Code = Literal["closed", "unreachable", "no_relay", "full", "unknown_key", "tampered", "silent"]
-"""The reason why a circuit ends. It is sent as plain text, since newer peers may add reasons."""
+"""The reason why a circuit ends."""
 
 
 @dataclass(eq=False, slots=True)

@@ -200,7 +200,6 @@ def test_one_connection_serves_both_ways_until_it_ends(nodes, until, chunk_bytes
     nodes.add("b", a=a.address)
     until(lambda: nodes.ways("ab") == ("reverse", "direct"))
     exchange(nodes, until, chunk_bytes)
-    assert a.replies_lost == 0
     nodes.end("b")
     until(lambda: nodes.ways("ab") == ("none", "none"))
 
