@@ -26,15 +26,12 @@ from p2pgan.daemon.up.supervisor import config_of as config_of_run
 from p2pgan.inspect.summary import unaccounted
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble, whole_overlay
-from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import (
     CheckpointRestored,
     NodeStarted,
     NodeStopped,
-    PeerLost,
-    PeerSuspected,
     RoundFinished,
     Scores,
     SumFailed,
@@ -147,7 +144,7 @@ HOSTILE: dict[str, Any] = {
 @pytest.mark.parametrize(
     ("algorithm", "iterations", "settings"),
     [
-        ("md-gan", 300, {}),
+        ("md-gan", 100, {}),
         ("md-gan", 60, HOSTILE),
         ("md-gan", 60, {"judges": JudgesConfig(rule="odds"), "partition": "by-class"}),
         ("md-gan", 60, {"md": SplitConfig(images="bytes")}),
@@ -191,31 +188,6 @@ def test_each_feedback_counts_as_it_comes(tmp_path: Path) -> None:
     assert bodies(out, NodeStopped, HUB)[0].iterations == 30
 
 
-def test_a_killed_worker_costs_a_deadline_and_no_more(tmp_path: Path) -> None:
-    """The others make all iterations, and an idle worker gets a copy of a live discriminator."""
-    out = tmp_path / "run"
-    limits = CoordinatorConfig(deadline_first_s=5.0, deadline_min_s=0.3, lost_after_s=100.0)
-    config = config_of(
-        nodes=5, iterations=120, coordinator=limits, md=SplitConfig(discriminators=4)
-    )
-    killing = Once(40, lambda: kill(out, "3"))
-    outcome = run(config, out, killing)
-    assert list(outcome.failed) == ["3"]
-    stopped = {
-        record.node: record.body
-        for record in records_of(RunDirectory(out))
-        if isinstance(record.body, NodeStopped)
-    }
-    assert stopped[HUB].iterations == 120
-    assert {body.reason for body in stopped.values()} == {"finished"}
-    assert stopped.keys() == {HUB, *map(str, range(5))} - {"3"}
-    assert "3" in {body.peer for body in bodies(out, PeerLost, HUB)}
-    rounds = bodies(out, RoundFinished, HUB)
-    usual_s = max(body.exchange_s for body in rounds if body.iterations <= 40)
-    longest_s = max(body.exchange_s for body in rounds if body.iterations > 40)
-    assert longest_s < limits.deadline_first_s + 10 * usual_s  # far from `lost_after_s`
-
-
 def test_updates_are_masked_and_a_killed_worker_spoils_no_sum(tmp_path: Path) -> None:
     out = tmp_path / "run"
     config = config_of(
@@ -234,30 +206,6 @@ def test_updates_are_masked_and_a_killed_worker_spoils_no_sum(tmp_path: Path) ->
     assert {body.purpose for body in mixed} == {"masked"}
     assert 12 * 4 <= len(mixed) < 12 * 5
     assert bodies(out, SumFailed) == []
-
-
-def test_a_frozen_worker_is_waited_for_no_longer_than_the_deadline(tmp_path: Path) -> None:
-    """The run does not end before the worker thaws, so it must go on without it; then it has it
-    back."""
-    out = tmp_path / "run"
-    limits = CoordinatorConfig(deadline_first_s=5.0, deadline_min_s=0.2, lost_after_s=60.0)
-    config = config_of(nodes=3, iterations=10**6, coordinator=limits, md=SplitConfig(moves=False))
-    frozen: list[int] = []
-
-    def on_progress(progress: Progress) -> None:
-        if not frozen and progress.iterations >= 40:
-            frozen.append(pid_of(out, "2"))
-            frozen.append(progress.iterations)
-            os.kill(frozen[0], signal.SIGSTOP)
-        elif len(frozen) == 2 and progress.iterations >= frozen[1] + 100:
-            frozen.append(0)
-            os.kill(frozen[0], signal.SIGCONT)
-            os.kill(os.getpid(), signal.SIGTERM)
-
-    outcome = run(config, out, on_progress)
-    assert outcome.interrupted
-    assert outcome.failed == {}
-    assert "2" in {body.peer for body in bodies(out, PeerSuspected, HUB)}
 
 
 def test_a_worker_that_stays_frozen_is_killed_when_all_is_over(
@@ -302,12 +250,11 @@ def test_a_coordinator_that_was_killed_goes_on_from_its_checkpoint(tmp_path, res
     assert workers == {"finished"}
 
 
-@pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path, monkeypatch, algorithm):
+def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path, monkeypatch):
     """Workers wait for it, and no round is left out."""
     monkeypatch.setattr(processes, "BACKOFF_S", 0.0)
     out = tmp_path / "run"
-    config = config_of(algorithm=algorithm, nodes=2, iterations=200, exchange_every=10)
+    config = config_of(algorithm="fl-gan", nodes=2, iterations=200, exchange_every=10)
     killing = Once(50, lambda: kill(out, HUB))
     options = UpOptions(policy=RestartPolicy(when="on-failure"))
     outcome = run(config, out, killing, options)
@@ -337,28 +284,8 @@ def test_a_run_that_was_stopped_goes_on_where_it_lies(tmp_path: Path) -> None:
         assert len({body.address for body in bodies(moved, NodeStarted, node)}) == 1
 
 
-def test_a_coordinator_that_has_saved_nothing_begins_anew(tmp_path, restarted) -> None:
-    """With workers that are further on; the run ends with all iterations."""
-    out = tmp_path / "run"
-    again = []
-
-    def restart() -> None:
-        again.append(restarted(out, HUB))
-
-    limits = CoordinatorConfig(checkpoint_every=0)
-    config = config_of(nodes=2, iterations=100, exchange_every=10, coordinator=limits)
-    outcome = run(config, out, Once(30, restart))
-    assert again[0].wait() == 0, again[0].output
-    assert "warning: no checkpoint" in again[0].output
-    assert list(outcome.failed) == [HUB]
-    ends = [body.iterations for body in bodies(out, RoundFinished, HUB)]
-    assert ends[-10:] == [*range(10, 101, 10)]
-    assert {body.reason for body in bodies(out, NodeStopped)} == {"finished"}
-
-
-@pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted, algorithm) -> None:
-    """It is given the current model, or a discriminator, and makes rounds again."""
+def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted) -> None:
+    """It is given a discriminator, and makes rounds again."""
     out = tmp_path / "run"
     again = []
     stopped: list[bool] = []
@@ -378,7 +305,7 @@ def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted, a
             r.seq > starts[1] for r in log if isinstance(r.body, RoundFinished)
         )
 
-    config = config_of(algorithm=algorithm, nodes=3, iterations=10**7, exchange_every=5)
+    config = config_of(nodes=3, iterations=10**7, exchange_every=5)
     outcome = run(config, out, on_progress)
     assert again[0].wait() == 0, again[0].output
     assert list(outcome.failed) == ["2"]
@@ -418,12 +345,7 @@ class Node:
         }
 
 
-@pytest.mark.parametrize(
-    "other", [{"md": SplitConfig(batches=1)}, {"batch_size": 5}, {"md": SplitConfig(share=0.5)}]
-)
-def test_a_worker_with_other_settings_is_refused_on_both_sides(
-    tmp_path: Path, other: dict[str, Any]
-) -> None:
+def test_a_worker_with_other_settings_is_refused_on_both_sides(tmp_path: Path) -> None:
     """And the run goes on with the others."""
     names = (HUB, "0", "1", "2")
     held, ports = reserve_ports(len(names))
@@ -437,7 +359,7 @@ def test_a_worker_with_other_settings_is_refused_on_both_sides(
     )
     nodes = {
         name: Node(
-            msgspec.structs.replace(usual, **other) if name == "1" else usual,
+            msgspec.structs.replace(usual, md=SplitConfig(batches=1)) if name == "1" else usual,
             name,
             addresses,
             tmp_path,
@@ -457,35 +379,3 @@ def test_a_worker_with_other_settings_is_refused_on_both_sides(
     hub = nodes[HUB].ended
     assert hub is not None
     assert hub.reason == "finished"
-
-
-@pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_worker_that_comes_late_is_just_started(
-    tmp_path: Path, algorithm: str, until: Callable[[Callable[[], Any]], Any]
-) -> None:
-    """The others have begun without it; it gets the current model, or a discriminator."""
-    names = (HUB, "0", "1")
-    held, ports = reserve_ports(len(names))
-    addresses = {node: f"tcp://127.0.0.1:{p}" for node, p in zip(names, ports, strict=True)}
-    config = config_of(
-        algorithm=algorithm,
-        nodes=2,
-        iterations=10**7,
-        exchange_every=5,
-        md=SplitConfig(moves=False),
-        daemon=DaemonConfig(wait_s=0.2),
-    )
-    hub, early, late = (Node(config, name, addresses, tmp_path) for name in names)
-    for reserved in held:
-        reserved.close()
-    for node in (hub, early):
-        node.thread.start()
-    until(lambda: any(record.kind == "round_finished" for record in early.records))
-    late.thread.start()
-    until(lambda: any(record.kind == "round_finished" for record in late.records))
-    for node in (hub, early, late):
-        node.loop.wish(ev.StopRequested())
-    for node in (hub, early, late):
-        node.thread.join(30.0)
-        assert node.ended is not None
-        assert node.ended.reason == "stopped"

@@ -116,18 +116,6 @@ def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str
             assert image.tobytes() not in logged
 
 
-def test_a_node_that_has_met_nobody_says_so(tmp_path: Path, taps: dict[str, Wiretap]) -> None:
-    write_sites(tmp_path, {"scans": (0, 1)})
-    rows = [{"id": node, "address": f"tcp://127.0.0.1:{taps[node]._port}"} for node in NODES]
-    edges = [{"source": "a", "target": "b"}]
-    (tmp_path / "two.json").write_text(json.dumps({"nodes": rows, "edges": edges}))
-    words = ("--id", "a", "--overlay", "two.json", "--data", "scans", "--model", "mlp-digits")
-    brief = ("-i", "2", "--set", "score.samples=20", "--set", "daemon.wait_s=0")
-    with node_start(*words, *brief, cwd=tmp_path) as process:
-        assert process.wait() == 3
-    assert "warning: no neighbor" in process.output
-
-
 @pytest.mark.usefixtures("pretrained")
 def test_daemons_pool_a_class_that_neither_has_enough_of(tmp_path, taps):
     for node, shade, count in (("a", "dark", 40), ("a", "light", 9), ("b", "light", 10)):

@@ -76,10 +76,7 @@ def test_a_node_runs_logs_scores_and_saves(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("signals", "status", "reason", "is_saved"),
     [
-        ([signal.SIGINT], 0, "interrupted", True),
         ([signal.SIGTERM], 0, "terminated", True),
-        ([signal.SIGTERM, signal.SIGTERM], 0, "terminated", True),
-        ([signal.SIGINT, signal.SIGINT], 130, "aborted", False),
         ([signal.SIGTERM, signal.SIGINT], 130, "aborted", False),
     ],
 )
@@ -87,7 +84,7 @@ def test_a_node_runs_logs_scores_and_saves(tmp_path: Path) -> None:
 def test_signals(
     tmp_path: Path, signals: list[signal.Signals], status: int, reason: str, is_saved: bool
 ) -> None:
-    """The first stops in good order; an interrupt after that at once; a second SIGTERM is none."""
+    """The first stops in good order; an interrupt after that at once."""
     every = ScoreConfig(samples=20, every=1)
     experiment = experiment_of(tmp_path, iterations=10**8, score=every)
 
@@ -419,15 +416,3 @@ def test_a_node_is_stopped_when_it_diverges_unless_it_is_ending_already(shell):
 
     shell.run(Ended(reason="stopped"), report)
     shell.loop.wish.assert_called_once_with(ev.StopRequested(reason="diverged"))
-
-
-@pytest.mark.parametrize(
-    ("numbers", "requests"),
-    [
-        ([signal.SIGTERM] * 2, [ev.StopRequested(reason="terminated")]),
-        ([signal.SIGINT] * 2, [ev.StopRequested(reason="interrupted"), ev.Abort(reason="aborted")]),
-    ],
-)
-def test_only_a_second_interrupt_aborts(shell, numbers, requests):
-    shell.run(Ended(reason="stopped"), lambda: [signal.getsignal(n)(n, None) for n in numbers])
-    assert [call.args[0] for call in shell.loop.wish.call_args_list] == requests

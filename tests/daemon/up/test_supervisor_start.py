@@ -1,9 +1,10 @@
-"""What of a run stays as it was when it goes on."""
+"""The ports that a run holds, and what stays as it was when it goes on."""
 
 from pathlib import Path
 from typing import Any
 
 import pytest
+import zmq
 
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import name_of
@@ -100,3 +101,20 @@ def test_a_port_that_is_taken_is_named_before_anything_starts(tmp_path: Path) ->
         for reserved in held:
             reserved.close()
     assert directory.event_files() == []
+
+
+def test_a_reserved_port_is_for_whoever_binds_it_by_its_number() -> None:
+    held, ports = reserve_ports(20)
+    others, more = reserve_ports(50)
+    assert len({*ports, *more}) == 70, "nobody is given a port that is held"
+    with zmq.Context() as context, context.socket(zmq.ROUTER) as router:
+        router.bind(f"tcp://127.0.0.1:{ports[0]}")
+    for reserved in (*held, *others):
+        reserved.close()
+
+
+def test_a_port_where_somebody_listens_is_one_clear_line() -> None:
+    with zmq.Context() as context, context.socket(zmq.ROUTER) as router:
+        port = router.bind_to_random_port("tcp://127.0.0.1")
+        with pytest.raises(TransportError, match=f"port {port} of 127.0.0.1.*node `1`"):
+            hold_port(port, at="node `1`")
