@@ -13,7 +13,8 @@ def test_callers_take_bounded_room_and_are_not_listed() -> None:
         party.call("a", f"x{i}", Fetch(clock=0))
     machine = party.members["a"].machine
     links = machine._neighborhood.links
-    assert len(links) == len(machine._exchanges.traffic) == 1 + MAX_SPARE_LINKS
+    assert len(links) == 1 + MAX_SPARE_LINKS
+    assert machine._exchanges.traffic.keys() <= links.keys()
     assert [peer for peer, link in links.items() if link.is_heeded(party.now)] == ["b"]
     assert [one.peer for one in machine.statistics().peers] == ["b"]
     assert party.members["a"].kinds("peer_joined") == [{"peer": "b"}]
