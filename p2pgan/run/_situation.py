@@ -18,12 +18,10 @@ from p2pgan.data._site_places import folder_at, site_places
 from p2pgan.data.datasets import FOLDER, SITES, kind_of
 from p2pgan.data.examples import Examples
 from p2pgan.data.images import sources
-from p2pgan.data.images._classes import check_not_patients, with_classes
 from p2pgan.data.images._plan import Place, planned, why_no_classes
 from p2pgan.data.images._words import may_be_patients
 from p2pgan.data.images.cache import usual_store
 from p2pgan.data.images.sources import Survey, class_names
-from p2pgan.data.images.tree import ImageTree
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import fitting_model, fitting_site_model, is_single, model
@@ -266,13 +264,10 @@ def mask_marks_of(config: RunConfig, data_dir: Path) -> set[str]:
 
 
 def check_folders(config: RunConfig, surveys: Sequence[Survey], data_dir: Path) -> None:
-    """Raises `DataError` if the classes in `surveys` are folders that may as well be patients."""
+    """Raises `DataError` if the classes in `surveys` may as well be patients."""
     if any(may_be_patients(one.labels) for one in surveys):
-        rules = reading_rules(config)
         for place in _places(config, data_dir):
-            source = sources.images_at(rules, place) if isinstance(place, Path) else None
-            if isinstance(source, ImageTree):
-                check_not_patients(with_classes(source, (), []))
+            sources.check_classes(reading_rules(config), place)
 
 
 def _places(config: RunConfig, data_dir: Path) -> list[Place]:

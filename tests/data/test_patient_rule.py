@@ -10,6 +10,7 @@ import pytest
 from p2pgan.config.run import RunConfig
 from p2pgan.data.images._rules import ChoiceError
 from p2pgan.errors import DataError
+from p2pgan.run._resolver import best_settings
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 from tests.data.formats import dicom, picture
@@ -32,6 +33,8 @@ CERTAIN = (
     "{kind}/S{p}_x{n}00_y256.png",
     "{kind}/{id}_slice{n}.png",
     "{kind}/wsi{p}/{n}.png",
+    "{kind}/op{p}.mp4_{n:04}.png",
+    "{kind}/{name}_MOV-{n}_jpg.rf.0a.png",
 )
 DOUBTFUL = (
     "{kind}/{name}/{n}.png",
@@ -198,3 +201,51 @@ def test_a_table_of_patients_is_never_dropped_in_silence(listed):
     table.write_text("\n".join(["file,patient", *rows, f"{names[0]},other"]))
     with pytest.raises(ChoiceError, match="listed twice"):
         planned(**{"train.conditional": False})
+
+
+PEOPLE = ["Anna Smith", "John Miller", "Maria Garcia"]
+
+
+def of_three_patients(key, values):
+    """Writes 75 images of three patients, whom a column or an array names, and plans a run."""
+    images = np.random.default_rng(0).integers(256, size=(75, 8, 8), dtype=np.uint8)
+    if key.endswith("[]"):
+        np.savez(path := "scans.npz", images=images, **{key[:-2]: values * 25})
+    else:
+        for n, pixels in enumerate(images):
+            picture(Path(path := "scans", f"{n}.png"), pixels)
+        rows = (f"{n}.png,{values[n % 3]}" for n in range(75))
+        Path("scans/labels.csv").write_text("\n".join([f"file,{key}", *rows]))
+    given = {"data": path, "nodes": 1, "batch_size": 2, "score.scorer": "random"}
+    config = with_settings(RunConfig(), given)
+    return prepare(with_settings(config, best_settings(config, given, "daemon", Path())), Path())
+
+
+@pytest.mark.parametrize(
+    "key", ["patient_code", "Patient Identifier", "Record No", "patient_ids[]", "subjects[]"]
+)
+def test_patients_are_found_under_the_names_that_people_give_them(key):
+    with pytest.raises(DataError, match="at least 16 patients"):
+        of_three_patients(key, ["a7", "b9", "c3"])
+
+
+@pytest.mark.parametrize(
+    ("key", "values"),
+    [
+        ("name", PEOPLE),
+        ("who", ["Wanjiru Mwangi", "Tuva Lund", "Chidi Okafor"]),
+        ("id", ["48210", "48377", "50012"]),
+        ("label", PEOPLE),
+        ("labels[]", PEOPLE),
+    ],
+)
+def test_names_and_ids_in_a_table_or_an_array_become_no_classes_unasked(key, values):
+    with pytest.raises(ChoiceError, match="patients or classes"):
+        of_three_patients(key, values)
+
+
+@pytest.mark.parametrize(
+    ("key", "values"), [("finding", ["cyst", "polyp", "normal"]), ("label", ["A1", "B2", "C3"])]
+)
+def test_other_labels_raise_no_question(key, values):
+    assert len({*of_three_patients(key, values).dataset.labels}) == 3

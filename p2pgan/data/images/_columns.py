@@ -6,9 +6,10 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from p2pgan.data.images._rules import ChoiceError, Rules
-from p2pgan.data.images._words import is_id, side_of, words_of
+from p2pgan.data.images._words import is_id, may_be_patients, side_of, words_of
 from p2pgan.data.images.tree import TESTS, TRAINING, plain
 from p2pgan.errors import DataError, unknown_name
+from p2pgan.text.escaping import shell_word
 from p2pgan.text.table import column_name
 from p2pgan.text.wording import names_text
 
@@ -16,6 +17,10 @@ FILE: Final = re.compile(r"(file|image|img)(name|path|file|filename|id|index)?|p
 LABEL: Final = re.compile(r"(class|label|category|diagnosis|dx|target|findinglabel)(s|name|id)?")
 PATIENT: Final = re.compile(
     r"(patient(en)?|subject|participant|person|case|pat)(id|no|nr|number)?|patientname|pid|mrn"
+)
+_PATIENT_LIKE: Final = re.compile(
+    r"(patient(en)?|subject|participant)(s|ids|uid|code|key|hash|identifier|num|nummer)"
+    r"|(medical)?record(id|no|number)"
 )
 _SPLIT_HEADER: Final = re.compile(
     r"(data|train(val)?test)?(split|set|subset|partition|usage|phase)(name)?"
@@ -58,6 +63,28 @@ def number(cell: str) -> str:
 
 def column_key(cell: str) -> str:
     return column_name(cell).replace("_", "")
+
+
+def patient_header(header: Header) -> re.Pattern[str]:
+    """Returns the pattern for a table's column of patients. Rare names yield to the usual ones."""
+    is_usual = any(PATIENT.fullmatch(column_key(name)) for name in header.values())
+    return PATIENT if is_usual else _PATIENT_LIKE
+
+
+def check_not_patients(rules: Rules, name: str, cells: Sequence[str], at: str) -> None:
+    """Asks about a column that no header makes classes, if it holds people's names or ids."""
+    values = values_of(cells)
+    are_codes = _are_codes(cells) and class_like({0: name}, [cells])
+    if rules.together in ("auto", "patient", "file") and not are_codes and may_be_patients(values):
+        rules.ask(
+            ChoiceError(
+                message=f"cannot tell whether the column `{name}`, with {names_text(values, 3)}, "
+                "holds patients or classes",
+                at=at,
+                hint=f"use `--set {shell_word(f'site.patient_column={name}')}` if they are "
+                "patients, or else name it in `site.label_column`",
+            )
+        )
 
 
 def named_column(

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from p2pgan.data.images import _columns
-from p2pgan.data.images._columns import LABEL, MISSING, PATIENT, SIDES, Header, column_key, number
+from p2pgan.data.images._columns import LABEL, MISSING, SIDES, Header, column_key, number
 from p2pgan.data.images._layout import folder_classes
 from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images._tables import Inside, Table, TableReader, UnrelatedError
@@ -292,8 +292,8 @@ def _split(table: Table, known: _Known, notes: list[str]) -> tuple[int | None, b
 def _partial_roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     """Takes no classes from a table of a few images, since they would cost the others."""
     split, is_used = _split(table, known, notes)
-    patients = (n for n, name in table.others.items() if PATIENT.fullmatch(column_key(name)))
-    patient = next(patients, None)
+    kind = _columns.patient_header(table.others)
+    patient = next((n for n, s in table.others.items() if kind.fullmatch(column_key(s))), None)
     if split is None and patient is None and not (known.source or known.folders):
         notes.append(
             f"warning: {table.title} is not used, as it names only {len(table.named):,} of the "
@@ -308,7 +308,8 @@ def _roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
     split, has_split = _split(table, known, notes)
     try:
         if not known.is_elsewhere(given := rules.patient_column, others):
-            patient = _columns.named_column(others, PATIENT, given, "site.patient_column", table.at)
+            kind = _columns.patient_header(others)
+            patient = _columns.named_column(others, kind, given, "site.patient_column", table.at)
     except DataError as error:
         raise _error_kind(table.rules, split, has_patients=True)(**error.fields) from None
     others = {n: name for n, name in others.items() if n not in (patient, split)}
@@ -370,15 +371,18 @@ def _label(
         return label
     # A table with nothing else to offer must be about classes.
     must_have = patient is None and not table.is_found and (rules.labels or not known.folders)
-    if must_have and others and (len(others) == 1 or not _columns.class_like(others, columns)):
-        return _columns.only_column(others, at, notes)
     try:
-        return _columns.by_values(others, columns, at, notes)
+        if must_have and others and (len(others) == 1 or not _columns.class_like(others, columns)):
+            label = _columns.only_column(others, at, notes)
+        else:
+            label = _columns.by_values(others, columns, at, notes)
     except DataError as error:
         if must_have:
             raise
         notes.append(f"warning: the table gives no classes: {error}")
-        return None
+    if label is not None and patient is None:
+        _columns.check_not_patients(rules, others[label], columns[label], at)
+    return label
 
 
 def _tell_unused(table: Table, places: Sequence[int], notes: list[str]) -> None:

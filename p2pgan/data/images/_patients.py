@@ -304,6 +304,12 @@ _PIECE: Final = re.compile(
 )
 """Matches the start of what numbers a frame, a slice or a tile."""
 
+_CUT_FROM: Final = re.compile(
+    r"(.+?)[._](mp4|avi|mov|mkv|mpe?g|wmv|webm|svs|ndpi|mrxs|scn|czi|nii|mhd|nrrd)[-_. ].*[0-9]",
+    re.IGNORECASE,
+)
+"""Matches a name that begins with that of a video, slide or scan, as `op7.mp4_0012` does."""
+
 _COUNTED: Final = re.compile(r"(.+?)[-_ ]+\(?[0-9]{1,3}\)?")
 _PLACED: Final = re.compile(r"(.*[0-9].*?)[-_][0-9]{1,6}[-_][0-9]{1,6}")
 """They match a name that ends in a counter, and in two coordinates."""
@@ -406,6 +412,8 @@ def _patient_in(path: str) -> str:
 def _source_in(file: ImageEntry) -> Owner:
     """Returns the video, slide or scan that a file's name says it was cut from."""
     stem = plain(file.inside[-1]).rpartition(".")[0]
+    if whole_file := _CUT_FROM.match(stem):
+        return Owner(whole_file[1], is_certain=True)
     if piece := _PIECE.search(stem):
         if whole := stem[: piece.start()].rstrip("-_. [("):
             return Owner(whole, is_certain=bool(re.search("[0-9]", whole)))

@@ -68,13 +68,18 @@ _FEW: Final = 8
 
 
 def are_people(names: Collection[str]) -> bool:
-    """Returns whether some folders seem to be named after people.
+    """Returns whether some folders seem to be named after people."""
+    return are_known_people(names) or _are_full_names(names)
 
-    No list has all names, so a fifth of the folders is enough. A single name may be an eponym.
+
+def are_known_people(names: Collection[str]) -> bool:
+    """Returns whether some names are those of people by their words, and not only by their form.
+
+    No list has all names, so a fifth of them is enough. A single name may be an eponym.
     """
     people = [person for person in map(_person, names) if person]
     are_several = len({*people}) > 1 or len(people) > _GRADES_MAX
-    return (are_several and len(people) >= len(names) / 5) or _are_full_names(names)
+    return are_several and len(people) >= len(names) / 5
 
 
 def is_person(name: str) -> bool:

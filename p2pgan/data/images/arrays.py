@@ -31,7 +31,11 @@ IMAGES: Final = ("", "data", "image", "images", "img", "imgs", "x")
 LABELS: Final = ("label", "labels", "target", "targets", "y")
 CLASSES: Final = ("class_names", "classes", "label_names")
 MASKS: Final = ("mask", "masks", "seg", "segs", "segmentation", "segmentations")
-GROUPS: Final = ("group", "groups", "patient", "patients")
+GROUPS: Final = tuple(
+    noun + ending
+    for noun in ("group", "patient", "subject", "participant")
+    for ending in ("", "s", "_id", "_ids", "id", "ids")
+)
 """Recognized array names without their split; `""` matches a bare `train` or `test`."""
 
 CHANNELS: Final = (1, 3, 4)

@@ -11,11 +11,18 @@ from p2pgan.config._sample_form import SQUARE
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
 from p2pgan.data.images import _mask_survey, _survey
-from p2pgan.data.images._classes import are_ids, are_patients, spellings_of, with_classes
+from p2pgan.data.images._classes import (
+    are_ids,
+    are_patients,
+    check_not_patients,
+    spellings_of,
+    with_classes,
+)
 from p2pgan.data.images._layout import placed
 from p2pgan.data.images._mask_files import check_complete, named_masks, paired
 from p2pgan.data.images._mask_pixels import Values, array_planes
 from p2pgan.data.images._masks import without_masks
+from p2pgan.data.images._people import are_known_people
 from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart, read_arrays
@@ -23,6 +30,7 @@ from p2pgan.data.images.cache import private_folder
 from p2pgan.data.images.tree import ImageTree, images_below
 from p2pgan.data.types import Say, silent
 from p2pgan.errors import DataError
+from p2pgan.text.wording import names_text
 
 TEST_MIN = 2
 """Fewest test images: FID needs a covariance."""
@@ -231,3 +239,22 @@ def class_names(rules: Rules, path: Path) -> list[str]:
     """Returns the class names of the image files at `path`, without decoding; none for arrays."""
     source = images_at(rules, path)
     return [] if isinstance(source, Arrays) else list(with_classes(source, (), []).names)
+
+
+def check_classes(rules: Rules, place: Path | Sequence[ArrayPart]) -> None:
+    """Raises `ChoiceError` if the classes at a place may as well be patients."""
+    source = _source(rules, place)
+    if isinstance(source, ImageTree):
+        source = with_classes(source, (), [])
+        check_not_patients(source)
+        names, has_ids = source.names, all(file.patient for file in source.files)
+    else:
+        names, has_ids = tuple(_labels(source)), all(part.groups for part in source.parts)
+    if are_known_people(names) and not has_ids and rules.together in ("auto", "file"):
+        raise ChoiceError(
+            message=f"cannot tell whether the labels {names_text(names, 3)} are patients or "
+            "classes",
+            at=str(place) if isinstance(place, Path) else "data",
+            hint="name their column or array `patient` if they are patients, or use `--set "
+            "train.conditional=true` if they are classes",
+        )
