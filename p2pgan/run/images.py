@@ -21,17 +21,20 @@ from p2pgan.data._site_places import existing_folder, folder_at, site_places
 from p2pgan.data.datasets import DATASETS, FOLDER, MEMORY, OWN, SITES, Dataset, kind_of, load
 from p2pgan.data.examples import read_examples
 from p2pgan.data.images._rules import room_for
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.fitting import fitted_arrays
 from p2pgan.data.memory import is_held
 from p2pgan.data.own import OwnImages, own_of_examples
 from p2pgan.data.split import Split
 from p2pgan.data.types import Indices, Say
 from p2pgan.errors import ConfigError, DataError
-from p2pgan.gan.models import task_of
+from p2pgan.gan.models import USUAL_MODEL, model, task_of
 from p2pgan.overlay.graph import composed
 from p2pgan.run._min_patients import without_unlisted
 from p2pgan.run._reading import check_labeled, read_sites, reading_rules, wanted_shape
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import SITE_SEPARATOR
+from p2pgan.user_code import is_own
 
 BY_HEART: Final = 200
 """With fewer training images than this, a discriminator reveals them: in three of four pairs, it
@@ -77,8 +80,8 @@ def shared_images(
 ) -> RunImages:
     """Loads the one data set that will be split among the nodes.
 
-    Images from a folder are resized to `shape`. `say` receives notes for the user. A score or an
-    audit gives the splits that the run has `stored`.
+    Images are resized to `shape`, but built-in ones only for a user's GAN. `say` receives notes for
+    the user. A score or an audit gives the splits that the run has `stored`.
 
     Raises:
         DataError: if the data set is missing, damaged, or smaller than the setting `images`.
@@ -105,12 +108,33 @@ def shared_images(
         whole = replace(sites[""].dataset, name=FOLDER, note=note, class_names=sites[""].classes)
     else:
         whole = load(config.dataset, data_dir)
+        if resizes_built_in(config):
+            say(f"data: `{whole.name}` is resized from {whole.image_shape} to the model's {shape}")
+            whole = _resized(whole, shape, config)
     if whole.note:
         say(f"data: {whole.note}")
     dataset = whole
     if config.images is not None:
         dataset = whole.reduced(config.images, stream(config.seed, EVERYONE, "images"))
     return RunImages(dataset, whole, classes, plan=plan)
+
+
+def resizes_built_in(config: RunConfig) -> bool:
+    """Returns whether a user's GAN makes images of another shape than its built-in data set has."""
+    name = config.model or ""
+    is_users_gan = is_own(name) and task_of(name) in ("gan", "autograd")
+    if not is_users_gan or config.dataset not in DATASETS or config.data is not None:
+        return False
+    shape, usual = (model(one).image_shape for one in (name, USUAL_MODEL[config.dataset]))
+    return shape != usual and shape[0] in (1, 3) and min(shape[1:]) > 1
+
+
+def _resized(data: Dataset, shape: tuple[int, int, int], config: RunConfig) -> Dataset:
+    images, tests = (
+        fitted_arrays(reading_rules(config), [ArrayPart(part, ())], shape).pixels
+        for part in (data.images, data.test_images)
+    )
+    return replace(data, images=images, test_images=tests)
 
 
 def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:

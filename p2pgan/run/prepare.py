@@ -12,7 +12,7 @@ import numpy as np
 from p2pgan.config._model_kind import model_kind
 from p2pgan.config._sample_form import ratio_of
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE
+from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE, RANDOM
 from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
 from p2pgan.data.benchmarks.read import MissingDataError
@@ -57,6 +57,7 @@ from p2pgan.run.images import (
     named,
     numbered,
     own_images,
+    resizes_built_in,
     shared_images,
     site_names,
     unheard,
@@ -359,7 +360,11 @@ def with_model(config: RunConfig) -> RunConfig:
         )
     conditional = config.train.conditional or pair.needs_labels
     train = msgspec.structs.replace(config.train, conditional=conditional)
-    return msgspec.structs.replace(config, model=pair.name, train=train)
+    config = msgspec.structs.replace(config, model=pair.name, train=train)
+    if config.score.scorer is None and resizes_built_in(config):  # its own takes only its shape
+        score = msgspec.structs.replace(config.score, scorer=RANDOM)
+        return msgspec.structs.replace(config, score=score)
+    return config
 
 
 def _with_classes(config: RunConfig) -> RunConfig:
