@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay._properties import with_bytes
+from p2pgan.overlay._properties import property_of, with_bytes
 from p2pgan.overlay.graph import NUMERIC, Attributes, RawEdge, RawGraph, RawNode
 from p2pgan.text.numbers import GROUPED, Notation, ambiguous, readings
 from p2pgan.text.table import Row, Table, column_name
@@ -39,6 +39,7 @@ _LAYOUTS: Final = (
     "add a header such as `source target weight`, and quote names that contain spaces. "
     "If each line lists a node and its neighbors, begin the file with `# adjacency list` instead"
 )
+_BOTH_ENDS: Final = "give both ends of each edge, in the columns `source` and `target`"
 _SETTLING: Final = "begin the line with `#` if it is no edge, or add the header `source target`"
 
 
@@ -107,7 +108,11 @@ def _split_header(table: Table, lines: Sequence[str]) -> tuple[list[str], list[R
                 )
             # Sorting moves edges above the header, and joining files repeats it.
             above = filter(names_a_node, rows[:index])
-            return names, [*above, *(one for one in rows[index:] if one.cells != row.cells)]
+            body = [*above, *(one for one in rows[index:] if one.cells != row.cells)]
+            if all(len(one.cells) < len(names) for one in body) and _lists_values(body):
+                message = f"the rows lack a column of the header {table.shown(row)}"
+                raise OverlayError(message=message, at=table.place(body[0]), hint=_BOTH_ENDS)
+            return names, body
     if rows and rows[0].line > 1:
         names = _column_names(re.findall(r"[^\s,;|#%]+", lines[rows[0].line - 2]), Counter())
         if len(names) == len(rows[0].cells) and {*names} <= {*ENDS, *NUMERIC, "id"}:
@@ -115,6 +120,10 @@ def _split_header(table: Table, lines: Sequence[str]) -> tuple[list[str], list[R
     while len(rows) > 1 and _is_title(rows[0], rows[-1], counts):
         rows = rows[1:]
     if len(rows) > 1 and not names_a_node(rows[0]) and _heads_numbers(rows):
+        first, second = map(_name_of, rows[0].cells[:2])
+        is_shifted = _END_NAMES[1].fullmatch(first) or _END_NAMES[0].fullmatch(second)
+        if is_shifted or _names_a_value(second) or _lists_values(rows[1:]):
+            raise _lacks_an_end(rows[0], table)
         return [*ENDS, *map(_name_of, rows[0].cells[2:])], rows[1:]
     return [], rows
 
@@ -123,6 +132,17 @@ def _heads_numbers(rows: Sequence[Row]) -> bool:
     """Returns whether the first row has a word in the third column, and all others a number."""
     head, *below = ("".join(row.cells[2:3]) for row in rows)
     return head not in _MISSING and not readings(head) and all(map(readings, below))
+
+
+def _lists_values(rows: Sequence[Row]) -> bool:
+    """Returns whether each row begins with a word and a number, like a node and its property."""
+    kinds = {tuple(bool(readings(cell)) for cell in row.cells[:2]) for row in rows}
+    return kinds == {(False, True)}
+
+
+def _lacks_an_end(header: Row, table: Table) -> OverlayError:
+    message = f"the header {table.shown(header)} lacks the column `source` or `target`"
+    return OverlayError(message=message, at=table.place(header), hint=_BOTH_ENDS)
 
 
 def _name_of(cell: str) -> str:
@@ -183,11 +203,7 @@ def _check_first_row(rows: Sequence[Row], table: Table) -> None:
     nodes = {cell for row in rest for cell in row.cells[:2]}
     for name in (column_name(cell) for cell in first.cells[:2] if cell not in nodes):
         if len(name) > 1 and not name[-1].isdecimal() and _names_a_column(name):
-            raise OverlayError(
-                message=f"the header {table.shown(first)} lacks the column `source` or `target`",
-                at=table.place(first),
-                hint="name both ends of an edge in it",
-            )
+            raise _lacks_an_end(first, table)
     if _stands_apart(first, rest):
         message = f"cannot tell if {table.shown(first)} is a title, a header or an isolated edge"
         raise OverlayError(message=message, at=table.place(first), hint=_SETTLING)
@@ -200,7 +216,11 @@ def _check_first_row(rows: Sequence[Row], table: Table) -> None:
 
 
 def _names_a_column(name: str) -> bool:
-    return name in (*NUMERIC, "id", "label") or any(end.fullmatch(name) for end in _END_NAMES)
+    return _names_a_value(name) or any(end.fullmatch(name) for end in _END_NAMES)
+
+
+def _names_a_value(name: str) -> bool:
+    return name in (*NUMERIC, "id", "label", "type") or bool(property_of(name))
 
 
 def _check_layout(rows: Sequence[Row], table: Table) -> None:

@@ -184,15 +184,27 @@ def test_a_last_row_that_stands_apart_is_questioned(edges_in):
         edges_in("a b\nb c\n\nExported today")
 
 
-@pytest.mark.parametrize("seed", range(40))
-def test_a_header_never_becomes_a_node_whichever_column_is_missing(graph_in, seed):
+@pytest.mark.parametrize("seed", range(60))
+def test_neither_header_nor_value_becomes_a_node_whichever_column_is_missing(graph_in, seed):
     draw = random.Random(seed)
     names = draw.choice([["oslo", "rome", "bern", "kyiv"], [*"0123"], ["n1", "n2", "n3", "n4"]])
     ends = draw.choice(["source target", "From To", "src dst", "site partner", "node1 node2"])
-    header = [*ends.split(), draw.choice(["weight", "latency_ms", "km"])]
-    rows = [header, *([a, b, str(draw.randint(5, 99))] for a, b in pairwise(names))]
+    values = draw.sample(["weight", "latency_ms", "bandwidth_mbps", "Type"], draw.randint(1, 3))
+
+    def cell(column):
+        return "Undirected" if column == "Type" else str(draw.choice([10, 20]))
+
+    rows = [[*ends.split(), *values], *([*edge, *map(cell, values)] for edge in pairwise(names))]
     separator = draw.choice(",;\t ")
     for missing in (0, 1, 2, None):
         kept = ([cell for i, cell in enumerate(row) if i != missing] for row in rows)
         with suppress(OverlayError):
             assert [*graph_in("\n".join(map(separator.join, kept)), ".csv")] == names
+
+
+@pytest.mark.parametrize(
+    "text", ["source,target,km\noslo,20\nrome,20", "peer,km,hops\noslo,20,1\nrome,20,2"]
+)
+def test_nodes_with_their_values_are_no_edges(edges_in, text):
+    with pytest.raises(OverlayError, match="column"):
+        edges_in(text)
