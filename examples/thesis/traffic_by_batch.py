@@ -1,6 +1,7 @@
 """Figure 5.2 of the thesis: the most that a worker and the server receive in one iteration.
 
-FL-GAN's traffic depends on the networks alone, MD-GAN's grows with the batch. Nothing is trained.
+FL-GAN's traffic depends on the networks alone, MD-GAN's grows with the batch. Nothing is trained,
+and as in the thesis, Adam's moments do not travel.
 
 python examples/thesis/traffic_by_batch.py [FIGURE.png]
 """
@@ -8,33 +9,42 @@ python examples/thesis/traffic_by_batch.py [FIGURE.png]
 import sys
 from bisect import bisect_left
 from pathlib import Path
+from typing import NamedTuple
 
-from p2pgan.config.toml import config_from
-from p2pgan.inspect.pictures import COLORS, finish, logarithmic
-from p2pgan.paper import PAGE_INCHES, marker, new_figure, publish, styled
-from p2pgan.run.traffic_formulas import communication
+from matplotlib.figure import Figure
 
-WORKERS = 10
+
+class Sizes(NamedTuple):
+    """The numbers of values in a model's networks, with ten classes, and in one of its images."""
+
+    generator: int
+    discriminator: int
+    image: int
+
+
+SIZES = {
+    "mlp-mnist": Sizes(716_560, 670_219, 28 * 28),
+    "cnn-cifar10": Sizes(2_933_187, 2_711_643, 3 * 32 * 32),
+}
 MODELS = {"MNIST": "mlp-mnist", "CIFAR-10": "cnn-cifar10"}
 THESIS = {"MNIST": 550, "CIFAR-10": 400}
 """The batch sizes up to which section 5.2.4 finds MD-GAN the cheaper."""
-METHODS = {
-    "fl-gan": {"algorithm": "fl-gan", "exchange": {"moments": "stay"}},
-    "md-gan": {"algorithm": "md-gan", "md": {"moments": "reset"}},
-    "md-gan in bytes": {"algorithm": "md-gan", "md": {"moments": "reset", "images": "bytes"}},
-}
-"""As in the thesis, Adam's moments do not travel."""
+WORKERS = 10
+VALUE_BYTES = 4
+METHODS = {"fl-gan": "#0072B2", "md-gan": "#D55E00", "md-gan in bytes": "#009E73"}
 SIDES = {"worker": "-", "server": "--"}
 BATCHES = [round(10 ** (step / 8)) for step in range(33)]
 
 
 def inbound(model: str, method: str, side: str, batch: int) -> int:
     """Bytes received in the busiest iteration, in which a discriminator moves as well."""
-    settings = {"model": model, "nodes": WORKERS, "batch_size": batch, **METHODS[method]}
-    each = communication(config_from({**settings, "train": {"conditional": True}}, at=method))
-    if side == "server":
-        return each.coordinator_receives or 0
-    return (each.worker_receives or 0) + (each.between_workers or 0)
+    generator, discriminator, image = SIZES[model]
+    if method == "fl-gan":
+        return VALUE_BYTES * (generator + discriminator) * (WORKERS if side == "server" else 1)
+    if side == "server":  # a gradient for each image
+        return WORKERS * batch * image * VALUE_BYTES
+    labeled_image = image * (1 if method == "md-gan in bytes" else VALUE_BYTES) + VALUE_BYTES
+    return 2 * batch * labeled_image + VALUE_BYTES * discriminator
 
 
 def crossing(model: str, method: str, side: str) -> int:
@@ -43,26 +53,21 @@ def crossing(model: str, method: str, side: str) -> int:
     return 1 + bisect_left(range(1, 10**6), level, key=lambda b: inbound(model, method, side, b))
 
 
-@styled()
 def draw(path: Path) -> None:
-    caption = f"Most bytes received in an iteration against batch size; n = {WORKERS}"
-    figure = new_figure(2.8, PAGE_INCHES, f"{caption}; dotted: the thesis's crossing")
+    figure = Figure(figsize=(7, 3.2), dpi=200, layout="constrained")
     panels = figure.subplots(1, len(MODELS), sharey=True)
     for axes, (data, model) in zip(panels, MODELS.items(), strict=True):
-        for series, method in enumerate(METHODS):
+        for method, color in METHODS.items():
             for side, style in SIDES.items():
                 if side == "server" and method == "md-gan in bytes":
                     continue  # feedback stays float32
                 sizes = [inbound(model, method, side, batch) / 1e6 for batch in BATCHES]
-                look = {"color": COLORS[series], **marker(series, len(BATCHES))}
-                axes.plot(BATCHES, sizes, linestyle=style, label=f"{method}, {side}", **look)
+                axes.loglog(BATCHES, sizes, style, color=color, label=f"{method}, {side}")
         axes.axvline(THESIS[data], color="grey", linestyle=":", label="crossing in the thesis")
-    for axes, data in zip(panels, MODELS, strict=True):
-        finish(axes, data, x="batch size", y="MB received" if axes is panels[0] else "", log=True)
-        axes.set_xlim(BATCHES[0], BATCHES[-1])
-        logarithmic(axes, "x")
+        axes.set(title=data, xlabel="batch size", xlim=(BATCHES[0], BATCHES[-1]))
+    panels[0].set_ylabel("MB received")
     figure.legend(*panels[0].get_legend_handles_labels(), loc="outside lower center", ncols=3)
-    publish(figure, path)
+    figure.savefig(path)
 
 
 def main(path: Path) -> None:
