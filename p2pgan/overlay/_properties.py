@@ -10,7 +10,7 @@ leaves out is unknown rather than ideal, so such a link gets the median of the o
 import math
 import re
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import cached_property, lru_cache
 from itertools import pairwise
 from statistics import median
@@ -190,6 +190,21 @@ def unread_attributes(overlay: Overlay) -> list[str]:
     numeric = {key for one in edges for key, value in one.items() if type(value) in (int, float)}
     doubtful = numeric - {"weight", "id", "key"} if unread == keys else set()
     return sorted(key for key in unread if key in doubtful or _OF_LINKS.search(key.casefold()))
+
+
+def check_units(overlay: Overlay, names: Collection[str]) -> None:
+    """Raises `OverlayError` if edges state one of these properties only in an unknown unit."""
+    edges = [attributes for *_, attributes in overlay.graph.edges(data=True)]
+    for key in unread_attributes(overlay):
+        for unit in ("ms", "mbps"):
+            name = property_of(f"{key}_{unit}")
+            is_number = any(type(one.get(key)) in (int, float) for one in edges)
+            if name in names and is_number and not link_values(overlay, name):
+                raise OverlayError(
+                    message=f"the attribute `{key}` of the edges has no unit",
+                    at=f"overlay `{overlay.name}`",
+                    hint=f"add the unit to its name, as in `{key}_{unit}`, or set `virtual.{name}`",
+                )
 
 
 def iteration_times(overlay: Overlay) -> dict[str, float]:

@@ -12,6 +12,7 @@ from p2pgan.config.toml import value_of
 from p2pgan.data.types import Say
 from p2pgan.overlay._properties import (
     IDEAL_LINK,
+    check_units,
     is_stated,
     iteration_times,
     review_properties,
@@ -47,6 +48,7 @@ def with_overlay_properties(config: RunConfig, given: Collection[str], say: Say)
     unset -= {*given, *_SET_BY_PRESET[config.virtual.preset]}
     system = system_of(config)
     listed = system.overlay()
+    check_units(listed, [name for key, name in _LINK_KEYS.items() if key in unset])
     simulated = system.with_hubs(listed)
     usable, why = unset, ""
     if system.hubs:

@@ -147,7 +147,7 @@ def test_usual_names_of_columns_are_read_in_their_units(column, cell, name, valu
 @pytest.mark.parametrize(
     ("columns", "ignored"),
     [
-        ("latency,weight", "`latency`"),
+        ("latency,rtt_ms", "`latency`"),
         ("rtt_ms,jitter_ms", "`jitter_ms`"),
         ("distance_km,weight", "`distance_km`"),
         ("distance_km,rtt_ms", ""),
@@ -158,3 +158,13 @@ def test_columns_that_may_describe_links_but_are_not_read_are_named(columns, ign
     path.write_text(f"source,target,{columns}\na,b,20,3\nb,c,30,4\n")
     said = settings(str(path))[1]
     assert f"ignore the overlay's {ignored};" in said if ignored else not said
+
+
+@pytest.mark.parametrize("column", ["latency", "Delay", "RTT", "bandwidth", "capacity"])
+def test_a_property_without_a_unit_is_asked_for(column, tmp_path):
+    path = tmp_path / "links.csv"
+    path.write_text(f"source,target,{column}\na,b,20\nb,c,30\n")
+    with pytest.raises(OverlayError, match="has no unit"):
+        settings(str(path))
+    config, _ = settings(str(path), "virtual.latency_s=0.5", "virtual.bandwidth_mbps=10")
+    assert float(config.virtual.latency_s) == 0.5
