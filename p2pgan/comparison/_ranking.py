@@ -7,7 +7,6 @@ from typing import Final, NamedTuple
 from p2pgan.comparison._cells import aligned_table, has_costs, median_text, metric_text, share_text
 from p2pgan.comparison._contests import COPIES, flaw_of, lacks_tests, scored_alike
 from p2pgan.comparison._pooling import ALONE, is_pool, with_pools
-from p2pgan.comparison.panels import samples_of
 from p2pgan.comparison.read import GridResults, Group, median_of
 from p2pgan.comparison.tables import REAL, varied_texts
 from p2pgan.text.escaping import markdown_code, markdown_text
@@ -89,8 +88,8 @@ class _Ranking:
         tests = "the test images of all nodes" if self._prefix else "test images"
         if self._is_judged:
             yield (
-                f"FID (lower is better) compares {samples_of(comparison, at_end=True)} of a node's "
-                f"generator with {tests}, by the features of "
+                f"FID (lower is better) compares {comparison.samples(comparison.judged)} of a "
+                f"node's generator with {tests}, by the features of "
                 f"{' or '.join(map(markdown_code, sorted(scorers)))}. "
                 "It is the mean over the nodes."
             )

@@ -8,12 +8,14 @@ from typing import Literal
 
 import msgspec
 
+from p2pgan.comparison.read import FinalRecord
 from p2pgan.record.recognition import Classes, Recognitions, recognition_statistics
 from p2pgan.record.rundir import Log, records_of
 from p2pgan.record.schema import (
     UNRECORDED,
     Body,
     Consensus,
+    FaultInjected,
     Quality,
     Recognition,
     Scores,
@@ -24,8 +26,6 @@ from p2pgan.record.scores import mean_fid
 from p2pgan.types import COORDINATOR
 
 Score = Literal["fid", "ms"]
-FinalRecord = Literal["quality", "scores"]
-"""The kind of record that final scores are taken from."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,6 +59,8 @@ class Curve(msgspec.Struct, frozen=True, kw_only=True):
     """In the order of rounds."""
     at_end: dict[Score, dict[str, float]]
     """The final scores by node, without diverged nodes. They may come from quality records."""
+    faults_s: frozenset[float] = frozenset()
+    """The virtual times at which faults began or ended."""
 
 
 class SeedRange(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,10 +97,12 @@ def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
     trained: dict[int, int] = {}
     bytes_sent: dict[int, int] = defaultdict(int)
     quality: dict[str, Quality] = {}
-    recognitions = Recognitions()
+    recognitions, hostile = Recognitions(), set[str]()
     for record in records_of(log):
         match record.body:
-            case Scores() as body:
+            case FaultInjected(fault="attack"):
+                hostile.add(record.node)
+            case Scores() as body if record.node not in hostile:
                 scores[body.round][record.node] = body
             case Consensus() as body:
                 distances[body.round] = body
@@ -137,22 +141,25 @@ def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
     return _curve(points, last)
 
 
-def read_virtual_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
+def read_virtual_curve(log: Log, nodes: int) -> Curve:
     """Does what `read_curve` does for a run in virtual time, where each node has its own pace.
 
     A point holds the scores since the one before, and the mean of those nodes' iterations.
     """
     points: list[Point] = []
     fresh: dict[str, Scores] = {}
-    last: dict[str, Scores | Quality] = {}
-    sent = 0
+    last: dict[str, Scores] = {}
+    sent, hostile, faults_s = 0, set[str](), set[float]()
     for record in records_of(log):
         body = record.body
         sent += _bytes_sent(body)
-        if isinstance(body, Scores):
-            fresh[record.node] = body
-        if isinstance(body, Quality if judged == "quality" else Scores):
-            last[record.node] = body
+        match body:
+            case FaultInjected(fault="attack"):
+                hostile.add(record.node)
+            case FaultInjected():
+                faults_s.add(record.time_s)
+            case Scores() if record.node not in hostile:
+                fresh[record.node] = last[record.node] = body
         if fresh and (isinstance(body, Consensus) or COORDINATOR in fresh):
             done = round(statistics.mean(one.iterations for one in fresh.values()))
             point = Point(
@@ -169,7 +176,7 @@ def read_virtual_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> 
             fresh = {}
     if points:  # counts of messages are logged after the scores of their round
         points[-1] = msgspec.structs.replace(points[-1], bytes_per_node=sent / nodes)
-    return _curve(points, last)
+    return _curve(points, last, faults_s)
 
 
 def _bytes_sent(body: Body) -> int:
@@ -179,13 +186,16 @@ def _bytes_sent(body: Body) -> int:
     return body.bytes if isinstance(body, VectorSent) else 0
 
 
-def _curve(points: Sequence[Point], last: Mapping[str, Scores | Quality]) -> Curve:
+def _curve(
+    points: Sequence[Point], last: Mapping[str, Scores | Quality], faults_s: Iterable[float] = ()
+) -> Curve:
     return Curve(
         points=tuple(points),
         at_end={
             "fid": {node: body.fid for node, body in last.items() if body.fid is not None},
             "ms": {node: body.ms for node, body in last.items() if body.ms is not None},
         },
+        faults_s=frozenset(faults_s),
     )
 
 
@@ -209,11 +219,6 @@ def over_seeds(curves: Iterable[Curve], x: Value, y: Value) -> list[SeedRange]:
 def iterations(point: Point) -> float | None:
     """Returns a point's x position in iterations, or `None` once training is over."""
     return float(point.iterations) if point.is_trained else None
-
-
-def rounds(point: Point) -> float | None:
-    """Returns a point's x position in rounds, or `None` once training is over."""
-    return float(point.round) if point.is_trained else None
 
 
 def seconds(point: Point) -> float | None:

@@ -8,11 +8,12 @@ DIR/table.md, table.csv, table.json, figures/    the results
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Literal
+from typing import IO, Any, Literal
 
 import msgspec
 import tomli_w
 
+from p2pgan._system import locks
 from p2pgan.config.toml import read_tables
 from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory, check_node_id, write_text_atomic
@@ -162,3 +163,19 @@ class ComparisonDirectory:
             RecordError: if the file cannot be written.
         """
         write_text_atomic(self.compare_toml, tomli_w.dumps(msgspec.to_builtins(manifest)))
+
+
+def try_lock(file: IO[bytes]) -> bool:
+    """Locks a file until it is closed. Returns `False` at once if another process holds the lock.
+
+    Raises:
+        RecordError: on a file system without locks.
+    """
+    try:
+        return locks.take(file.fileno())
+    except OSError as error:
+        raise RecordError(
+            message=f"the file system does not support locks: {error.strerror or error}",
+            at=str(file.name),
+            hint="point `--out` to another file system, or mount Lustre with the option `flock`",
+        ) from None

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from p2pgan.comparison.curves import Curve, Curves, SeedRange
-from p2pgan.comparison.read import GridResults, Group, fits
+from p2pgan.comparison.read import FinalRecord, GridResults, Group, fits
 from p2pgan.inspect.pictures import COLORS, NOTHING, finish, in_lines, logarithmic, stroke
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, marker, new_figure, publish
 
@@ -140,26 +140,10 @@ def file_name(what: str, combination: Mapping[str, Any]) -> str:
     return re.sub(r"[^A-Za-z0-9._+]+", "-", "-".join(parts)).strip("-") + ".png"
 
 
-def title_of(what: str, combination: Mapping[str, Any]) -> str:
-    """Returns the title `what`, followed by a line that lists the settings in `combination`."""
-    values = ", ".join(f"{key} = {value}" for key, value in combination.items())
-    return f"{what}\n{values}" if values else what
-
-
 def caption_of(what: str, combination: Mapping[str, Any]) -> str:
-    """Returns the title `what` and the settings in `combination` on one line."""
-    return title_of(what, combination).replace("\n", "; ")
-
-
-def samples_of(comparison: GridResults, *, at_end: bool) -> str:
-    """Returns how many samples the scores were computed on, as text such as `1,000 samples`.
-
-    `at_end` selects the final scores instead of those during training. It is empty if unknown.
-    """
-    is_thorough = at_end and comparison.judged == "quality"
-    path = "quality.samples" if is_thorough else "scores.fid.samples"
-    counts = sorted({row.figures[path] or 0 for row in comparison.rows if path in row.figures})
-    return f"{' or '.join(f'{count:,.0f}' for count in counts)} samples" if counts else ""
+    """Returns the title `what`, followed by the settings in `combination`."""
+    values = ", ".join(f"{key} = {value}" for key, value in combination.items())
+    return f"{what}; {values}" if values else what
 
 
 def panels_of(drawn: FigureInputs, rows: int) -> tuple["Figure", list[list["Axes"]]]:
@@ -258,8 +242,8 @@ def log_x(axes: "Axes", places: Sequence[float]) -> None:
         logarithmic(axes, "x")
 
 
-def on_samples(drawn: FigureInputs, *, at_end: bool = False) -> str:
-    samples = samples_of(drawn.comparison, at_end=at_end)
+def on_samples(drawn: FigureInputs, record: FinalRecord = "scores") -> str:
+    samples = drawn.comparison.samples(record)
     return f"; {samples}" if samples else ""
 
 

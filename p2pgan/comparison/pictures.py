@@ -52,155 +52,12 @@ from p2pgan.comparison.panels import (
 from p2pgan.comparison.read import GridResults, Group
 from p2pgan.inspect.pictures import draw_line, from_zero
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, new_figure, short, styled
-from p2pgan.text.escaping import without_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-    from matplotlib.text import Annotation
-
 
 PANEL_INCHES = (COLUMN_INCHES, 2.6)
-"""The size of one panel of the frontier figure, whose labels need room."""
-ASIDE_POINTS = 7
-"""The distance between a point and its label."""
-POINT_SIZE = 5
-"""The diameter of a marker, in typographic points."""
-POINTS_PER_INCH = 72
-STEPS = 4
-"""The number of steps in which a label moves by its own height."""
-
-
-@styled()
-def frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
-    """Plots final FID against bytes sent per node, with a line through the Pareto-optimal methods.
-
-    A method that sends nothing is drawn as a horizontal line. Returns the PNG file, or `None` if
-    fewer than two methods send data.
-    """
-    width, height = PANEL_INCHES if len(drawn.colors) <= FEW else (PAGE_INCHES, 4.4)
-    figure = new_figure(height * len(drawn.sizes), width)
-    panels = figure.subplots(len(drawn.sizes), 1, squeeze=False)[:, 0]
-    names: list[list[Annotation]] = []
-    for nodes, axes in zip(drawn.sizes, panels, strict=True):
-        names.append(_panel(drawn, axes, nodes, combination))
-    if max(len(axes.containers) for axes in panels) < 2:  # a container is a point with its bars
-        return None
-    for axes, labels in zip(panels, names, strict=True):
-        _spread(figure, axes, labels)
-    legend = "the line joins the Pareto-optimal methods"
-    if any(len(labels) > len(axes.containers) for axes, labels in zip(panels, names, strict=True)):
-        legend += "; dashed: methods that send nothing"
-    title = f"FID at the end against bytes sent{on_samples(drawn, at_end=True)}"
-    title += f"{band(drawn, 'bars')}; {legend}"
-    return finish_figure(drawn, figure, "frontier", title, combination, has_key=False)
-
-
-def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
-    """Returns the Pareto-optimal `(cost, FID)` points, sorted by cost; lower is better for both."""
-    left: list[tuple[float, float]] = []
-    for cost, fid in sorted(points):
-        if not left or fid < left[-1][1]:
-            left.append((cost, fid))
-    return left
-
-
-def _panel(
-    drawn: FigureInputs, axes: "Axes", nodes: int, combination: Mapping[str, Any]
-) -> list["Annotation"]:
-    """Draws final FID against bytes sent for one node count, and returns the text labels."""
-    groups = drawn.groups(nodes, combination)
-    names: list[Annotation] = []
-    points: dict[str, SeedRange] = {}
-    for group in groups:
-        sent = [
-            curve.points[-1] for curve in drawn.of(group) if curve.points and curve.at_end["fid"]
-        ]
-        x = statistics.median(map(megabytes, sent)) if sent else 0.0
-        for end in ends(drawn, group, x):
-            if x > 0:
-                points[group.name] = end
-            else:
-                names.append(_level(axes, group.name, drawn.colors[group.name], end))
-    if line := best((point.x, point.middle) for point in points.values()):
-        axes.plot(*zip(*line, strict=True), color="#bbbbbb", zorder=1)
-    for name, point in points.items():
-        bars = [[point.middle - point.low], [point.high - point.middle]]
-        look = look_of(drawn.colors[name])
-        axes.errorbar([point.x], [point.middle], bars, capsize=2, linewidth=0.8, **look)
-    finish_panel(axes, "FID", nodes, groups, x="MB sent per node", log=True)
-    if len(drawn.sizes) > 1:
-        axes.set_ylabel(f"{axes.get_ylabel()}, n = {nodes}")
-    log_x(axes, [point.x for point in points.values()])
-    return [
-        *names,
-        *(_name(axes, name, drawn.colors[name], point) for name, point in points.items()),
-    ]
-
-
-def _level(axes: "Axes", name: str, color: str, end: SeedRange) -> "Annotation":
-    axes.axhline(end.middle, color=color, linestyle="--", linewidth=0.9)
-    return axes.annotate(
-        name,
-        (0.01, end.middle),
-        xycoords=axes.get_yaxis_transform(),
-        xytext=(0, 3),
-        textcoords="offset points",
-        color=INK,
-    )
-
-
-def _name(axes: "Axes", name: str, color: str, point: SeedRange) -> "Annotation":
-    """Labels a point on its right, or on its left near the end of the axis."""
-    place = axes.transAxes.inverted().transform(axes.transData.transform((point.x, point.middle)))
-    is_right = place[0] < 0.6
-    return axes.annotate(
-        name,
-        (point.x, point.middle),
-        xytext=(ASIDE_POINTS if is_right else -ASIDE_POINTS, 0),
-        textcoords="offset points",
-        ha="left" if is_right else "right",
-        va="center",
-        color=INK,
-        arrowprops={"arrowstyle": "-", "color": color, "linewidth": 0.5, "shrinkA": 0},
-        bbox={"facecolor": "white", "linewidth": 0, "pad": 0.3, "alpha": 0.8},
-    )
-
-
-def _spread(figure: "Figure", axes: "Axes", names: Sequence["Annotation"]) -> None:
-    """Moves each label up or down until it covers no point, bar, horizontal line or other label.
-
-    Labels move as little as possible. A label stays where it is if the panel has no free space.
-    """
-    from matplotlib.text import Text
-    from matplotlib.transforms import Bbox
-
-    without_mathtext(figure)
-    figure.draw_without_rendering()  # computes the labels' positions
-    panel = axes.get_window_extent()
-    radius = POINT_SIZE / 2 * figure.dpi / POINTS_PER_INCH
-    taken = []
-    for container in axes.containers:
-        low, high = axes.transData.transform(container[2][0].get_segments()[0])
-        taken.append(Bbox([low - radius, high + radius]))
-    for name in names:
-        if name.xycoords != "data":  # the label of a horizontal line
-            _, y = axes.transData.transform((1.0, name.xy[1]))
-            taken.append(Bbox([(panel.x0, y - 1), (panel.x1, y + 1)]))
-    for name in names:
-        box = Text.get_window_extent(name)  # without the line to its point
-        steps = int(panel.height / box.height * STEPS)
-        for step in sorted(range(-steps, steps + 1), key=abs):
-            moved = box.translated(0, step * box.height / STEPS)
-            is_inside = panel.y0 <= moved.y0 and moved.y1 <= panel.y1
-            if is_inside and not moved.count_overlaps(taken):
-                break
-        else:
-            moved = box
-        taken.append(moved)
-        x, y = name.xyann
-        name.xyann = (x, y + (moved.y0 - box.y0) * POINTS_PER_INCH / figure.dpi)
-
+"""The size of a figure with a single panel."""
 
 STYLES = ("-", "--", ":", "-.")
 """Line styles for the values of a varied key that share a panel."""
@@ -228,7 +85,7 @@ def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
     drawn = FigureInputs(comparison, curves, folder)
     paths: list[Path | None] = []
     for combination in comparison.combinations():
-        for figure in (_scores, _nodes, _scaling, _traffic, frontier, _consensus, _forgotten):
+        for figure in (_scores, _nodes, _scaling, _traffic, _frontier, _consensus, _forgotten):
             paths.append(figure(drawn, combination))
         if comparison.manifest.clock == "virtual":
             paths.append(_time(drawn, combination))
@@ -246,31 +103,50 @@ def _shown(drawn: FigureInputs) -> tuple[Score, ...]:
     return (_MS, _FID) if is_telling(drawn.comparison, _MS) else (_FID,)
 
 
-def _scores(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
-    """Plots FID and MS (an Inception-style score) against training iterations."""
+def _scores(
+    drawn: FigureInputs,
+    combination: Mapping[str, Any],
+    what: str = "scores",
+    key: str = "",
+    values: Sequence[Any] = (None,),
+) -> Path:
+    """Plots FID and MS (an Inception-style score) against training iterations.
+
+    With a `key`, it shows the runs of all its `values`, each in its own line style.
+    """
     scores = _shown(drawn)
     figure, panels = panels_of(drawn, len(scores))
     for nodes, column in zip(drawn.sizes, panels, strict=True):
-        groups = drawn.groups(nodes, combination)
+        styles: dict[str, tuple[Group, str]] = {}
+        for value, style in zip(values, STYLES, strict=False):
+            if key:
+                explain(column[0], _label(key, value), style)
+            for group in drawn.groups(nodes, {**combination, key: value}):
+                styles.setdefault(group.key, (group, style))  # once, if it ignores the setting
+        groups = [group for group, _ in styles.values()]
         for axes, score in zip(column, scores, strict=True):
-            for group in groups:
-                _curve(axes, drawn, group, iterations, attrgetter(score))
+            for group, style in styles.values():
+                _curve(axes, drawn, group, iterations, attrgetter(score), style)
             finish_panel(axes, score.upper(), nodes, groups, log=score == _FID)
     title = "FID (lower is better)"
     if _MS in scores:
         from_zero([top for top, _ in panels])
         title = f"MS (higher is better) and {title}"
-    title += on_samples(drawn) + band(drawn)
-    return finish_figure(drawn, figure, "scores", title, combination)
+    title += (key and f" by {key}") + on_samples(drawn) + band(drawn)
+    return finish_figure(drawn, figure, what, title, combination)
 
 
 def _time(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
-    """Plots FID against virtual time."""
+    """Plots FID against virtual time, and marks the faults that all runs have at one time."""
     figure, panels = panels_of(drawn, 1)
     for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
         groups = drawn.groups(nodes, combination)
         for group in groups:
             _line(axes, drawn.colors[group.name], over_seeds(drawn.of(group), seconds, _fid))
+        faults = [one.faults_s for group in groups if group.nodes > 1 for one in drawn.of(group)]
+        for time_s in sorted(frozenset.intersection(*faults) if faults else ()):
+            axes.axvline(time_s, color=INK, linestyle=":", linewidth=0.6)
+            explain(axes, "a fault begins or ends", ":")
         finish_panel(axes, "FID", nodes, groups, x="virtual seconds", log=True)
     title = f"FID against virtual time{on_samples(drawn)}{band(drawn)}"
     return finish_figure(drawn, figure, "time", title, combination)
@@ -299,7 +175,7 @@ def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
         from_zero([top for top, _ in panels])
     figure.set_figheight(figure.get_figheight() + 0.03 * min(32, max(map(len, drawn.colors))))
     legend = "a dot: a node; box: quartiles; all seeds"
-    title = f"Nodes at the end{on_samples(drawn, at_end=True)}; {legend}"
+    title = f"Nodes at the end{on_samples(drawn, drawn.comparison.judged_by_node)}; {legend}"
     return finish_figure(drawn, figure, "nodes", title, combination, has_key=False)
 
 
@@ -325,7 +201,7 @@ def _scaling(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
     finish_panel(axes, "FID", 0, groups, x="nodes", log=True)
     log_x(axes, sizes)
     axes.set_xticks(sizes)
-    title = f"FID at the end by number of nodes{on_samples(drawn, at_end=True)}"
+    title = f"FID at the end by number of nodes{on_samples(drawn, drawn.comparison.judged)}"
     return finish_figure(drawn, figure, "scaling", title + band(drawn, "bars"), combination)
 
 
@@ -368,6 +244,46 @@ def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
     title += "; dashed: the last scores of methods that send nothing" if levels else ""
     title += "; dotted: twice that of centralized" if goals else ""
     return finish_figure(drawn, figure, "traffic", title, combination)
+
+
+def _frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
+    """Plots final FID against bytes sent per node, with a line through the Pareto-optimal methods.
+
+    A method that sends nothing is a horizontal line. There is no figure unless two methods send.
+    """
+    figure, panels = panels_of(drawn, 1)
+    most = 0
+    for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
+        groups, points = drawn.groups(nodes, combination), list[SeedRange]()
+        for group in groups:
+            scored = (curve for curve in drawn.of(group) if curve.points and curve.at_end["fid"])
+            sent = statistics.median([megabytes(curve.points[-1]) for curve in scored] or [0.0])
+            for end in ends(drawn, group, sent):
+                if sent > 0:
+                    _bars(axes, [end], drawn.colors[group.name], are_joined=False)
+                    points.append(end)
+                else:
+                    level(axes, drawn.colors[group.name], end)
+                    explain(axes, "sends nothing", "--")
+        if line := best((point.x, point.middle) for point in points):
+            axes.plot(*zip(*line, strict=True), color="#bbbbbb", zorder=1)
+        finish_panel(axes, "FID", nodes, groups, x="MB sent per node", log=True)
+        log_x(axes, [point.x for point in points])
+        most = max(most, len(points))
+    if most < 2:
+        return None
+    title = f"FID at the end against bytes sent{on_samples(drawn, drawn.comparison.judged)}"
+    title += f"{band(drawn, 'bars')}; the line joins the Pareto-optimal methods"
+    return finish_figure(drawn, figure, "frontier", title, combination)
+
+
+def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
+    """Returns the Pareto-optimal `(cost, FID)` points, sorted by cost; lower is better for both."""
+    left: list[tuple[float, float]] = []
+    for cost, fid in sorted(points):
+        if not left or fid < left[-1][1]:
+            left.append((cost, fid))
+    return left
 
 
 def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
@@ -415,33 +331,7 @@ def _splits(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Iterator[
     values, most = drawn.comparison.values(key), len(STYLES)
     for start in range(0, len(values), most):
         what = f"{key}s-{start // most + 1}" if start else f"{key}s"
-        yield _split(drawn, what, key, values[start : start + most], rest)
-
-
-def _split(
-    drawn: FigureInputs, what: str, key: str, values: Sequence[Any], rest: Mapping[str, Any]
-) -> Path:
-    """Plots the score curves of several `values` of `key` in one figure, each in its own style."""
-    figure, panels = panels_of(drawn, 2)
-    for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
-        groups: list[Group] = []
-        for value, style in zip(values, STYLES, strict=False):
-            explain(top, _label(key, value), style)
-            for group in drawn.groups(nodes, {**rest, key: value}):
-                if key not in group.vary and style != STYLES[0]:
-                    continue  # it ignores the setting, and is drawn already
-                groups.append(group)
-                for axes, score in ((top, _ms), (bottom, _fid)):
-                    _curve(axes, drawn, group, iterations, score, style)
-        finish_panel(top, "MS", nodes, groups)
-        finish_panel(bottom, "FID", nodes, groups, log=True)
-    from_zero([top for top, _ in panels])
-    words = {"-": "solid", "--": "dashed", ":": "dotted", "-.": "dash-dotted"}
-    title = f"MS and FID by {key}; "
-    title += ", ".join(
-        f"{words[s]}: {_label(key, v)}" for v, s in zip(values, STYLES, strict=False)
-    )
-    return finish_figure(drawn, figure, what, f"{title}{on_samples(drawn)}{band(drawn)}", rest)
+        yield _scores(drawn, rest, what, key, values[start : start + most])
 
 
 def _label(key: str, value: object) -> str:
@@ -484,7 +374,7 @@ def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | No
     legend = band(drawn, "bars")
     if any(key not in group.vary for group in drawn.comparison.of(rest)):
         legend += f"; dashed: methods without {key}"
-    title = f"FID at the end by {key}{on_samples(drawn, at_end=True)}{legend}"
+    title = f"FID at the end by {key}{on_samples(drawn, drawn.comparison.judged)}{legend}"
     return finish_figure(drawn, figure, f"by-{key}", title, rest)
 
 
@@ -594,6 +484,5 @@ def _fid_trained(point: Point) -> float | None:
 
 
 _fid: Value = attrgetter("fid")
-_ms: Value = attrgetter("ms")
 _g: Value = attrgetter("g")
 _d: Value = attrgetter("d")

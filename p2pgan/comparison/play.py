@@ -13,7 +13,7 @@ from p2pgan.comparison._design import Design, in_run
 from p2pgan.comparison._usefulness import add_usefulness
 from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.cluster.spread import JobWatcher, Spread, check_no_jobs
-from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs
+from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs, try_lock
 from p2pgan.comparison.grid import (
     AXES,
     OF_OVERLAY,
@@ -23,7 +23,6 @@ from p2pgan.comparison.grid import (
     in_order,
     plan,
 )
-from p2pgan.comparison.locks import try_lock
 from p2pgan.comparison.training import Step, prepared, train
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
@@ -40,7 +39,6 @@ from p2pgan.files import make_private
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run.private_folder import is_private
-from p2pgan.run.start import commit, versions
 from p2pgan.sim.output import Finished
 from p2pgan.user_code import identity, is_own
 
@@ -53,9 +51,6 @@ class Watcher(JobWatcher, Protocol):
 
     def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
         """Called before training, with the runs to train and the number that finished earlier."""
-
-    def mixed(self, runs: Sequence[str]) -> None:
-        """Reports finished runs that were made by another commit or version."""
 
     def stale(self, runs: Sequence[str]) -> None:
         """Called with the finished runs whose user-defined model has changed since they were
@@ -102,9 +97,8 @@ def compare(
         RecordError: if the directory holds a comparison with other settings, or is in use.
         P2PGanError: for a run that cannot be trained, before anything is written; or a disk error.
     """
-    resolve = _resolved if cluster is None else _resolved_for_job
     design = grid if isinstance(grid, Design) else Design(grid, plan(base, grid))
-    all_planned = [resolve(planned, data_dir) for planned in design.runs]
+    all_planned = [_resolved(planned, data_dir, is_job=bool(cluster)) for planned in design.runs]
     spread = cluster and Spread(cluster, all_planned, directory, data_dir, watcher)
     _state(base, design, all_planned, directory)  # errors come before a file is made
     with _locked(directory):
@@ -117,9 +111,6 @@ def compare(
         _sweep(manifest, directory)
         todo.sort(key=lambda planned: (planned.cell.seed, planned.cell.nodes))
         watcher.planned(todo, len(all_planned) - len(todo))
-        others = _of_other_code(all_planned, todo, directory)
-        if todo and others:
-            watcher.mixed(others)
         if stale := [p.cell.run for p in all_planned if _is_stale(p, directory) and p not in todo]:
             watcher.stale(stale)
         try:
@@ -137,23 +128,19 @@ def compare(
             return True
 
 
-def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
-    """Returns the planned run with the automatic settings in its configuration filled in.
+def _resolved(planned: PlannedRun, data_dir: Path, *, is_job: bool) -> PlannedRun:
+    """Returns the run with its automatic settings filled in, except for the device of a job.
+
+    The submitting machine may have no GPU.
 
     Raises:
         P2PGanError: if it cannot be run.
     """
-    with in_run(planned.cell):
-        return PlannedRun(planned.cell, prepared(planned, data_dir).config)
-
-
-def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:
-    """Fills in a run's automatic settings, except for the device, which the cluster job chooses.
-
-    The submitting machine may have no GPU.
-    """
-    on_cpu = _resolved(PlannedRun(planned.cell, replace(planned.config, device="cpu")), data_dir)
-    return PlannedRun(planned.cell, replace(on_cpu.config, device=planned.config.device))
+    cell, asked = planned
+    with in_run(cell):
+        here = replace(asked, device="cpu") if is_job else asked
+        config = prepared(PlannedRun(cell, here), data_dir).config
+    return PlannedRun(cell, replace(config, device=asked.device) if is_job else config)
 
 
 def _state(
@@ -177,7 +164,7 @@ def _state(
         if not _is_finished(planned, directory, planned.cell.run in known)
     ]
     for planned in todo:
-        _check_ours(planned.cell, before, directory)
+        _check_ours(planned.cell, directory, planned.cell.run in known)
     return manifest, todo
 
 
@@ -300,20 +287,6 @@ def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: 
     return False
 
 
-def _of_other_code(
-    all_planned: Sequence[PlannedRun], todo: Sequence[PlannedRun], directory: ComparisonDirectory
-) -> list[str]:
-    """Returns the finished runs that another commit or version made."""
-    now, missing = {"commit": commit() or "", **versions()}, {planned.cell.run for planned in todo}
-    others = []
-    for planned in all_planned:
-        if planned.cell.run not in missing:
-            with suppress(ConfigError):  # a damaged one says nothing
-                if directory.run(planned.cell).made_by() != now:
-                    others.append(planned.cell.run)
-    return others
-
-
 def _is_stale(planned: PlannedRun, directory: ComparisonDirectory) -> bool:
     """Returns whether the user-defined model has changed since this run was started."""
     if is_own(name := planned.config.model or ""):
@@ -355,11 +328,10 @@ def _another(message: str, at: str) -> RecordError:
     return RecordError(message=message, at=at, hint=hint)
 
 
-def _check_ours(cell: Cell, before: Manifest | None, directory: ComparisonDirectory) -> None:
+def _check_ours(cell: Cell, directory: ComparisonDirectory, is_known: bool) -> None:
     """Raises `RecordError` if a run's path holds files that this comparison did not create."""
     path = directory.run(cell).path
-    known = {cell.run for cell in before.cells} if before else set()
-    is_ours = cell.run in known and path.is_dir() and not path.is_symlink()
+    is_ours = is_known and path.is_dir() and not path.is_symlink()
     if is_ours:
         parts = [p.name for p in path.iterdir() if not p.name.startswith(".run.toml.")]
         is_ours = not parts or "run.toml" in parts

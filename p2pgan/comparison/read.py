@@ -8,105 +8,100 @@ import math
 import re
 import statistics
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from itertools import product
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal
 
 import msgspec
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
+from p2pgan.config.toml import flat
 from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.text.wording import count_text
 
 State = Literal["finished", "diverged", "interrupted", "missing"]
 
-
-class SummaryField(NamedTuple):
-    """A metric's dotted path in `summary.json`, and its title."""
-
-    path: str
-    title: str
-    """Its heading in tables."""
+FinalRecord = Literal["quality", "scores"]
+"""The thorough measurement at the end, or the periodic scores during training."""
 
 
-def _spread(where: str, words: str) -> Iterator[SummaryField]:
-    for key, title in (("mean", words), ("std", f"sd of {words}")):
-        yield SummaryField(f"{where}.{key}", title)
+def _spread(where: str, title: str) -> dict[str, str]:
+    return {f"{where}.mean": title, f"{where}.std": f"sd of {title}"}
 
 
-SOURCES = (
-    *_spread("scores.fid", "FID"),
-    *_spread("scores.ms", "MS"),
-    SummaryField("scores.fid.samples", "samples"),
-    *_spread("quality.fid", "FID"),
-    *_spread("quality.ms", "MS"),
-    SummaryField("quality.samples", "samples"),
-    SummaryField("quality.precision.mean", "precision"),
-    SummaryField("quality.recall.mean", "recall"),
-    SummaryField("quality.classes.mean", "classes"),
-    SummaryField("quality.class_kl.mean", "class KL"),
-    SummaryField("quality.least_share", "least share of a class"),
-    SummaryField("quality.nearest.mean", "nearest"),
-    SummaryField("together.fid", "FID of all together"),
-    SummaryField("together.ms", "MS of all together"),
-    SummaryField("quality.together.fid", "FID of all together"),
-    SummaryField("quality.together.ms", "MS of all together"),
-    SummaryField("recognition.mean", "recognition"),
-    SummaryField("recognition.least", "least recognition"),
-    SummaryField("recognition.forgotten", "classes forgotten"),
-    SummaryField("consensus.g", "consensus G"),
-    SummaryField("consensus.d", "consensus D"),
-    SummaryField("traffic.messages_per_node", "messages per node"),
-    SummaryField("traffic.bytes_per_node", "bytes per node"),
-    SummaryField("virtual.duration_s", "virtual seconds"),
-    SummaryField("virtual.messages_lost", "messages lost"),
-    SummaryField("virtual.survivors", "survivors"),
-    SummaryField("final.rounds", "rounds"),
-    SummaryField("final.agreed", "nodes that agree"),
-    *_spread("final.before.scores.fid", "FID"),
-    *_spread("final.after.scores.fid", "FID"),
-    *_spread("final.before.scores.ms", "MS"),
-    *_spread("final.after.scores.ms", "MS"),
-    *_spread("final.before.quality.fid", "FID"),
-    *_spread("final.after.quality.fid", "FID"),
-    *_spread("final.before.quality.ms", "MS"),
-    *_spread("final.after.quality.ms", "MS"),
-    SummaryField("real.fid", "FID of real data"),
-    SummaryField("real.ms", "MS of real data"),
-    SummaryField("real.samples", "samples of real data"),
-    SummaryField("quality.real.fid", "FID of real data"),
-    SummaryField("quality.real.ms", "MS of real data"),
-    SummaryField("quality.real.samples", "samples of real data"),
-    SummaryField("quality.real.precision", "precision of real data"),
-    SummaryField("quality.real.recall", "recall of real data"),
-    SummaryField("quality.real.classes", "classes of real data"),
-    SummaryField("quality.real.class_kl", "class KL of real data"),
-    SummaryField("quality.real.nearest", "nearest of real data"),
-    SummaryField("quality.copies.mean", "copies"),
-    SummaryField("quality.together.copies", "copies of all together"),
-    SummaryField("quality.real.copies", "copies of real data"),
-    SummaryField("quality.copies_limit.mean", "limit of copies"),
-    SummaryField("quality.margin.mean", "margin of FID"),
-    SummaryField("uncertainty.margin", "margin of FID"),
-)
-"""All metrics, in table order. Tables leave out those that no run has."""
+_SOURCES = {
+    **_spread("scores.fid", "FID"),
+    **_spread("scores.ms", "MS"),
+    "scores.fid.samples": "samples",
+    **_spread("quality.fid", "FID"),
+    **_spread("quality.ms", "MS"),
+    "quality.samples": "samples",
+    "quality.precision.mean": "precision",
+    "quality.recall.mean": "recall",
+    "quality.classes.mean": "classes",
+    "quality.class_kl.mean": "class KL",
+    "quality.least_share": "least share of a class",
+    "quality.nearest.mean": "nearest",
+    "together.fid": "FID of all together",
+    "together.ms": "MS of all together",
+    "quality.together.fid": "FID of all together",
+    "quality.together.ms": "MS of all together",
+    "recognition.mean": "recognition",
+    "recognition.least": "least recognition",
+    "recognition.forgotten": "classes forgotten",
+    "consensus.g": "consensus G",
+    "consensus.d": "consensus D",
+    "traffic.messages_per_node": "messages per node",
+    "traffic.bytes_per_node": "bytes per node",
+    "virtual.duration_s": "virtual seconds",
+    "virtual.messages_lost": "messages lost",
+    "virtual.survivors": "survivors",
+    "final.rounds": "rounds",
+    "final.agreed": "nodes that agree",
+    **_spread("final.before.scores.fid", "FID"),
+    **_spread("final.after.scores.fid", "FID"),
+    **_spread("final.before.scores.ms", "MS"),
+    **_spread("final.after.scores.ms", "MS"),
+    **_spread("final.before.quality.fid", "FID"),
+    **_spread("final.after.quality.fid", "FID"),
+    **_spread("final.before.quality.ms", "MS"),
+    **_spread("final.after.quality.ms", "MS"),
+    "real.fid": "FID of real data",
+    "real.ms": "MS of real data",
+    "real.samples": "samples of real data",
+    "quality.real.fid": "FID of real data",
+    "quality.real.ms": "MS of real data",
+    "quality.real.samples": "samples of real data",
+    "quality.real.precision": "precision of real data",
+    "quality.real.recall": "recall of real data",
+    "quality.real.classes": "classes of real data",
+    "quality.real.class_kl": "class KL of real data",
+    "quality.real.nearest": "nearest of real data",
+    "quality.copies.mean": "copies",
+    "quality.together.copies": "copies of all together",
+    "quality.real.copies": "copies of real data",
+    "quality.copies_limit.mean": "limit of copies",
+    "quality.margin.mean": "margin of FID",
+    "uncertainty.margin": "margin of FID",
+}
+"""The title of each metric by its path in `summary.json`, in table order."""
 
-_PRACTICAL = (
-    SummaryField("quality.together.recall", "recall of all together"),
-    SummaryField("usefulness.samples", "usefulness"),
-    SummaryField("usefulness.together", "usefulness of all together"),
-    SummaryField("usefulness.real", "usefulness of real data"),
-    SummaryField("iterations", "iterations"),
-    SummaryField("speed.processor_s", "processor seconds"),
-)
+_PRACTICAL = {
+    "quality.together.recall": "recall of all together",
+    "usefulness.samples": "usefulness",
+    "usefulness.together": "usefulness of all together",
+    "usefulness.real": "usefulness of real data",
+    "iterations": "iterations",
+    "speed.processor_s": "processor seconds",
+}
 """The further metrics of a comparison on a user's images, or by processor time."""
 
 AGREED = "final.agreed"
 
-TITLES = {source.path: source.title for source in (*SOURCES, *_PRACTICAL)}
+TITLES = _SOURCES | _PRACTICAL
 
 OF_GANS = ("real.", "consensus.d")
 """Prefixes of the metrics that only GANs have, and single networks lack."""
@@ -201,14 +196,29 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
     rows: tuple[Row, ...]
 
     @property
-    def judged(self) -> Literal["quality", "scores"]:
-        """Which final scores to report: `quality` if any run has them, otherwise `scores`.
-
-        `quality` is the thorough measurement at the end, and `scores` the periodic one during
-        training.
-        """
+    def judged(self) -> FinalRecord:
+        """Which final scores to report: `quality` if any run has them, otherwise `scores`."""
         measured = any("quality.fid.mean" in row.figures for row in self.rows)
         return "quality" if measured else "scores"
+
+    @property
+    def judged_by_node(self) -> FinalRecord:
+        """Which final scores the logs have for each node. Virtual time logs no `quality`."""
+        return "scores" if self.manifest.clock == "virtual" else self.judged
+
+    def samples(self, record: FinalRecord) -> str:
+        """Returns what such scores were computed on, as in `1,000 samples`; empty if unknown."""
+        return self.counts_of("quality.samples" if record == "quality" else "scores.fid.samples")
+
+    def counts_of(self, path: str) -> str:
+        """Returns the runs' numbers of samples at `path` in words; empty if they have none."""
+        counts = sorted({row.figures[path] or 0 for row in self.rows if path in row.figures})
+        return f"{' or '.join(f'{count:,.0f}' for count in counts)} samples" if counts else ""
+
+    @property
+    def real_prefix(self) -> str:
+        """The beginning of the paths of the final scores that real images get."""
+        return "quality.real." if self.judged == "quality" else "real."
 
     @property
     def scorer(self) -> str:
@@ -317,7 +327,7 @@ def read(directory: ComparisonDirectory) -> GridResults:
         RecordError: if the directory holds no comparison.
     """
     manifest = directory.read()
-    paths = [*TITLES] if _is_practical(manifest) else [source.path for source in SOURCES]
+    paths = TITLES if _is_practical(manifest) else _SOURCES
     rows = tuple(_row(cell, directory, paths) for cell in manifest.cells)
     return GridResults(manifest=manifest, rows=rows)
 
@@ -338,7 +348,8 @@ def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str]) -> Ro
     traffic = summary.get("traffic") or {}
     if "messages" in traffic:
         traffic["messages_per_node"] = traffic["messages"] / max(cell.nodes, 1)
-    figures = {path: _at(summary, path) for path in paths if _has(summary, path)}
+    values = flat(summary)
+    figures = {path: _finite(values[path]) for path in paths if path in values}
     if summary.get("scorer") in OF_SINGLE:
         absent = (*OF_GANS, *(["scores.ms"] if summary["scorer"] == LOSS else []))
         figures = {path: value for path, value in figures.items() if not path.startswith(absent)}
@@ -361,18 +372,5 @@ def _state(summary: Mapping[str, Any], figures: Mapping[str, float | None]) -> S
     return "diverged" if any(figures.get(m, 0.0) is None for m in merits) else "finished"
 
 
-def _has(summary: Mapping[str, Any], path: str) -> bool:
-    *tables, last = path.split(".")
-    table: Any = summary
-    for name in tables:
-        table = table.get(name)
-        if not isinstance(table, Mapping):
-            return False
-    return last in table
-
-
-def _at(summary: Mapping[str, Any], path: str) -> float | None:
-    value: Any = summary
-    for name in path.split("."):
-        value = value[name]
+def _finite(value: object) -> float | None:
     return float(value) if isinstance(value, int | float) and math.isfinite(value) else None

@@ -4,15 +4,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from p2pgan.comparison._contest_tables import contests_text
-from p2pgan.comparison._contests import contests, lacks_tests
+from p2pgan.comparison._contests import contests, contests_text, lacks_tests
 from p2pgan.comparison._differences import differences_of, differences_text
 from p2pgan.comparison._pooling import with_pools
 from p2pgan.comparison._ranking import ranking_text
 from p2pgan.comparison.costs import costs_document, costs_text
-from p2pgan.comparison.curves import Curve, FinalRecord, read_curve, read_virtual_curve
+from p2pgan.comparison.curves import Curve, read_curve, read_virtual_curve
 from p2pgan.comparison.directory import ComparisonDirectory
-from p2pgan.comparison.read import GridResults, Group, Row, read
+from p2pgan.comparison.read import FinalRecord, GridResults, Group, Row, read
 from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
 from p2pgan.config._uncertainty import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError
@@ -57,6 +56,34 @@ def write_results(directory: ComparisonDirectory) -> Results:
 
     comparison = read(directory)
     readable = _Readable(comparison, directory)
+    summary, texts = _tables(comparison, readable, directory)
+    for suffix, text in texts.items():
+        write_text_atomic(directory.table(suffix), text)
+    figures = draw(comparison, readable.curves, directory.figures)
+    figures += _draw_samples(comparison, readable, directory)
+    paths = [*(directory.table(suffix) for suffix in texts), *figures]
+    return Results(texts["json"], summary, paths, comparison.mixed, [*readable.damaged.values()])
+
+
+def read_results(directory: ComparisonDirectory) -> Results:
+    """Returns the tables of all existing runs and the figures that are there; it writes nothing.
+
+    Raises:
+        RecordError: if the directory holds no comparison.
+    """
+    comparison = read(directory)
+    readable = _Readable(comparison, directory)
+    summary, texts = _tables(comparison, readable, directory)
+    figures = sorted(
+        directory.figures.glob("*.png"), key=lambda path: (not path.stem.startswith("scores"), path)
+    )
+    return Results(texts["json"], summary, figures, comparison.mixed, [*readable.damaged.values()])
+
+
+def _tables(
+    comparison: GridResults, readable: "_Readable", directory: ComparisonDirectory
+) -> tuple[str, dict[str, str]]:
+    """Returns the overview for a terminal, and the content of each table's file by its suffix."""
     costs = costs_text(comparison, readable.curves)
     differences = differences_of(comparison, directory)
     pooled = with_pools(comparison)
@@ -77,14 +104,7 @@ def write_results(directory: ComparisonDirectory) -> Results:
         "csv": to_csv(comparison),
         "json": to_document(comparison, **more),
     }
-    for suffix, text in texts.items():
-        write_text_atomic(directory.table(suffix), text)
-    figures = draw(comparison, readable.curves, directory.figures)
-    figures += _draw_samples(comparison, readable, directory)
-    paths = [*(directory.table(suffix) for suffix in texts), *figures]
-    damaged = list(readable.damaged.values())
-    summary = comparison.titled("\n\n".join(filter(None, (first, costs))))
-    return Results(texts["json"], summary, paths, comparison.mixed, damaged)
+    return comparison.titled("\n\n".join(filter(None, (first, costs)))), texts
 
 
 class _Readable:
@@ -100,13 +120,13 @@ class _Readable:
         """The curves of each group, by `Group.key`."""
         for group in comparison.groups:
             for row in group.whole:
-                self._read(group, row, comparison.judged)
+                self._read(group, row, comparison.judged_by_node)
 
     def _read(self, group: Group, row: Row, judged: FinalRecord) -> None:
         run = self._directory.run(row.cell)
         try:
             if row.cell.clock == "virtual":  # faults may end such a run at any iteration
-                curve = read_virtual_curve(run, group.nodes, judged)
+                curve = read_virtual_curve(run, group.nodes)
             else:
                 curve = read_curve(run, group.nodes, judged)
                 _check_whole(curve, row, str(run))
@@ -145,10 +165,10 @@ def _draw_samples(
 
     The images come from the first seed, and from the node with the median final FID.
     """
-    from p2pgan.comparison.panels import caption_of, file_name, samples_of
+    from p2pgan.comparison.panels import caption_of, file_name
     from p2pgan.inspect.pictures import samples_figure
 
-    paths, counted = [], samples_of(comparison, at_end=True)
+    paths, counted = [], comparison.samples(comparison.judged_by_node)
     for combination in comparison.combinations():
         groups = comparison.of(combination)
         sizes = sorted({group.nodes for group in groups if group.nodes > 1} or {1})

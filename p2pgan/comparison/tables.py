@@ -24,7 +24,6 @@ from p2pgan.comparison._cells import (
 from p2pgan.comparison._contests import COPIES, lacks_tests
 from p2pgan.comparison._pooling import with_pools
 from p2pgan.comparison.directory import decides_runs
-from p2pgan.comparison.panels import samples_of
 from p2pgan.comparison.read import TITLES, GridResults, Group, median_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, merge, nested, value_of
@@ -201,19 +200,14 @@ def _shared_words(comparison: GridResults) -> str:
         values = {repr(settings.get(key)) for settings in all_settings}
         return all_settings[0].get(key) if len(values) == 1 and key not in vary else None
 
+    if minutes:
+        length = f"{minutes:g} processor minutes per run"
+    trained = _put("{}", shared("model"), markdown_code), _put("{}", shared("dataset"))
     parts = [
-        " on ".join(
-            filter(
-                None, (_put("{}", shared("model"), markdown_code), _put("{}", shared("dataset")))
-            )
-        ),
+        " on ".join(filter(None, trained)),
         shared("partition"),
         "" if "overlay" in vary else _put("overlay {}", base.get("overlay"), markdown_code),
-        f"{minutes:g} processor minutes per run"
-        if minutes
-        else ""
-        if "iterations" in vary
-        else length,
+        "" if "iterations" in vary else length,
         _put("an exchange every {}", shared("exchange_every")),
         _put("scored by {}", shared("scorer"), markdown_code),
     ]
@@ -252,10 +246,7 @@ def _reading_words(comparison: GridResults) -> str:
         words += " Of several seeds: the median (least to greatest)."
         if any(group.whole and len(group.whole) % 2 == 0 for group in comparison.groups):
             words += " Of an even number, the median is the mean of the two in the middle."
-    floor = [
-        group.median(f"{'quality.' if comparison.judged == 'quality' else ''}real.fid")
-        for group in comparison.groups
-    ]
+    floor = [group.median(f"{comparison.real_prefix}fid") for group in comparison.groups]
     real_fids = [median.median for median in floor if median is not None]
     if real_fids:
         fid = number_text(statistics.median(real_fids))
@@ -266,7 +257,7 @@ def _reading_words(comparison: GridResults) -> str:
 
 
 def _on_samples(comparison: GridResults) -> str:
-    samples = samples_of(comparison, at_end=True)
+    samples = comparison.samples(comparison.judged)
     return f", on {samples}" if samples else ""
 
 
@@ -311,21 +302,12 @@ def _full_table(comparison: GridResults) -> str:
         varied = varied_texts(group.vary, keys)
         cells = [metric_text(group, path) for path in figures]
         rows.append([markdown_text(group.name), str(group.nodes), *varied, _runs(group), *cells])
-    rows += [
-        [real, "", *([""] * len(keys)), "", *(_of_real(comparison, path) for path in figures)]
-        for real in _real_images(comparison)
-    ]
+    if f"{comparison.real_prefix}fid" in comparison.figures and not lacks_tests(comparison):
+        samples = comparison.counts_of(f"{comparison.real_prefix}samples")
+        label = f"{REAL} ({samples})" if samples else REAL
+        cells = [_of_real(comparison, path) for path in figures]
+        rows.append([label, "", *[""] * len(keys), "", *cells])
     return markdown_table([*header, *(TITLES[path] for path in figures)], rows)
-
-
-def _real_images(comparison: GridResults) -> Iterator[str]:
-    """Yields the label of the table row that scores real images as a baseline, if runs have one."""
-    prefix = _prefix_of_real(comparison)
-    if f"{prefix}fid" in comparison.figures and not lacks_tests(comparison):
-        path = f"{prefix}samples"
-        counts = sorted({row.figures[path] or 0 for row in comparison.rows if path in row.figures})
-        on = " or ".join(f"{count:,.0f}" for count in counts)
-        yield f"{REAL} ({on} samples)" if on else REAL
 
 
 def _of_real(comparison: GridResults, path: str) -> str:
@@ -337,14 +319,10 @@ def _of_real(comparison: GridResults, path: str) -> str:
     score, _, what = rest.partition(".")
     if kind != comparison.judged or what != "mean":
         return ""
-    real = f"{_prefix_of_real(comparison)}{score}"
+    real = f"{comparison.real_prefix}{score}"
     median = median_of(row.figures.get(real) for row in comparison.rows if row.is_whole)
     put = share_text if path == COPIES else number_text
     return "" if median is None else median_text(median, put)
-
-
-def _prefix_of_real(comparison: GridResults) -> str:
-    return "quality.real." if comparison.judged == "quality" else "real."
 
 
 def _is_of_end(path: str, prefix: str) -> bool:

@@ -52,10 +52,6 @@ class GridProgress:
         self._count, self._left = len(todo), sum(self._works.values())
         self._start_s = time.monotonic()
 
-    def mixed(self, runs: Sequence[str]) -> None:
-        count = count_text(len(runs), "existing run")
-        self._say(f"{count} came from other code (commit or versions), such as {runs[0]}")
-
     def stale(self, runs: Sequence[str]) -> None:
         sys.stderr.write(  # also where no progress is shown
             f"warning: kept {count_text(len(runs), 'run')} whose modules had other initial weights "

@@ -26,6 +26,13 @@ def comparison(tmp_path: Path) -> ComparisonDirectory:
 
 
 @pytest.fixture
+def unrendered(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Figures are laid out and named, but no file is made of them."""
+    for module in ("panels", "results"):
+        monkeypatch.setattr(f"p2pgan.comparison.{module}.publish", lambda figure, path: None)
+
+
+@pytest.fixture
 def add(comparison: ComparisonDirectory, write: Write) -> Add:
     """Adds a cell to the comparison: its run's summary, if it has one, and a log of two rounds."""
 

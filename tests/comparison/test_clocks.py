@@ -25,6 +25,8 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.run.compatibility import idle
 from p2pgan.run.images import unheard
 
+pytestmark = pytest.mark.usefixtures("unrendered")
+
 SMALL = {"iterations": 40, "score": {"samples": 20, "final_samples": 0}, "progress": False}
 
 
@@ -51,7 +53,7 @@ def changes(kind: inspect.Type | None = None, table: str = "") -> Iterator[tuple
         key = table + field.encode_name
         if isinstance(field.type, inspect.StructType):
             yield from changes(field.type, f"{key}.")
-        elif key not in ("minutes", "nodes", "revision"):
+        elif key not in ("minutes", "nodes"):
             for value in other_values(field.type, value_of(RunConfig(), key))[:1]:
                 yield key, value
 
@@ -214,3 +216,13 @@ def test_settings_that_no_longer_exist_do_not_keep_a_comparison_from_opening(tmp
     manifest = ComparisonDirectory(tmp_path).read()
     assert (manifest.base, manifest.cells[0].defaults) == ({}, {"batch_size": 8})
     assert read_tables(tmp_path / "compare.toml") == tables
+
+
+@pytest.mark.slow
+def test_scenarios_are_an_axis_that_can_be_resumed(tmp_path):
+    vary = {"virtual.scenario": [[], ["0.1 split 0", "0.3 heal"]]}
+    grid = {"algorithms": ["gossip"], "nodes": 3, "clock": "virtual", "vary": vary, "out": tmp_path}
+    found = p2pgan.compare(**grid, **SMALL)
+    assert [bool(run.events("fault_injected")) for run in found.runs.values()] == [False, True]
+    assert p2pgan.compare(**grid, **SMALL).scores == found.scores
+    assert p2pgan.compare(out=tmp_path, progress=False).scores == found.scores

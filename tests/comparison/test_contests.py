@@ -6,8 +6,7 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from p2pgan.comparison._contest_tables import contests_text
-from p2pgan.comparison._contests import contests, paired, winners
+from p2pgan.comparison._contests import contests, contests_text, paired, winners
 from p2pgan.comparison._pooling import with_pools
 from p2pgan.comparison._ranking import ranking_text
 from p2pgan.comparison.directory import Cell, Manifest

@@ -15,7 +15,6 @@ from p2pgan.comparison.curves import (
     iterations,
     over_seeds,
     read_curve,
-    rounds,
 )
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.read import read
@@ -85,9 +84,8 @@ def test_scores_after_a_last_step_are_the_end(tmp_path: Path, write: Callable[..
     write(tmp_path / "events.jsonl", lines)
     curve = read_curve(tmp_path / "events.jsonl", 1)
     assert curve.at_end["fid"] == {"0": 10.0}
-    for axis in (iterations, rounds):
-        [seen] = over_seeds([curve], axis, lambda point: point.fid)
-        assert seen.middle == 30.0
+    [seen] = over_seeds([curve], iterations, lambda point: point.fid)
+    assert seen.middle == 30.0
     sent = over_seeds([curve], lambda point: point.bytes_per_node, lambda point: point.fid)
     assert [seen.middle for seen in sent] == [30.0, 10.0]
 
@@ -121,7 +119,7 @@ def test_what_a_last_step_left_is_where_the_training_ended() -> None:
         )
         for end, fid in ((5, 1.0), (7, 3.0))
     ]
-    for axis, place in ((iterations, 20.0), (rounds, 2.0), (lambda p: p.bytes_per_node, 6.0)):
+    for axis, place in ((iterations, 20.0), (lambda p: p.bytes_per_node, 6.0)):
         seen = after_last_step([*runs, curve(8.0)], axis, lambda point: point.fid)
         assert seen == SeedRange(x=place, low=1.0, middle=2.0, high=3.0)
     assert after_last_step([curve(8.0)], iterations, lambda point: point.fid) is None

@@ -1,10 +1,12 @@
 """`compare.toml` is written and read back, and what is none is refused."""
 
+import errno
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
+from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, try_lock
 from p2pgan.errors import RecordError
 
 CELL = Cell(
@@ -44,3 +46,16 @@ def test_no_comparison(tmp_path: Path) -> None:
     (tmp_path / "compare.toml").write_text('cells = "many"')
     with pytest.raises(RecordError, match=r"cells.* - at .*toml"):
         ComparisonDirectory(tmp_path).read()
+
+
+def test_one_has_it_until_the_file_is_closed(tmp_path):
+    with (tmp_path / "lock").open("wb") as second:
+        with (tmp_path / "lock").open("wb") as first:
+            assert (try_lock(first), try_lock(second)) == (True, False)
+        assert try_lock(second)
+
+
+def test_a_file_system_without_locks_is_named(tmp_path, monkeypatch):
+    monkeypatch.setattr("fcntl.flock", Mock(side_effect=OSError(errno.ENOSYS, "not implemented")))
+    with (tmp_path / "lock").open("wb") as file, pytest.raises(RecordError, match="flock"):
+        try_lock(file)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.comparison.panels import COLOR_OF, colors_of, file_name, title_of
+from p2pgan.comparison.panels import COLOR_OF, caption_of, colors_of, file_name
 from p2pgan.mixing.algorithms import ALGORITHMS
 
 
@@ -33,5 +33,5 @@ def test_large_and_small_numbers_have_files_of_their_own() -> None:
 
 
 def test_titles_have_the_values_below() -> None:
-    assert title_of("FID", {"fanout": 2}) == "FID\nfanout = 2"
-    assert title_of("FID", {}) == "FID"
+    assert caption_of("FID", {"fanout": 2}) == "FID; fanout = 2"
+    assert caption_of("FID", {}) == "FID"

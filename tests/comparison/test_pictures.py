@@ -13,7 +13,7 @@ from matplotlib.figure import Figure
 from p2pgan.comparison import pictures
 from p2pgan.comparison.curves import read_curve
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
-from p2pgan.comparison.pictures import STYLES, draw
+from p2pgan.comparison.pictures import STYLES, best, draw
 from p2pgan.comparison.read import read
 from p2pgan.paper import publish
 from p2pgan.record.schema import Consensus, Quality, Scores, VectorSent
@@ -314,6 +314,25 @@ def test_three_numbers_of_nodes_are_drawn_against_each_other(
     assert list(axes.lines[0].get_ydata()) == [30, 30]
 
 
+@pytest.mark.always
+def test_the_best_are_those_that_nobody_beats_in_both() -> None:
+    points = [(1.0, 90.0), (2.0, 95.0), (3.0, 40.0), (3.0, 50.0), (9.0, 40.0), (10.0, 10.0)]
+    assert best(points) == [(1.0, 90.0), (3.0, 40.0), (10.0, 10.0)]
+    assert best([]) == []
+
+
+def test_the_frontier_needs_two_methods_that_send(comparison, add, figures) -> None:
+    add("centralised", 1, summary=summary(30.0))
+    add("gossip", 2, summary=summary(50.0))
+    drawn(comparison)
+    assert "frontier" not in figures
+    add("fl-gan", 2, summary=summary(40.0))
+    drawn(comparison)
+    assert key(figures["frontier"]) == ["centralised", "gossip", "fl-gan", "sends nothing"]
+    points = [bars[0].get_xydata().tolist() for bars in figures["frontier"].axes[0].containers]
+    assert points == [[[4 * 2**20 / 1e6, fid]] for fid in (50, 40)]
+
+
 @pytest.fixture
 def sketches(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[MagicMock]]:
     """The panels of each figure by its name. They draw nothing, and keep the calls they get."""
@@ -331,7 +350,7 @@ def sketches(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[MagicMock]]:
         "draw_line": lambda axes, rows, *_: axes.line([row[:2] for row in rows]),
         "finish_figure": lambda _, figure, what, *__, **___: kept.update({what: figure.axes}),
     }
-    for name in ("frontier", "finish_panel", "log_x", "explain", "diamonds", "from_zero"):
+    for name in ("_frontier", "finish_panel", "log_x", "explain", "diamonds", "from_zero"):
         stand_ins[name] = lambda *_, **__: None
     for name, stand_in in stand_ins.items():
         monkeypatch.setattr(pictures, name, stand_in)

@@ -3,7 +3,6 @@
 import errno
 import fcntl
 import json
-import re
 import shutil
 import signal
 import sys
@@ -22,7 +21,7 @@ from p2pgan.comparison.grid import Grid, PlannedRun, irrelevant, varied
 from p2pgan.comparison.play import LOCK, compare
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_tables
-from p2pgan.config.training import EngineConfig, ScoreConfig
+from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
@@ -47,16 +46,12 @@ class Log:
         self.on_round = on_round
         self.todo: list[str] = []
         self.finished = -1
-        self.was_mixed: list[str] = []
         self.was_replaced: list[str] = []
         self.was_started: list[str] = []
         self.was_ended: list[str] = []
 
     def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
         self.todo, self.finished = [planned.cell.run for planned in todo], finished
-
-    def mixed(self, runs: Sequence[str]) -> None:
-        self.was_mixed += runs
 
     def replaced(self, cell: Cell) -> None:
         self.was_replaced.append(cell.run)
@@ -121,6 +116,8 @@ def test_an_interrupted_run_is_replaced_and_the_rest_follows(out: Path) -> None:
 
 
 @pytest.mark.parametrize("left", ["no summary", "nothing", "a torn one"])
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_what_a_crash_left_is_replaced(out: Path, left: str) -> None:
     grid = Grid(algorithms=("centralised",))
     run(out, grid)
@@ -135,6 +132,8 @@ def test_what_a_crash_left_is_replaced(out: Path, left: str) -> None:
     assert run(out, grid).was_replaced == ["centralised-n1-s0"]
 
 
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_a_removal_that_was_interrupted_is_gone_on_with(
     out: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -153,6 +152,8 @@ def test_a_removal_that_was_interrupted_is_gone_on_with(
     assert [path.name for path in (out / "runs").iterdir()] == ["centralised-n1-s0"]
 
 
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_a_run_whose_summary_cannot_be_read_is_not_removed(out: Path) -> None:
     grid = Grid(algorithms=("centralised",))
     run(out, grid)
@@ -162,6 +163,8 @@ def test_a_run_whose_summary_cannot_be_read_is_not_removed(out: Path) -> None:
     assert "summary.json" in complaint(out, grid)
 
 
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_more_seeds_nodes_algorithms_and_values_extend_it(out: Path) -> None:
     def grid(**axes: Any) -> Grid:
         usual = {"algorithms": ("gossip",), "nodes": (2,), "vary": {"exchange.fanout": (1,)}}
@@ -180,16 +183,8 @@ def test_more_seeds_nodes_algorithms_and_values_extend_it(out: Path) -> None:
     ]
 
 
-def test_another_comparison_is_refused_and_the_key_is_named(out: Path) -> None:
-    run(out, Grid(algorithms=("centralised",)))
-    other = varied(BASE, {"train.loss": "hinge"})
-    told = complaint(out, base=other)
-    assert "`train.loss` from `nonsaturating` to `hinge`" in told
-    assert "compare.toml" in told
-    told = complaint(out, Grid(vary={"exchange.fanout": (1,)}))
-    assert "does not vary `exchange.fanout`" in told
-
-
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_a_variant_has_the_same_settings_with_every_seed(out: Path) -> None:
     def grid(seed: int, fanout: int) -> Grid:
         variants = {"mine": {"algorithm": "gossip", "exchange": {"fanout": fanout}}}
@@ -200,6 +195,8 @@ def test_a_variant_has_the_same_settings_with_every_seed(out: Path) -> None:
     assert run(out, grid(1, 1)).finished == 0
 
 
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_an_algorithm_that_nobody_knows_is_refused(out: Path) -> None:
     run(out, Grid(algorithms=("centralised",)))
     path = out / "compare.toml"
@@ -210,37 +207,13 @@ def test_an_algorithm_that_nobody_knows_is_refused(out: Path) -> None:
     assert "compare.toml" in told
 
 
-def test_a_run_of_another_configuration_is_refused(out: Path) -> None:
-    grid = Grid(algorithms=("centralised",))
-    run(out, grid)
-    path = out / "runs/centralised-n1-s0/run.toml"
-    path.write_text(path.read_text().replace("iterations = 4", "iterations = 5"))
-    assert "`iterations` from `5` to `4`" in complaint(out, grid)
-
-
-def test_the_machine_may_be_another(out: Path) -> None:
-    grid = Grid(algorithms=("centralised",))
-    run(out, grid)
-    base = varied(BASE, {"device": "auto", "engine.threads": 1, "daemon.wait_s": 3})
-    assert base.engine != EngineConfig()
-    assert run(out, grid, base).finished == 1
-
-
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_rounding_is_not_the_machines_affair(out: Path) -> None:
     grid = Grid(algorithms=("centralised",))
     run(out, grid)
     told = complaint(out, grid, varied(BASE, {"engine.precision": "tf32"}))
     assert "`engine.precision` from `float32`" in told
-
-
-@pytest.mark.parametrize("what", ["commit", "torch"])
-def test_going_on_with_other_code_is_told(out: Path, what: str) -> None:
-    run(out, Grid(algorithms=("centralised",)))
-    path = out / "runs/centralised-n1-s0/run.toml"
-    path.write_text(re.sub(f'(?m)^{what} = ".*"', f'{what} = "older"', path.read_text()))
-    assert run(out, Grid(algorithms=("centralised",))).was_mixed == []
-    log = run(out, Grid(algorithms=("centralised",), seeds=(0, 1)))
-    assert log.was_mixed == ["centralised-n1-s0"]
 
 
 @pytest.mark.always
@@ -258,6 +231,8 @@ def test_a_folder_with_something_else_is_refused(out: Path) -> None:
     assert f"at {out} " in complaint(out)
 
 
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_what_compare_has_not_made_is_never_removed(out: Path) -> None:
     """A folder of somebody's, where a new cell would go; and one behind a link."""
     run(out, Grid(algorithms=("centralised",)))
@@ -273,6 +248,8 @@ def test_what_compare_has_not_made_is_never_removed(out: Path) -> None:
     assert "`centralised-n1-s0`" in told
 
 
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_two_at_a_time_are_refused(out: Path) -> None:
     out.mkdir()
     with (out / LOCK).open("wb") as file:
@@ -330,6 +307,8 @@ def test_a_signal_after_the_last_round_of_a_run_ends_it_too(
     assert run(out).finished == number + 1
 
 
+@pytest.mark.always
+@pytest.mark.usefixtures("stops")
 def test_an_interrupt_between_runs_ends_it_too(out: Path) -> None:
     class Impatient(Log):
         def started(self, planned: PlannedRun) -> None:
@@ -385,7 +364,6 @@ def stops(monkeypatch):
     monkeypatch.setattr(
         compare_module, "prepared", lambda planned, _: types.SimpleNamespace(config=planned.config)
     )
-    monkeypatch.setattr(compare_module, "commit", lambda: "abc")
     return names
 
 
@@ -408,7 +386,7 @@ def test_only_the_interrupted_and_the_missing_runs_are_trained_again(out: Path, 
 @pytest.mark.always
 def test_a_new_seed_on_another_machine_keeps_the_earlier_runs(out: Path, stops) -> None:
     run(out, ONE)
-    other = varied(BASE, {"engine.threads": 2})
+    other = varied(BASE, {"device": "auto", "engine.threads": 2, "daemon.wait_s": 3})
     log = run(out, Grid(algorithms=("gossip",), nodes=(2,), seeds=(1,)), other)
     assert log.was_started == ["gossip-n2-s1"]
     assert [cell.seed for cell in ComparisonDirectory(out).read().cells] == [0, 1]

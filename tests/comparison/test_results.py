@@ -60,6 +60,7 @@ def test_tables_and_figures_are_written_and_named(directory, results) -> None:
     assert results.overview in directory.table("md").read_text()
 
 
+@pytest.mark.usefixtures("unrendered")
 def test_each_log_is_read_once(
     directory: ComparisonDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -71,8 +72,6 @@ def test_each_log_is_read_once(
         return records_of(log)
 
     monkeypatch.setattr(comparison_curves, "records_of", reading)
-    for module in ("panels", "results"):
-        monkeypatch.setattr(f"p2pgan.comparison.{module}.publish", lambda figure, path: None)
     write_results(directory)
     assert sorted(was_read) == sorted(str(directory.run(c)) for c in directory.read().cells)
 

@@ -15,9 +15,8 @@ from typing import Final
 import msgspec
 import torch
 
-from p2pgan.comparison.directory import Cell
+from p2pgan.comparison.directory import Cell, try_lock
 from p2pgan.comparison.grid import PlannedRun
-from p2pgan.comparison.locks import try_lock
 from p2pgan.comparison.training import Step, prepared, train
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code

@@ -6,7 +6,7 @@ from p2pgan.comparison.cluster import engines
 from p2pgan.comparison.cluster.engines import Local, SchedulerError, Slurm, check_available
 from p2pgan.comparison.cluster.job import lock_of
 from p2pgan.comparison.cluster.options import Cluster
-from p2pgan.comparison.locks import try_lock
+from p2pgan.comparison.directory import try_lock
 from p2pgan.errors import ConfigError
 from tests.comparison.cluster.given import submitted
 

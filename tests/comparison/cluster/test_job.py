@@ -8,8 +8,8 @@ import pytest
 import torch
 
 from p2pgan.comparison.cluster import job
+from p2pgan.comparison.directory import try_lock
 from p2pgan.comparison.grid import Grid, plan
-from p2pgan.comparison.locks import try_lock
 from p2pgan.config.run import RunConfig
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.own_code.loading import admit
