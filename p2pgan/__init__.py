@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from p2pgan.library.comparison import compare as compare
     from p2pgan.library.data import dataset as dataset
     from p2pgan.library.node import Node as Node
+    from p2pgan.library.opening import open as open
     from p2pgan.library.run import Run as Run
-    from p2pgan.library.run import open as open
     from p2pgan.library.settings import Settings as Settings
     from p2pgan.library.simulation import simulate as simulate
     from p2pgan.library.training import train as train
@@ -60,7 +60,7 @@ else:  # hidden from type checkers, which would accept any name because of `__ge
         "compare": "library.comparison",
         "Node": "library.node",
         "Run": "library.run",
-        "open": "library.run",
+        "open": "library.opening",
         "Settings": "library.settings",
         "simulate": "library.simulation",
         "train": "library.training",

@@ -10,7 +10,7 @@ from p2pgan.comparison._cells import named_settings
 from p2pgan.comparison.cluster.options import EngineName, cluster_from
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.read import read
-from p2pgan.comparison.results import Results, write_results
+from p2pgan.comparison.results import Results, read_results, write_results
 from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 
 class Comparison:
-    """The result of `compare`. It prints, and shows in a notebook, as a table of FIDs."""
+    """The result of `compare`, which `open` returns too. It shows as a table of FIDs."""
 
     def __init__(
         self, path: Path, results: Results, images: MemoryImages | None, *, interrupted: bool
@@ -93,6 +93,12 @@ class Comparison:
 
     def _repr_markdown_(self) -> str:
         return self._overview
+
+
+def open_comparison(directory: ComparisonDirectory) -> Comparison:
+    """Returns the comparison in a directory, as far as it has come."""
+    is_whole = all(row.is_whole for row in read(directory).rows)
+    return Comparison(directory.path, read_results(directory), None, interrupted=not is_whole)
 
 
 @with_settings

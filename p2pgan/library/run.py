@@ -1,5 +1,6 @@
-"""`p2pgan.Run` and `p2pgan.open`: the results of a simulation or of a run of daemons."""
+"""`p2pgan.Run`: the results of a simulation or of a run of daemons."""
 
+import math
 import shutil
 import sys
 from collections.abc import Iterator
@@ -35,7 +36,7 @@ from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.inspect.summary import summarise
-from p2pgan.library import generators
+from p2pgan.library import generators, log_tables
 from p2pgan.library.argument_types import Images, ModelLike
 from p2pgan.library.arguments import plain
 from p2pgan.library.data import settings_of
@@ -58,6 +59,7 @@ from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
+    from networkx import DiGraph, Graph
 
 PLOTTED_SAMPLES: Final = 18
 """Images per node, to fill the width of the curves."""
@@ -149,12 +151,49 @@ class Run:
         return [
             self._worded(
                 {"node": record.node, "time_s": record.time_s}
-                | {name: getattr(record.body, name) for name in names}
+                | {name: msgspec.to_builtins(getattr(record.body, name)) for name in names}
                 | blank
             )
             for record in skimmed(self._saved.directory)
             if isinstance(record.body, Scores)
         ]
+
+    def events(self, *kinds: str) -> list[dict[str, Any]]:
+        """Returns a row for each record of the log, or of these `kinds`, for `pandas.DataFrame`.
+
+        Each has `time_s` since the run began, `node`, `kind`, and the fields of its kind.
+
+        >>> import p2pgan
+        >>> run = p2pgan.simulate(nodes=2, iterations=40)
+        >>> [(row["node"], row["round"]) for row in run.events("round_finished")][:2]
+        [('0', 1), ('1', 1)]
+        """
+        return log_tables.events(self._saved.directory, kinds)
+
+    @property
+    def transfers(self) -> list[dict[str, Any]]:
+        """One row for each time that a node sent networks, ready for `pandas.DataFrame`.
+
+        Each has `sender`, `receiver`, `sent_s`, `received_s`, `round`, `purpose`, `nets`, `bytes`,
+        `weight` and `staleness_rounds`. Its `outcome` is `mixed`, `judged`, `received`, `dropped`
+        with a `reason`, or `sent` if no more is known. MD-GAN's batches and feedback have no rows.
+        """
+        return log_tables.transfers(self._saved.directory)
+
+    def graph(self, start_s: float = 0.0, end_s: float = math.inf) -> "DiGraph":
+        """Returns the exchanges that arrived from `start_s` until before `end_s`, for networkx.
+
+        An edge leads from sender to receiver, and has the number of `transfers` and their `bytes`.
+        Times count from the run's start, and are virtual under that clock.
+        """
+        for name, value in (("start_s", start_s), ("end_s", end_s)):
+            check(isinstance(plain(name, value), int | float), name, "a number of seconds", value)
+        return log_tables.exchanges(self._saved.directory, start_s, end_s)
+
+    @property
+    def overlay(self) -> "Graph":
+        """A copy of the graph that says which nodes may talk, with its attributes, for networkx."""
+        return self._saved.overlay.graph.copy()
 
     @property
     def summary(self) -> dict[str, Any]:
@@ -653,26 +692,11 @@ class Run:
         return self.best if self.scores or not nodes else nodes[0]  # stopped before any score
 
 
-def open(path: PathLike, *, model: ModelLike | None = None, checkpoint: Kept = "last") -> Run:
-    """Opens the run in a directory: a simulation or a run of daemons, finished or not.
-
-    >>> import p2pgan
-    >>> path = p2pgan.simulate(nodes=2, iterations=20).path
-    >>> p2pgan.open(path).nodes
-    ['0', '1']
-
-    Args:
-        path: the run directory.
-        model: your copy of the networks, if the run trained your own. Generators and images need
-            it; scores and curves do not. Code that the directory names is never loaded.
-        checkpoint: as for `Run.at_checkpoint`.
-    Raises:
-        RecordError: if the path is not a run directory.
-        CheckpointError: if `model` differs from the run's; the error says how.
-    """
-    folder = to_sample(absolute(path), checkpoint, _say)
+def open_run(path: Path, model: ModelLike | None, checkpoint: Kept) -> Run:
+    """Opens the run in a directory, with the arguments of `p2pgan.open`."""
+    folder = to_sample(path, checkpoint, _say)
     run = Run(saved.Run.open(folder, admit("model", model)).at_checkpoint(checkpoint))
-    run._whole = None if folder == absolute(path) else absolute(path)
+    run._whole = None if folder == path else path
     return run
 
 

@@ -1,6 +1,6 @@
-"""Turns the map of a real network into edges: parallel links, and routes to a coordinator."""
+"""Derives edges from several flows or links: parallel links, routes to a hub, and traffic."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
@@ -64,3 +64,15 @@ def routes_from_hub(overlay: Overlay) -> dict[str, dict[str, float]]:
                 routes[node]["bandwidth_mbps"] = min(limits)
         return routes
     return {}
+
+
+def traffic_graph(nodes: Iterable[str], flows: Iterable[tuple[str, str, int, int]]) -> nx.DiGraph:
+    """Sums up flows, each a sender, a receiver, a number of `transfers` and their `bytes`."""
+    graph = nx.DiGraph()
+    graph.add_nodes_from(nodes)
+    for sender, receiver, transfers, size_bytes in flows:
+        graph.add_edge(sender, receiver)
+        edge = graph.edges[sender, receiver]
+        edge["transfers"] = edge.get("transfers", 0) + transfers
+        edge["bytes"] = edge.get("bytes", 0) + size_bytes
+    return graph
