@@ -47,6 +47,9 @@ _ONLY_READ: Mapping[str, Callable[[bytes, str], RawGraph]] = {
     ".gml": markup.parse_gml,
 }
 
+_NAMES = {suffix: name for name, form in FORMATS.items() for suffix in form.suffixes}
+_PARSERS = {**{suffix: FORMATS[name].parse for suffix, name in _NAMES.items()}, **_ONLY_READ}
+
 _BEGINNINGS = {
     r'\{\s*"': nodelink.parse,
     r"(?=<).*<gexf\b": markup.parse_gexf,
@@ -81,15 +84,13 @@ def read(path: str | os.PathLike[str], *, undirected: bool = False) -> Overlay:
 
 
 def _parser(suffix: str, at: str) -> Callable[[bytes, str], RawGraph]:
-    parsers = {suffix: form.parse for suffix, form in _by_suffix().items()} | {**_ONLY_READ}
     if suffix in (".xlsx", ".xls", ".ods", ".numbers"):
         hint = "save the sheet as CSV"
         raise OverlayError(message="cannot read a spreadsheet workbook", at=at, hint=hint)
-    if suffix not in parsers:
-        readable = [known for known, parse in parsers.items() if parse]
+    if suffix not in _PARSERS:
+        readable = [known for known, parse in _PARSERS.items() if parse]
         raise unknown_name(OverlayError, "an overlay file suffix", suffix, readable, at)
-    parse = parsers[suffix]
-    if parse is None:
+    if (parse := _PARSERS[suffix]) is None:
         raise OverlayError(
             message=f"`{suffix}` files can be written but not read",
             at=at,
@@ -178,9 +179,7 @@ def ready() -> dict[str, Path]:
 def is_overlay_file(spec: str) -> bool:
     """Returns whether a text looks like the path of an overlay file, existing or not."""
     path = Path(spec)
-    return (
-        path.suffix.lower() in {*_by_suffix(), *_ONLY_READ} or path.name != spec or path.is_file()
-    )
+    return path.suffix.lower() in _PARSERS or path.name != spec or path.is_file()
 
 
 def format_of(path: Path) -> str:
@@ -189,18 +188,13 @@ def format_of(path: Path) -> str:
     Raises:
         OverlayError: if no writable format has that suffix.
     """
-    known = {suffix: name for name, form in FORMATS.items() for suffix in form.suffixes}
     suffix = path.suffix.lower()
     if suffix in _ONLY_READ:
         message = f"`{suffix}` files can be read but not written"
         raise OverlayError(message=message, at=str(path), hint="save it as `.json` or `.edges`")
-    if suffix not in known:
-        raise unknown_name(OverlayError, "an overlay file suffix", suffix, known, str(path))
-    return known[suffix]
-
-
-def _by_suffix() -> dict[str, Format]:
-    return {suffix: form for form in FORMATS.values() for suffix in form.suffixes}
+    if suffix not in _NAMES:
+        raise unknown_name(OverlayError, "an overlay file suffix", suffix, _NAMES, str(path))
+    return _NAMES[suffix]
 
 
 def _bytes(path: Path) -> bytes:

@@ -12,9 +12,8 @@ import networkx as nx
 import numpy as np
 
 from p2pgan.errors import OverlayError, unknown_name
-from p2pgan.overlay.base_graph import Rounds, base_graph
 from p2pgan.overlay.graph import DEFAULT_NODES, Overlay
-from p2pgan.overlay.schedules import SCHEDULE, exponential
+from p2pgan.overlay.schedules import SCHEDULE, Rounds, base_graph, exponential
 
 NODES_MAX = 1_000_000
 

@@ -10,7 +10,6 @@ from matplotlib.axes import Axes
 from matplotlib.collections import LineCollection
 from matplotlib.colors import Normalize
 from matplotlib.figure import Figure
-from matplotlib.lines import Line2D
 
 from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.files import write_atomic
@@ -27,6 +26,7 @@ from p2pgan.paper import (
     rendered,
     styled,
 )
+from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
 
 SUFFIXES = (".png", ".svg", ".pdf")
@@ -79,20 +79,15 @@ def overlay_figure(overlay: Overlay) -> Figure:
     gap = overlay_gap(overlay)
     edges = overlay.graph.number_of_edges()
     drawn = f" ({EDGES_DRAWN_MAX} drawn)" if edges > EDGES_DRAWN_MAX else ""
-    figure.set_label(
-        f"{overlay.name}: {_counted(len(overlay.nodes), 'node')}, {_counted(edges, 'edge')}{drawn}"
-        f", spectral gap {'' if gap.is_exact else 'at most '}{gap.value:.3g}"
-    )
+    sizes = f"{count_text(len(overlay.nodes), 'node')}, {count_text(edges, 'edge')}{drawn}"
+    bound = "" if gap.is_exact else "at most "
+    figure.set_label(f"{overlay.name}: {sizes}, spectral gap {bound}{gap.value:.3g}")
     return figure
 
 
 def _title_lines(label: str) -> list[str]:
     name, figures = label.rsplit(": ", 1)
     return [name, *(figures.rsplit(", ", 1) if len(figures) > _LINE_MAX else [figures])]
-
-
-def _counted(count: int, what: str) -> str:
-    return f"{count} {what}" + ("" if count == 1 else "s")
 
 
 def _paint_edges(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
@@ -119,21 +114,20 @@ def _paint_edges(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
 def _paint_nodes(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
     degrees = [len(peers) for peers in overlay.neighbor_indices()]
     scale = Normalize(min(degrees), max(max(degrees), min(degrees) + 1))
-    labelled = _is_labelled(overlay)
     area = float(np.clip(min(2600 / len(degrees), (520 / len(degrees)) ** 2), 3, 190))
     if len(degrees) > _CROWD:
-        _explain_colors(axes, degrees, scale, _paint_crowd(axes, where_N2, degrees, scale))
+        _explain_colors(axes, degrees, _paint_crowd(axes, where_N2, degrees, scale))
         return
     x_N, y_N = where_N2.T
     marks = axes.scatter(
         x_N, y_N, s=area, c=degrees, cmap=_COLORS, norm=scale, edgecolors=INK, zorder=2
     )
     marks.set_linewidth(0.3)
-    if labelled:
+    if _is_labelled(overlay):
         size = float(np.clip(0.7 * np.sqrt(area), 4, 8))
         for node, (x, y), degree in zip(overlay.nodes, where_N2, degrees, strict=True):
             _label(axes, node, (float(x), float(y)), size, dark=scale(degree) < 0.45)
-    _explain_colors(axes, degrees, scale, marks)
+    _explain_colors(axes, degrees, marks)
 
 
 def _paint_crowd(axes: Axes, where_N2: Positions, degrees: Sequence[int], scale: Normalize) -> Any:
@@ -168,27 +162,15 @@ def _is_labelled(overlay: Overlay) -> bool:
     return few and all(len(n) <= _LABEL_LENGTH_MAX for n in overlay.nodes if n != COORDINATOR)
 
 
-def _explain_colors(axes: Axes, degrees: Sequence[int], scale: Normalize, marks: Any) -> None:
+def _explain_colors(axes: Axes, degrees: Sequence[int], marks: Any) -> None:
     different = sorted(set(degrees))
     if len(different) > _DEGREES_LISTED_MAX:
         color_bar(axes, marks, shrink=0.5, label="degree")
         return
-    handles = [
-        Line2D(
-            [],
-            [],
-            linestyle="",
-            marker="o",
-            markersize=6,
-            markeredgecolor=INK,
-            markeredgewidth=0.3,
-            label=str(degree),
-            color=_COLORS(scale(degree)),
-        )
-        for degree in different
-    ]
+    handles, _ = marks.legend_elements(num=None, alpha=1, markeredgecolor=INK, markeredgewidth=0.3)
     axes.legend(
-        handles=handles,
+        handles,
+        [*map(str, different)],
         title="degree",
         loc="upper center",
         bbox_to_anchor=(0.5, 0.02),

@@ -5,7 +5,7 @@ import math
 import numpy as np
 import pytest
 
-from p2pgan.overlay.base_graph import base_graph
+from p2pgan.overlay.schedules import base_graph
 
 
 @pytest.mark.slow

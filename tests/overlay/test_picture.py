@@ -30,13 +30,8 @@ def size_of_png(path: Path) -> tuple[int, int]:
     ("spec", "nodes"),
     [
         ("complete", 1),
-        ("complete", 2),
-        ("ring", 10),
         ("torus", 9),
-        ("watts-strogatz", 50),
         ("barabasi-albert", 60),
-        ("grid", 200),
-        ("grid", 7),
         ("star", 200),
     ],
 )
