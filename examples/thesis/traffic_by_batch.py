@@ -43,8 +43,9 @@ def inbound(model: str, method: str, side: str, batch: int) -> int:
         return VALUE_BYTES * (generator + discriminator) * (WORKERS if side == "server" else 1)
     if side == "server":  # a gradient for each image
         return WORKERS * batch * image * VALUE_BYTES
-    labeled_image = image * (1 if method == "md-gan in bytes" else VALUE_BYTES) + VALUE_BYTES
-    return 2 * batch * labeled_image + VALUE_BYTES * discriminator
+    values = batch * image
+    pixels = values + VALUE_BYTES if method == "md-gan in bytes" else values * VALUE_BYTES
+    return 2 * (pixels + batch * VALUE_BYTES) + VALUE_BYTES * discriminator  # with the labels
 
 
 def crossing(model: str, method: str, side: str) -> int:
