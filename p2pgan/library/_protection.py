@@ -19,6 +19,7 @@ from p2pgan.overlay._group import value_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import _guarantee
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.promise import SUMS_FILES
 from p2pgan.text.escaping import shell_word
 from p2pgan.user_code import is_own
 
@@ -47,7 +48,7 @@ TUNED_PROTECTIONS: Final = ("score.shared", "robust.guard", "algorithm")
 _ANEW: Final = "a new group file begins a new account, whose ε adds to this"
 
 _RELEASE: Final = "released.bin"
-_ACCOUNT: Final = (_RELEASE, _guarantee.NAME, _guarantee.LEDGER)
+_ACCOUNT: Final = (_RELEASE, _guarantee.NAME, _guarantee.LEDGER, SUMS_FILES)
 """The files in a node's folder that record what it has spent."""
 
 Account = Mapping[str, bytes]
@@ -129,7 +130,7 @@ def carried_account(
     """
     for folder, config in past:
         if _guarantee.read_ledger(folder / _guarantee.LEDGER):
-            paths = filter(Path.is_file, (folder / name for name in _ACCOUNT))
+            paths = (path for pattern in _ACCOUNT for path in folder.glob(pattern))
             account = {path.name: path.read_bytes() for path in paths}
             with TemporaryDirectory() as trial:
                 write_account(account, Path(trial))

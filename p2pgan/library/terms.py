@@ -39,9 +39,10 @@ def terms(config: RunConfig, others: Collection[str]) -> list[str]:
     """Returns the terms. They hold for any model, since the sites choose that once they meet."""
     sites = names_text(sorted(others), len(others)) or "any site that joins"
     kept = "images, masks" if config.masks else "images"
+    last = " and paths" if config.daemon.readers else ", paths and the log"
     return [
         f"leaves this machine, for {sites}: {'; '.join(_sent(config))}",
-        f"stays here: {kept}, patient ids, file names, paths and the log",
+        f"stays here: {kept}, patient ids, file names{last}",
         _guarantee(config),
         *_lowered_limits(config),
     ]
@@ -71,8 +72,10 @@ def _sent(config: RunConfig) -> Iterator[str]:
     yield "the names of the classes that it trains on"
     if config.site._pools:
         yield "the name and number of patients of each smaller class (`site.small_groups`)"
-    if config.score.shared and not config.privacy.is_on:
-        yield "blinded statistics of its test images"
+    if config.score.shared:
+        yield f"blinded statistics of its test images{', with noise added' * config.privacy.is_on}"
+    if readers := config.daemon.readers:
+        yield f"its log, to {'all who may connect' if '*' in readers else names_text(readers)}"
     yield "its name, address, settings and progress"
 
 

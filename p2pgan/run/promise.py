@@ -1,5 +1,6 @@
 """Records a run's privacy guarantee at its first start, and holds every later start to it."""
 
+import hashlib
 import math
 from pathlib import Path
 from typing import Final
@@ -11,9 +12,13 @@ from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import write_atomic
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._guarantee import NAME, Guarantee, has_open_start, promised, stored
+from p2pgan.run._reading import has_secrets
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.splits import record_split
 from p2pgan.stored.privacy import continued
+
+SUMS_FILES: Final = "test-statistics.*.bin"
+"""The files in a private node's folder: one for each scorer that it has used."""
 
 _ROUNDING: Final = 1e-6
 """The relative amount by which two machines may differ in the same ε."""
@@ -69,3 +74,22 @@ def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee |
     if record != kept:
         write_atomic(folder / NAME, msgspec.json.encode(record), CheckpointError)
     return record
+
+
+def shared_sums(plan: Experiment, node: str, folder: Path) -> bytes:
+    """Returns what `node` sends. New noise at each start would spend the test images' ε again.
+
+    Raises:
+        CheckpointError: if its first statistics cannot be stored in its `folder`, or read there.
+    """
+    if not has_secrets(plan.config):
+        return plan.sums(node)
+    scorer = repr((plan.scorer_name, plan.scoring.scorer.features))
+    path = folder / SUMS_FILES.replace("*", hashlib.sha256(scorer.encode()).hexdigest()[:8])
+    if not path.is_file():
+        write_atomic(path, plan.sums(node), CheckpointError)
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        message = f"cannot read the statistics of the test images: {error.strerror}"
+        raise CheckpointError(message=message, at=str(path)) from None

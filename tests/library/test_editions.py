@@ -31,6 +31,7 @@ from p2pgan.record._earlier import earlier_runs
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.run._slots import size_table_of
+from p2pgan.run.promise import shared_sums
 from tests.docs.terminal import done, p2pgan
 from tools.reliability.group_lives import live
 
@@ -324,6 +325,23 @@ def test_no_start_spends_a_sites_budget_twice(mishap, is_next):
     else:
         with pytest.raises(P2PGanError, match="is lost" if mishap == "deleted" else "--resume"):
             sent(far)
+
+
+def test_a_private_site_shares_the_same_test_statistics_in_every_start():
+    def sent(resume=False):
+        _, experiment = begun("data=scans", resume=resume)
+        generator = experiment.model.family.layer.module
+        release = torch.ones(generator.rows * (1 + sum(generator.parts)))
+        ledger_of(experiment, "a", RUN.checkpoint("a")).once(release)
+        assert experiment.sums("a") != experiment.sums("a")
+        return shared_sums(experiment, "a", RUN.checkpoint("a").parent)
+
+    write_scans()
+    done(f"{FIRST} {OWN} --set privacy.epsilon=3 --set size=8 --set score.scorer=random")
+    first = sent()
+    assert sent(resume=True) == first
+    done(f"{NEXT} --fresh")
+    assert sent() == first
 
 
 def test_an_earlier_edition_keeps_its_result_and_log_and_little_else():
