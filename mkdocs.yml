@@ -19,68 +19,36 @@ validation:
 nav:
   - README.md
   - guides/install.md
-  - limitations.md
-  - glossary.md
-  - Your own images:
+  - results.md
+  - Your images:
       - guides/own-images.md
-      - guides/masks.md
       - guides/images.md
-      - guides/generators.md
-      - guides/dashboard.md
-      - guides/long-runs.md
-  - Several machines:
-      - guides/three-servers.md
-      - guides/group-changes.md
+      - guides/masks.md
+  - Several sites:
+      - guides/groups.md
       - guides/daemons.md
-      - guides/network.md
-  - Privacy and release:
       - guides/release.md
       - security.md
   - Experiments:
-      - guides/comparing.md
-      - guides/virtual-time.md
       - guides/overlays.md
+      - guides/virtual-time.md
+      - guides/comparing.md
       - guides/inspecting.md
-  - Your own code:
-      - guides/python.md
       - guides/own-code.md
-      - guides/own-step.md
   - Methods:
+      - methods/gossip.md
+      - methods/algorithms.md
       - methods/generator.md
-      - methods/mixing.md
-      - methods/pairs.md
-      - methods/guard.md
-      - methods/coordinator.md
-      - methods/uneven-data.md
-      - methods/compression.md
-      - methods/last-step.md
-      - methods/robust.md
-      - methods/privacy.md
-  - Results:
-      - results/own-images.md
-      - results/daemons.md
-      - results/built-in-data.md
-      - results/thesis.md
-      - results/attacks.md
-      - results/faults.md
-      - results/performance.md
+      - methods/scores.md
+      - internals/architecture.md
   - Reference:
       - reference/commands.md
-      - reference/outcome.md
-      - reference/python.md
       - reference/configuration.md
       - reference/defaults.md
       - reference/compatibility.md
       - reference/models.md
-      - reference/stored.md
-      - reference/scores.md
-      - reference/comparisons.md
-      - reference/overlays.md
-      - reference/logs.md
+      - reference/python.md
+      - reference/outcome.md
       - reference/records.md
-      - reference/limits.md
       - reference/states.md
-  - Internals:
-      - internals/architecture.md
-      - internals/protocol.md
-      - internals/testing.md
+      - reference/limits.md

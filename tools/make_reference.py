@@ -1,26 +1,27 @@
-"""Writes what is generated from the code: seven reference pages and `p2pgan/cli/built_in.json`.
+"""Writes what is generated from the code: the reference pages and `p2pgan/cli/built_in.json`.
 
 python tools/make_reference.py          writes them
 python tools/make_reference.py --check  names those that are out of date, and fails if one is
 """
 
 import ast
+import importlib
 import inspect
 import json
 import re
 import sys
-import textwrap
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
-from itertools import groupby
+from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any
 
 import typer
 
 import p2pgan
+from p2pgan.cli.algorithms import ABOUT
 from p2pgan.cli.app import app
 from p2pgan.cli.completion import BUILT_IN, built_in
 from p2pgan.cli.config import described_settings
@@ -35,6 +36,7 @@ from p2pgan.data.datasets import DATASETS
 from p2pgan.data.partition import SCHEMES
 from p2pgan.gan.losses import LOSSES
 from p2pgan.gan.models import BUILT_IN as MODELS_BUILT_IN
+from p2pgan.gan.models import CLASSIFIERS, MODELS, model
 from p2pgan.inspect.exports.trackers import TRACKERS
 from p2pgan.library._new_settings import settings_of_new_run
 from p2pgan.library.grids import described
@@ -45,6 +47,7 @@ from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.overlay import files, generate
 from p2pgan.protocol import phases
 from p2pgan.protocol.vectors import gate
+from p2pgan.record._problems import KINDS
 from p2pgan.run import compatibility, defaults
 from p2pgan.run.components import Choices, readers
 
@@ -80,8 +83,7 @@ Every command has `--help` with an example, and `p2pgan --version` prints the ve
 `RUN` or write `latest`, a command takes the last run that `p2pgan runs` lists. Results go to
 stdout, while progress and warnings go to stderr.
 
-A command exits with one of these statuses. For the commands that train, a table gives
-[the status in each situation](outcome.md#statuses-by-command).
+A command exits with one of these statuses:
 
 - 0: It succeeded, or `node start` saved and left after SIGTERM or Ctrl-C.
 - 1: A value was bad or the command failed, and stderr says why. This includes a run whose
@@ -208,6 +210,8 @@ def commands_page() -> str:
     lines += [
         f"- {options}: the [settings](configuration.md#top-level) of these names.",
         *run_lines[len(RUN_OPTIONS) :],
+        "\n## Algorithms\n",
+        *_table(["name", "what nodes do"], ((f"`{name}`", line) for name, line in ABOUT.items())),
         "\n## Shared options and arguments\n",
         *shared,
     ]
@@ -281,11 +285,8 @@ def compatibility_page() -> str:
     return "\n".join([*lines, "", GENERATED, ""])
 
 
-def _item(text: str) -> str:
-    item = f"- {text.replace('|', '/')}"
-    return textwrap.fill(
-        item, 140, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
-    )
+def _table(head: list[str], rows: Iterable[Iterable[str]]) -> list[str]:
+    return [_row(*cells) for cells in (head, ["---"] * len(head), *rows)]
 
 
 def _row(*cells: str) -> str:
@@ -335,8 +336,8 @@ it shows the batch of a long run even where [a time limit](../methods/generator.
 lead to the small one.
 
 A run on your own images usually gets [the `joint-` model](../methods/generator.md) and
-[gossip in pairs](../methods/pairs.md), and ends with the mean of all sites' networks. The rows that
-begin with *joint* have its period, batch and codec.
+[gossip in pairs](../methods/gossip.md), and ends with the mean of all sites' networks. The rows
+that begin with *joint* have its period, batch and codec.
 
 `--set defaults=plain` selects the untuned values of the [configuration page](configuration.md)
 instead. All recipes except `quickstart` use those. DP-SGD takes only a model that fits the images,
@@ -359,7 +360,7 @@ DEFAULTS_FOOT = """
 - *Long run* means at least 640 iterations, or a time limit.
 - *GPU* means a run on one, except a coordinator's daemons, which share their settings.
 - *Many nodes* means more than 20.
-- *May pair* means that nodes need not [push](../methods/pairs.md#when-nodes-push-instead), and
+- *May pair* means that nodes need not [push](../methods/gossip.md#the-papers-gossip), and
   *pairs* that they meet in pairs.
 - *Averaging coordinator* means `fl-gan`, `asgd` or `adacomp`.
 - *Period in passes* means that you set `exchange_epochs`, *own samples* that you change
@@ -402,7 +403,7 @@ STATES_HEAD = """\
 
 The log's `vector_dropped` records, `p2pgan node status` and the metrics give these reasons. Any
 other reason is counted as `other`. The following count as
-[faults](../internals/protocol.md#the-gate) of the sender:
+[faults](../internals/architecture.md#the-gate) of the sender:
 """
 
 MACHINES_HEAD = """
@@ -427,15 +428,14 @@ def states_page() -> str:
 
 
 def _reasons(meanings: Mapping[str, str]) -> list[str]:
-    rows = [_row(f"`{reason}`", meaning) for reason, meaning in meanings.items()]
-    return [_row("reason", "meaning"), _row("---", "---"), *rows]
+    return _table(["reason", "meaning"], ((f"`{name}`", text) for name, text in meanings.items()))
 
 
 PYTHON_HEAD = """\
 # Python names
 
-These are the names that `import p2pgan` offers, and [the guide](../guides/python.md) shows them in
-use. `help(p2pgan.train)` prints a name's whole documentation, with the types of its arguments.
+These are the names that `import p2pgan` offers, and [the guide](../guides/own-code.md) shows them
+in use. `help(p2pgan.train)` prints a name's whole documentation, with its arguments' types.
 """
 
 
@@ -488,7 +488,102 @@ def _summary(node: Any) -> str:
     return " ".join((ast.get_docstring(node) or "").partition("\n\n")[0].split())
 
 
+MODELS_HEAD = """\
+# Models
+
+These are the built-in values of `--model`, with their trainable parameters. The `-small` models are
+for short runs, and `res-` models are residual. The other MNIST, CIFAR-10 and CelebA models follow
+the thesis. All take and make pixels in [-1, 1].
+
+Your own images get [`joint-SIDE` or `joint-SIDE-gray`](../methods/generator.md), for a SIDE of 8 to
+256, with an ending such as `-masks3` for three labels. With
+[differential privacy](../security.md#differential-privacy) they get `mixture-SIDE[-gray]-xN`, for N
+sites of at most 32.
+"""
+
+
+def models_page() -> str:
+    """A table of the GANs, and one of the classifiers."""
+
+    def row(name: str) -> list[str]:
+        pair = model(name)
+        networks = [pair.generator, pair.discriminator][: 1 if name in CLASSIFIERS else 2]
+        shape = " x ".join(map(str, pair.image_shape))
+        return [f"`{name}`", shape, *(f"{network.parameters:,}" for network in networks)]
+
+    gans = _table(["model", "images", "generator", "discriminator"], map(row, MODELS))
+    single = _table(["model", "images", "parameters"], map(row, CLASSIFIERS))
+    return "\n".join([MODELS_HEAD, *gans, "\n## Classifiers\n", *single, "", GENERATED, ""])
+
+
+OUTCOME_HEAD = """\
+# Outcomes
+
+[An outcome](../guides/inspecting.md#the-outcome) is the record `run_outcome` in the log, `outcome`
+in `summary.json`, and `Run.outcome` in Python.
+
+| state | exit status | meaning |
+| --- | --- | --- |
+| `finished` | 0 | After a last step, the node holds the group's generator. |
+| `incomplete` | 3 | The run has ended, but without a part of its group. |
+| `failed` | 1 | There is no result to rely on. |
+| `interrupted` | 130 | `--resume` continues the run. `node start` exits with 0 once it has saved. |
+
+## Problems
+
+The first problem of a run whose status is not 0 gives the exit status. Where two are given, the
+second holds for sites with their own images. A run may word a problem more exactly.
+"""
+
+
+def outcome_page() -> str:
+    """Every kind of problem, the gravest first."""
+    rows = (
+        [
+            f"`{code}`",
+            "; ".join(map(str, dict.fromkeys([kind.status, kind.own_status]))),
+            kind.text.format("NODE") or "any other warning",
+            kind.remedy,
+        ]
+        for code, kind in KINDS.items()
+    )
+    table = _table(["code", "status", "what has happened", "remedy"], rows)
+    return "\n".join([OUTCOME_HEAD, *table, "", GENERATED, ""])
+
+
+LIMITS_HEAD = """\
+# Size limits
+
+Every length that a peer can declare, and every queue that it can fill, is bounded. A malformed
+message counts as [a fault](../internals/architecture.md#the-gate) of its sender."""
+
+LIMITED = {"Messages and peers": "protocol", "Connections": "daemon node", "Overlays": "overlay"}
+"""The sections of the page of limits, and the folders whose constants each lists."""
+
+
+def limits_page() -> str:
+    """The constants that are named as maxima, with their docstrings."""
+    lines, package = [LIMITS_HEAD], Path(p2pgan.__file__).parent
+    for title, folders in LIMITED.items():
+        paths = [path for name in folders.split() for path in (package / name).rglob("*.py")]
+        rows = sorted(row for path in paths for row in _limits(path, package.parent))
+        lines += [f"\n## {title}\n", *_table(["name", "value", "meaning"], rows)]
+    return "\n".join([*lines, "", GENERATED, ""])
+
+
+def _limits(path: Path, root: Path) -> Iterator[list[str]]:
+    module = ".".join(path.relative_to(root).with_suffix("").parts)
+    for node, following in pairwise(ast.parse(path.read_text("utf-8")).body):
+        name = ast.unparse(node.target) if isinstance(node, ast.AnnAssign) else ""
+        if re.fullmatch(r"(MAX|MOST)_\w+|[A-Z]\w+_MAX", name):
+            value = getattr(importlib.import_module(module), name)
+            yield [f"`{name}`", f"{value:,}", _summary(ast.Module([following], []))]
+
+
 PAGES = {
+    "models.md": models_page,
+    "outcome.md": outcome_page,
+    "limits.md": limits_page,
     "python.md": python_page,
     "states.md": states_page,
     "defaults.md": defaults_page,

@@ -6,7 +6,7 @@ import shlex
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-OTHER_GUIDES = [ROOT / "README.md", ROOT / "docs/methods/uneven-data.md"]
+OTHER_GUIDES = [ROOT / "README.md", ROOT / "docs/methods/algorithms.md"]
 GUIDES = {page.stem: page for page in [*OTHER_GUIDES, *sorted(ROOT.glob("docs/guides/*.md"))]}
 
 FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```", re.MULTILINE | re.DOTALL)

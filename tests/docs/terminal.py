@@ -97,7 +97,7 @@ def follow(guide):
             if language == "python" and not FILE_NAME.match(text):
                 exec(text, names)
             for machine, command, shown in prompts(text):
-                if guide == "README" and machine:  # `test_three_servers.py` runs a group
+                if guide == "README" and machine:  # `test_groups.py` runs a group
                     continue
                 if not command.startswith(tuple(NOT_RUN)):
                     printed[command] = terminal.run(command)

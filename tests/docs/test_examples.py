@@ -10,8 +10,11 @@ from tests.docs.pages import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("empty_folder", "brief_library")]
 
+EXAMPLES = [path for path in sorted(ROOT.glob("examples/*.py")) if path.stem != "real_network"]
+"""`tests/examples/` runs that one."""
 
-@pytest.mark.parametrize("path", sorted(ROOT.glob("examples/*.py")), ids=lambda path: path.name)
+
+@pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: path.name)
 def test_an_example_runs_as_a_script(path, capfd):
     runpy.run_path(str(path), run_name="__main__")
     printed = capfd.readouterr()

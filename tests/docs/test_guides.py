@@ -10,21 +10,22 @@ import torch
 from p2pgan.run.own_code.loading import admit
 from p2pgan.run.results.saved import Run
 from tests.daemon.forked import Forked
-from tests.docs.pages import FENCE, GUIDES, INDENTED, blocks, files, prompts
+from tests.docs.pages import FENCE, GUIDES, INDENTED, ROOT, blocks, files, prompts
 from tests.docs.terminal import NOT_RUN, VARIABLES, Terminal, done, follow
 from tests.sites import write_shaded
 
 pytestmark = pytest.mark.usefixtures("empty_folder", "brief_library", "blank_figures")
 
 
-def check_generators(printed):
+def check_own_images(printed):
     programs = [code for command, code in printed.items() if " export " in command]
     assert len(programs) == 3
     blocked = "import sys\nsys.modules.update({m: None for m in sys.modules if 'p2pgan' in m})\n"
-    checked = "".join(f"{code}assert images.shape == (16, 1, 8, 8)\n" for code in programs)
+    checked = "".join(f"{code}assert images.shape == (16, 1, 28, 28)\n" for code in programs)
     with Forked("-c", blocked + checked) as process:
         assert process.wait() == 0, process.output
-    assert len(list(Path("samples").rglob("*.png"))) == 1000
+    assert len(list(Path("samples").rglob("*.png"))) == 100
+    assert Run.open(Path("run")).checkpoint("0").iterations == 20
 
 
 def check_own_code(printed):
@@ -40,13 +41,9 @@ def check_own_code(printed):
 
 
 def check_comparing(printed):
-    assert [len(list(Path("runs", grid, "runs").iterdir())) for grid in ("first", "mine")] == [3, 4]
+    assert [len(list(Path("runs", grid, "runs").iterdir())) for grid in ("real", "mine")] == [6, 4]
     logs = [log.read_text() for log in Path("runs/jobs/jobs").glob("*/*_log.out")]
     assert [log.splitlines()[-1] for log in logs] == ["finished"] * 2
-
-
-def check_long_runs(printed):
-    assert Run.open(Path("runs/long")).checkpoint("0").iterations == 60
 
 
 def check_readme(printed):
@@ -69,21 +66,18 @@ KINDS = "images", "masks"
 CHECKS = {
     "masks": check_masks,
     "README": check_readme,
-    "generators": check_generators,
+    "own-images": check_own_images,
     "own-code": check_own_code,
     "comparing": check_comparing,
-    "long-runs": check_long_runs,
 }
 """What a guide promises beyond the success of its commands."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "guide", [name for name in GUIDES if not name.startswith(("three-", "group-"))]
-)
+@pytest.mark.parametrize("guide", [name for name in GUIDES if name != "groups"])
 @pytest.mark.usefixtures("no_forecasts", "rough_audits")
 def test_a_guide_works_as_written(guide, monkeypatch):
-    """The guides for studies and groups need several folders, and have own tests."""
+    """The guide for groups needs several folders, and has its own test."""
     if guide == "README":
         for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
             write_shaded(Path(site), shade)
@@ -98,6 +92,11 @@ def test_a_guide_works_as_written(guide, monkeypatch):
     printed = follow(guide)
     if guide in CHECKS:
         CHECKS[guide](printed)
+
+
+def test_the_guide_prints_the_example_that_is_tested():
+    example = ROOT / "examples/real_network.py"
+    assert files("comparing")[example.name] == example.read_text("utf-8")
 
 
 def test_each_exemption_is_for_one_command():

@@ -12,7 +12,6 @@ SHOWN = {
     "overlays": "p2pgan overlay stats ",
     "virtual-time": "p2pgan simulate --clock virtual ",
     "daemons": "p2pgan node status ",
-    "generators": "p2pgan sample ",
     "images": "p2pgan data check ",
     "release": "p2pgan audit ",
 }

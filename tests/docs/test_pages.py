@@ -80,6 +80,24 @@ def test_the_table_of_contents_links_to_every_page() -> None:
     assert set(MANUAL) - {contents} <= {path for path, _ in links(contents)}
 
 
+def test_the_manual_stays_short() -> None:
+    written = [page for page in MANUAL if page.parent.name != "reference"]
+    assert len(written) <= 20
+    assert sum(len(page.read_text("utf-8").split()) for page in written) < 29_000
+
+
+def test_no_guide_needs_a_clone() -> None:
+    guides = ROOT.glob("docs/guides/*.md")
+    assert [page for page in guides if re.search(r"\btools[./]\w", page.read_text("utf-8"))] == []
+
+
+def test_the_pages_that_the_code_names_exist() -> None:
+    sources = [*ROOT.glob("p2pgan/**/*.py"), *ROOT.glob("tools/**/*.py"), *ROOT.glob("deploy/*")]
+    texts = (source.read_text("utf-8") for source in sources)
+    named = {page for text in texts for page in re.findall(r"docs/[\w/-]+\.md", text)}
+    assert [page for page in named if not (ROOT / page).exists()] == []
+
+
 def test_every_picture_is_used() -> None:
     used = {path.resolve() for page in PAGES for path, _ in links(page)}
     assert {path.resolve() for path in ROOT.glob("docs/pictures/*")} <= used

@@ -8,7 +8,6 @@ import typer
 
 from p2pgan.cli.app import app
 from p2pgan.config.toml import keys
-from p2pgan.gan.models import CLASSIFIERS, MODELS, model
 from tools import make_reference as tool
 
 ROOT = Path(__file__).parents[2]
@@ -46,18 +45,10 @@ def test_every_command_has_a_section_with_all_its_options() -> None:
     assert "\x1b" not in page
 
 
-def test_the_table_of_models_has_their_parameters() -> None:
-    """Generator and discriminator, as the code counts them."""
-    page, _, single = (REFERENCE / "models.md").read_text(encoding="utf-8").partition("\n## ")
-    assert all(f"| {model(name).generator.parameters:,} |" in single for name in CLASSIFIERS)
-    lines = page.splitlines()
-    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines]
-    counts = {row[0].strip("`"): row[2:4] for row in rows if row and row[0].startswith("`")}
-    pairs = {name: model(name) for name in MODELS}
-    assert counts == {
-        name: [f"{network.parameters:,}" for network in (pair.generator, pair.discriminator)]
-        for name, pair in pairs.items()
-    }
+def test_every_limit_is_explained() -> None:
+    rows = re.findall(r"(?m)^\| `(\w+)` \| [\d.,]+ \| (.*) \|$", tool.limits_page())
+    assert len(rows) > 50
+    assert [name for name, meaning in rows if not meaning] == []
 
 
 def test_check_names_what_is_stale(

@@ -3,7 +3,7 @@
     tools/bench --only w1,w2 --json results.json
 
 Workloads take turns with the plain loop, each side in a process of its own. Exit code 1: something
-failed or missed its bar. What is measured and counted: docs/results.md.
+failed or missed its bar. `counts.py` says what is counted.
 """
 
 import sys

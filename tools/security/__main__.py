@@ -3,7 +3,7 @@
     python -m tools.security --row 12
     python -m tools.security --row 14 --keys none
 
-The numbers are those of `docs/results/attacks.md`.
+It starts its own daemons on loopback, and attacks only those.
 """
 
 import sys

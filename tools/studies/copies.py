@@ -67,7 +67,7 @@ def measure(name: str, options: argparse.Namespace) -> None:
     tests, honest, training = np.split(images[order], [count, 2 * count])
     search = Search(in_parts(training))
     of_tests, of_honest = (search.matches(in_parts(one)) for one in (tests, honest))
-    rule = Copies._by_ratios(of_honest.ratios_K, of_tests.ratios_K, len(training))
+    rule = Copies.by_ratios(of_honest.ratios_K, of_tests.ratios_K, len(training))
     of_training = search.matches(in_parts(training), torch.arange(len(training)))
     twins = of_training.places_K.where(are_duplicates(of_training.ratios_K), -1).numpy()
     shares, pairs, left_out = {}, {True: [], False: []}, 0

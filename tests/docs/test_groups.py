@@ -1,4 +1,4 @@
-"""Real daemons live through the guide on a group's changes, and print what it shows."""
+"""Real daemons live through the guide on groups, and print what it shows."""
 
 import re
 import shlex
@@ -11,22 +11,20 @@ import pytest
 from p2pgan.daemon.up.supervisor import reserve_ports
 from tests.daemon.forked import Forked
 from tests.docs.pages import blocks, prompts
-from tests.docs.terminal import done
+from tests.docs.terminal import done, wait_until
 from tests.sites import write_sites
 
 TINY = "--set size=8 --set score.scorer=random --set score.times=1 --set score.samples=16"
 
 
-def steps(guide):
-    return [step for _, text in blocks(guide) for step in prompts(text)]
+STEPS = [step for _, text in blocks("groups") for step in prompts(text)]
 
 
 def check_shown(shown, printed):
-    """All lines of the guide are there in order, but for their numbers and fingerprints."""
+    """All lines of the guide are there in order, but for their numbers, keys and fingerprints."""
     lines = (line for line in shown.splitlines() if line != "…" and "settings:" not in line)
-    patterns = [
-        re.sub(r"[0-9a-f]{16}|\d{3,}|10[\\.\d]+", "[0-9a-f.]+", re.escape(x)) for x in lines
-    ]
+    varying = r"public\\-\w+|[0-9a-f]{16}|\d{3,}|10[\\.\d]+"
+    patterns = [re.sub(varying, r"[\\w.-]+", re.escape(line)) for line in lines]
     assert re.search(".*".join(patterns), printed, re.S), (shown, printed)
 
 
@@ -48,6 +46,9 @@ class Servers(ExitStack):
             Path("group.json").write_bytes((self.root / "handed.json").read_bytes())
             for reserved in self._held:
                 reserved.close()
+            if machine == "c" and not self.results:  # the late site
+                first, _ = self._nodes[0]
+                wait_until(lambda: "waiting for `east` to start" in first.output, first)
             self._nodes.append((self.enter_context(Forked("-m", *shlex.split(command))), shown))
             return ""
         self.finish()
@@ -71,6 +72,11 @@ class Servers(ExitStack):
         self._nodes = []
 
 
+def test_a_start_takes_two_commands_at_each_site_and_one_more():
+    first_sample = next(place for place, step in enumerate(STEPS) if " sample " in step[1])
+    assert sorted(machine for machine, _, _ in STEPS[:first_sample]) == [*"aaabbcc"]
+
+
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
 def test_the_guide_works_as_printed(tmp_path, monkeypatch):
@@ -80,19 +86,15 @@ def test_the_guide_works_as_printed(tmp_path, monkeypatch):
     for machine in "abcd":
         shutil.move(images / machine, tmp_path / machine / "scans")
     with Servers(tmp_path, monkeypatch) as servers:
-        lines = ""
-        for machine, command, _ in steps("three-servers"):
-            if " keys new " in command:
-                lines += servers.run(machine, command)
-                (tmp_path / "a/sites.txt").write_text(lines)
-            elif re.match("p2pgan (overlay|node) ", command):
-                servers.run(machine, command.replace("--sites", f"{TINY} --sites"))
-        servers.finish()
-        shutil.copytree(images / "more", tmp_path / "b/scans", dirs_exist_ok=True)
-        for step in steps("group-changes"):
-            servers.run(*step)
+        lines = "".join(servers.run(*step) for step in STEPS[:3])
+        (tmp_path / "a/sites.txt").write_text(lines)
+        for machine, command, shown in STEPS[3:]:
+            servers.run(machine, command.replace("--sites", f"{TINY} --sites"), shown)
+            if command.endswith("--out samples"):
+                shutil.copytree(images / "more", tmp_path / "b/scans", dirs_exist_ok=True)
+    assert len(list((tmp_path / "c/samples").rglob("*.png"))) == 1000
     assert len({*servers.results}) == 4
-    made = {path.parent.name for path in (tmp_path / "d/samples").rglob("*.png")}
+    made = {path.parent.name for path in (tmp_path / "d/later").rglob("*.png")}
     assert made == {"digit-0", "digit-1", "digit-2", "letter-a"}
     for number, result in enumerate(servers.results[:3], 1):
         assert result in done(f"logs summary {tmp_path}/a/run/earlier/edition-{number}")
