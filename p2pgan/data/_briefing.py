@@ -2,12 +2,12 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import combinations, islice, pairwise
+from itertools import combinations, islice
 from typing import Final
 
 import numpy as np
 
-from p2pgan.config._mask_labels import ANY, INDEX_MAX, REST, VOID, Meaning, values_of
+from p2pgan.config._mask_labels import ANY, REST, VOID, Meaning, values_of
 from p2pgan.config._windows import PLANES
 from p2pgan.data._mask_pictures import COLORS, own_colors
 from p2pgan.data._small_classes import (
@@ -208,21 +208,8 @@ def mask_lines(rules: Rules, sites: Mapping[str, OwnImages]) -> tuple[list[str],
             f"warning: no mask{at_site(bare[0])} shows a label; if its labels have other values, "
             "add these with a bar, as in `--set 'mask_labels=1|2'`"
         )
-    doubts += _number_doubts(meaning)
     keys = "`mask_labels`, `mask_background`, `mask_void`, `site.missing_masks`"
     return [f"{line} ({keys})"], doubts
-
-
-def _number_doubts(meaning: Meaning) -> Iterator[str]:
-    """Yields warnings about labels whose numbers suggest another meaning."""
-    numbers = sorted(int(label) for label in meaning.labels if label.isdecimal())
-    near = [(low, high) for low, high in pairwise(numbers) if high - low == 1]
-    if len(near) == 1 and min(numbers) > INDEX_MAX:
-        ((low, high),) = near
-        yield (
-            f"warning: {low} and {high} are taken for two labels; if they are one gray that was "
-            f"rounded in two ways, list them in `mask_labels` as `{low}|{high}`"
-        )
 
 
 def _background_doubts(rules: Rules, sites: Mapping[str, OwnImages], meaning: Meaning) -> list[str]:

@@ -250,7 +250,8 @@ def test_transparent_pixels_are_the_named_background():
     colors = np.uint8([(9, 9, 9, 0), (0, 0, 0, 255), (0, 0, 255, 255), (255, 0, 0, 255)])
     _, masks, plain = read_encoded(lambda mask: colors[mask], mask_background=["255"])
     assert np.array_equal(masks, plain)
-    assert "black and transparent" in warnings_of("a")
+    with pytest.raises(DataError, match="black regions are background or a label"):
+        read("a")
     assert not warnings_of("a", mask_background=["0"])
 
 
@@ -365,7 +366,6 @@ def test_binary_masks_of_any_depth_are_one_label_and_never_void():
             lambda mask, n: ndimage.uniform_filter(4.0 * (mask > 0), 2),
             "only between a lower and a higher",
         ),
-        (lambda mask, n: np.array([0, 127 + n % 2, 255])[mask], "`127|128`"),
         (lambda mask, n: mask, None),
     ],
 )
@@ -378,3 +378,11 @@ def test_masks_that_a_tool_has_spoiled_get_a_warning(seed, spoil, words):
         save(f"a/masks/{n}.png", np.uint8(spoil(mask, n)))
     said = warnings_of("a")
     assert words in said if words else not said
+
+
+def test_two_neighboring_grays_are_two_labels_only_if_the_user_says_so():
+    site(np.random.default_rng(0), values=np.uint8([0, 127, 128, 255]).take)
+    with pytest.raises(DataError, match="127 and 128 are one gray"):
+        read("a")
+    assert read("a", mask_labels=["127|128", "255"])[2].max() == 2
+    assert read("a", mask_labels=["127", "128", "255"])[2].max() == 3

@@ -249,3 +249,15 @@ def test_names_and_ids_in_a_table_or_an_array_become_no_classes_unasked(key, val
 )
 def test_other_labels_raise_no_question(key, values):
     assert len({*of_three_patients(key, values).dataset.labels}) == 3
+
+
+@pytest.mark.parametrize("name", ["metadata.csv", "people.csv"])
+@pytest.mark.parametrize("flaw", [b'x.png,"p1', b"x.png,p1,too,many", b"x.png,\x81\x8d"])
+def test_an_unreadable_table_stops_a_run_without_classes_only_if_it_has_patients(name, flaw):
+    write("{kind}{p}-{n}.png", np.random.default_rng(0))
+    rows = [f"{path.name},{path.name.split('-')[0]}".encode() for path in Path("scans").iterdir()]
+    Path("scans", name).write_bytes(b"\n".join([b"file,patient", *rows, flaw]))
+    with pytest.raises(ChoiceError, match=name):
+        planned(**{"train.conditional": False})
+    Path("scans", name).write_bytes(b"\n".join([b"file,remark", *rows, flaw]))
+    assert planned(**{"train.conditional": False}).dataset.patients is None

@@ -190,3 +190,14 @@ def test_the_cache_forgets_deleted_images_when_any_others_are_read(loss):
         shutil.rmtree("a/x" if loss == "a class" else "a")
     Read(fill(Path("c"), rng, "x"))
     assert (cached(lost), cached(kept)) == (False, True)
+
+
+@pytest.mark.parametrize("written", ["11.0", "1.100000000000000000e+01", '"1,10E+01"'])
+def test_a_number_in_another_notation_is_the_same_class_and_patient(written):
+    fill(Path("a"), np.random.default_rng(0), "{}.png", count=12)
+    cells = [written, "11", *"2233445566"]
+    rows = (f"{n}.png,{cell},{cell}" for n, cell in enumerate(cells))
+    text(Path("a/labels.csv"), "file,label,patient", *rows)
+    found = Read("a", **{"train.conditional": True, "site.min_patients": 1})
+    assert found.classes == (*"23456", "11")
+    assert len({*found.data.patients, *found.data.test_patients}) == 6

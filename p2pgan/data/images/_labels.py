@@ -1,9 +1,12 @@
 """Chooses the tables that describe a folder's images, and takes classes, patients and splits."""
 
+import os
 import re
+import unicodedata
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from decimal import Decimal
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -13,6 +16,7 @@ from p2pgan.data.images._layout import folder_classes
 from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images._tables import Inside, Table, TableReader, UnrelatedError
 from p2pgan.data.images._words import is_id, is_list_name, side_of, split_words
+from p2pgan.data.images.fitting import evenly_spaced
 from p2pgan.data.images.tree import ImageEntry, ImageTree, loose, plain, visible
 from p2pgan.errors import DataError
 from p2pgan.text.wording import names_text
@@ -20,6 +24,11 @@ from p2pgan.text.wording import names_text
 _Entries = dict[Inside, ImageEntry]
 
 _ELSEWHERE: Final = "name the table with `--labels FILE`, or leave the setting out"
+
+
+_HEAD_BYTES: Final = 4096
+_PROBED: Final = 20
+"""An unreadable table is about the images if it has the name of one among so many."""
 
 
 class _Roles(NamedTuple):
@@ -111,6 +120,22 @@ def _declared(tree: ImageTree, reader: TableReader, notes: list[str]) -> Iterato
             if rules.labels or not reader.has_folders(inside):
                 raise
             notes.append(f"warning: the table is ignored, and subfolders are used: {error}")
+        except DataError as error:
+            _check_no_patients(rules, content, error)
+            raise
+
+
+def _check_no_patients(rules: Rules, content: bytes, error: DataError) -> None:
+    """Raises the `error` of an unreadable table as a `ChoiceError` if it may list patients.
+
+    Without them, each image would count as a patient.
+    """
+    head = content[:_HEAD_BYTES].replace(b"\0", b"").decode("ascii", "ignore")
+    cells = dict(enumerate(re.split(r"[,;|\t\r\n]", head)))
+    kind, given = _columns.patient_header(cells), rules.patient_column
+    has_patients = bool(given) or any(kind.fullmatch(column_key(cell)) for cell in cells.values())
+    if _error_kind(rules, None, has_patients=has_patients) is ChoiceError:
+        raise ChoiceError(**error.fields) from None
 
 
 def _given(root: Path, name: str) -> tuple[Inside, bytes]:
@@ -139,6 +164,9 @@ def _found(
             if rules.split == "auto" and is_list_name(inside[-1]) and side_of(inside[-1]):
                 hint = "it may list test images, so correct it, or leave it out with `site.skip`"
                 raise ChoiceError(**error.fields | {"hint": hint}) from None
+            stems = (Path(file.inside[-1]).stem for file in evenly_spaced(tree.files, _PROBED))
+            if any(os.fsencode(stem) in content for stem in stems):
+                _check_no_patients(rules, content, error)
             notes.append(f"warning: the table is ignored: {error}")
 
 
@@ -428,7 +456,7 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
             message = f"the cell {odd!r} has a tab in it, as if two cells had run together"
             raise refusal(message=message, at=line, hint="remove the tab")
         kind, who = ("" if MISSING.fullmatch(one) else one for one in cells)
-        kind, who = re.sub(r"^(-?[0-9]+)[.,]0+(E\+00)?$", r"\1", kind), number(who.casefold())
+        kind, who = _whole(kind), number(_whole(unicodedata.normalize("NFKC", who)).casefold())
         if len(files) > 1:
             raise refusal(**_ambiguous(table, row))
         if not files:
@@ -468,6 +496,14 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
             f"`{strangers[0]}`"
         )
     return entries
+
+
+def _whole(cell: str) -> str:
+    """Returns a whole number that was saved as `7.0` or `1.1e+01` in digits, or else the cell."""
+    if re.fullmatch(r"-?[0-9]{1,30}([.,]0+|([.,][0-9]+)?[eE]\+[0-9]{2})", cell):
+        value = Decimal(cell.replace(",", "."))
+        return str(int(value)) if value == int(value) else cell
+    return cell
 
 
 def _error_kind(rules: Rules, split: int | None, *, has_patients: bool) -> type[DataError]:

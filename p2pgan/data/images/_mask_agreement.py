@@ -19,6 +19,7 @@ Marks may come from other daemons, so any other text is ignored.
 import hashlib
 import re
 from collections.abc import Collection, Iterable
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
@@ -185,6 +186,10 @@ def agreed_labels(marks: Collection[str], meaning: Meaning | None = None) -> lis
             hint=f"use `--set mask_void={WHITE}` to ignore those pixels, or `--set mask_labels="
             f"{','.join(map(text_of, values))}` if it is a label",
         )
+    near = [(low, high) for low, high in pairwise(values) if high - low == 1 and high < COLOR]
+    if len(near) == 1 and values[0] > INDEX_MAX and not names:
+        ((low, high),) = near
+        raise _open(f"cannot tell whether {low} and {high} are one gray, rounded in two ways")
     return [*map(text_of, values)]
 
 

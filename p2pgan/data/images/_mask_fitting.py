@@ -27,7 +27,7 @@ from p2pgan.data.images._mask_pixels import (
     value_of,
 )
 from p2pgan.data.images._mask_survey import APART, EDGE, MaskSurvey, channels_of, without_strays
-from p2pgan.data.images._rules import Rules
+from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images.decode import Geometry, Page
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
@@ -134,7 +134,12 @@ class MaskReader:
     def _numbered(self, plane: Plane, at: str, notes: set[str]) -> ImagesU8:
         values_HW, is_soft = plane.values_HW, self._survey.is_soft(plane)
         if plane.hides_black and not self._meaning.background:
-            notes.add("opaque")
+            message = "cannot tell whether the mask's black regions are background or a label"
+            hint = (
+                "use `--set mask_background=0` if they are background like the transparent ones, "
+                "or `--set mask_background=255` if they are a label"
+            )
+            self._rules.ask(ChoiceError(message=message, at=at, hint=hint))
         if is_soft:
             values_HW = _sharpened(values_HW, self._shades, at)
             self._restore_thin(plane, values_HW, notes)

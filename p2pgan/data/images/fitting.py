@@ -63,8 +63,6 @@ _NOTES: Final = {
     "soft": "{} have masks with soft edges, whose pixels get the nearest label",
     "foreign": "warning: {} have masks with soft edges whose thin lines or dots match no label, "
     "and may be misread; list all labels in `mask_labels`, or save the masks with exact values",
-    "opaque": "warning: {} have masks with both black and transparent regions, which are read as "
-    "background; `--set mask_background=255` makes black a label, and `0` confirms this reading",
     "joined": "{} have several numbered masks, which are joined; equal values become one label",
     "merged": "warning: {} have masks with both 1 and 255, which `mask_labels` makes one label",
     "turned": "warning: {} are turned by their orientation tag, and their masks with them; `p2pgan "
