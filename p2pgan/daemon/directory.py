@@ -199,6 +199,7 @@ def join_directory(
             hint="choose another directory with `--out`",
         )
     _check_log(directory, node, resume=resume)
+    keep_private(plan.config, directory)
     if resume:
         extend_daemons(plan, directory, node)
     return directory

@@ -7,7 +7,6 @@ from typing import Any, Literal
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, to_tables
-from p2pgan.daemon.up._one_machine import among_neighbors
 from p2pgan.data.types import Say
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
@@ -20,6 +19,7 @@ from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run._resolver import Resolved
 from p2pgan.run._situation import has_own_images, surveys_of
+from p2pgan.run.defaults import on_one_machine
 from p2pgan.run.prepare import prepare, with_model
 
 Command = Literal["simulate", "train", "compare", "up", "node"]
@@ -45,7 +45,7 @@ def settings_of_new_run(
         if data:  # otherwise the images may be on other machines
             say(f"warning: a run with these settings would be refused: {error}")
     if command == "up":
-        config = among_neighbors(config)
+        config = on_one_machine(config)
     usual = {"batch_size": config.batch_size or model(config.model or "").batch_size}
     if config.exchange_epochs is None:
         usual["exchange_every"] = config.exchange_every or algorithm(config.algorithm).usual_period

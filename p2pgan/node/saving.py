@@ -212,12 +212,10 @@ A killed node is charged for reserved iterations that it never ran, but each res
 disk write.
 """
 
-NAME: Final = LEDGER
-
 
 def ledger_beside(checkpoint: Path) -> Path:
     """Returns the path of the privacy ledger that belongs to a checkpoint."""
-    return checkpoint.parent / NAME
+    return checkpoint.parent / LEDGER
 
 
 RELEASED: Final = "released.bin"

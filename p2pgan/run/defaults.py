@@ -210,6 +210,12 @@ def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
     return config_from(merge(to_tables(config) | kept, changes), at="defaults")
 
 
+def on_one_machine(config: RunConfig) -> RunConfig:
+    """Returns `config` with failure detection tuned for one machine, unless a preset was chosen."""
+    is_chosen = config.membership.preset != "auto"
+    return config if is_chosen else with_settings(config, {"membership.preset": "local"})
+
+
 def is_built_in(config: RunConfig) -> bool:
     """Whether a run trains on a public data set, and not on a user's own images."""
     return not has_own_images(config)

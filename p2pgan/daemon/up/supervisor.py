@@ -20,7 +20,6 @@ from p2pgan._system.signals import stopped_by_signals
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import name_of, node_lock, resumed_config
 from p2pgan.daemon.network.keys import provide
-from p2pgan.daemon.up._one_machine import among_neighbors
 from p2pgan.daemon.up.forks import warm_up
 from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy
 from p2pgan.errors import P2PGanError, RecordError, TransportError
@@ -31,6 +30,7 @@ from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._placement import spread_lines
+from p2pgan.run.defaults import on_one_machine
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.run.resume import extend_daemons
@@ -245,7 +245,7 @@ def _begun(
     The sockets that reserve the ports are appended to `held`; the caller must close them.
     """
     plan = prepare_all(config, data_dir)
-    plan = replace(plan, config=among_neighbors(plan.config))
+    plan = replace(plan, config=on_one_machine(plan.config))
     check_algorithm(plan)
     overlay = whole_overlay(plan)
     sockets, ports = reserve_ports(len(overlay.nodes))
