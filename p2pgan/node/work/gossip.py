@@ -47,6 +47,7 @@ from p2pgan.run._merging import (
 )
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.promise import shared_sums
 from p2pgan.run.round import Round
 from p2pgan.text.notes import note
 from p2pgan.types import NETS, Net
@@ -411,7 +412,7 @@ class CohortWork(ScoredWork):
             guard.merged()
 
     def describe(self) -> bytes:
-        return self._plan.sums(self._node)
+        return shared_sums(self._plan, self._node, self._place.checkpoint.parent)
 
     def score(self) -> NodeScores:
         """Scores the generator, using the moving average of its weights if the run keeps one.

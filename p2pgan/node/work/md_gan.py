@@ -34,6 +34,7 @@ from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.md_gan import Parties, Payloads
+from p2pgan.run.promise import shared_sums
 from p2pgan.types import COORDINATOR, Net
 
 AHEAD = 50
@@ -192,7 +193,7 @@ class CriticWork(NodeWork):
         self._ledger = ledger_of(parties.experiment, place.node, place.checkpoint)
 
     def describe(self) -> bytes:
-        return self._parties.experiment.sums(self._node)
+        return shared_sums(self._parties.experiment, self._node, self._place.checkpoint.parent)
 
     def make(self, slot: int) -> None:
         self._hold(slot, self._parties.discriminator_row(slot), 0)
