@@ -14,9 +14,18 @@ from p2pgan.config.exchange import ExchangeConfig, sparse_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.mixing import own, partners
+from p2pgan.mixing import own
 from p2pgan.mixing.own_calls import OwnCode
-from p2pgan.mixing.peer_selection import Arrivals, Draw, everyone, matching, permutation, push
+from p2pgan.mixing.peer_selection import (
+    Arrivals,
+    Draw,
+    everyone,
+    gathering,
+    matching,
+    permutation,
+    push,
+    rotation,
+)
 from p2pgan.mixing.weights import Averaging, Merging, SumWeights, weighting
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import Registry, is_own
@@ -447,8 +456,8 @@ ALGORITHMS = {
         Algorithm(name="gosgd", groups=(("G", "D"),), merging="sum-weights"),
         Algorithm(name="push-sum", groups=(("G", "D"),), merging="push-sum"),
         Algorithm(name="ad-psgd", groups=(("G", "D"),), merging="pairwise"),
-        _drawn("gossipgrad", partners.rotation),
-        _drawn("braintorrent", partners.gathering),
+        _drawn("gossipgrad", rotation),
+        _drawn("braintorrent", gathering),
         Algorithm(name="fl-gan", groups=(("G", "D"),), has_coordinator=True),
         _ASGD,
         replace(_ASGD, name="adacomp", staleness="parameter", usual_sparse="top:0.01"),

@@ -3,6 +3,9 @@
 A draw takes the overlay's neighbor lists and a random generator, and returns arrivals: for each
 node, the indices of the nodes whose vectors it receives. The mixing rule then merges those vectors
 (`p2pgan.mixing.averaging`).
+
+`rotation` and `gathering` are written like a user's draw. They depend only on the round, so nodes
+need no coordination.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -13,6 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from p2pgan.errors import OverlayError
+from p2pgan.mixing.own import Exchange
 
 Neighbors = Sequence[Sequence[int]]
 """For each node, the indices of its neighbors."""
@@ -297,3 +301,26 @@ def in_turns(neighbors: Neighbors, count: int, rng: np.random.Generator) -> NDAr
         turn_N[:] = linear_sum_assignment(costs_NN)[1]
         costs_NN[own_N, turn_N] = np.where(turn_N == own_N, nodes, np.inf)
     return turns
+
+
+def rotation(at: Exchange) -> list[str]:
+    """Chooses a node's receiver as in GossipGraD (Daily et al. 2018): 1, 2, 4, … nodes ahead.
+
+    The distance in the list of nodes doubles every round, and restarts at 1 after `⌈log2 n⌉` rounds
+    for `n` nodes. If the chosen node is not a reachable neighbor, the next one that is takes its
+    place.
+    """
+    place = {node: index for index, node in enumerate(at.nodes)}
+    nodes = len(place)
+    target = place[at.node] + 2 ** ((at.round - 1) % (nodes - 1).bit_length())
+    return [min(at.neighbors, key=lambda node: (place[node] - target) % nodes)]
+
+
+def gathering(at: Exchange) -> list[str]:
+    """Chooses a node's receiver as in BrainTorrent (Roy et al. 2019).
+
+    In each round, all nodes pick the same random node. Its neighbors send to it, and all other
+    nodes send nothing.
+    """
+    chosen = at.nodes[at.shared_rng.integers(len(at.nodes))]
+    return [chosen] if chosen in at.neighbors else []

@@ -5,7 +5,7 @@ import math
 import pytest
 
 from p2pgan.mixing.own import Exchange
-from p2pgan.mixing.partners import gathering, rotation
+from p2pgan.mixing.peer_selection import gathering, rotation
 
 
 def drawn(draw, nodes, round_, down=()):

@@ -11,7 +11,7 @@ from typing import Final
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.gossip._pace import TIME_NEWS_S, Pace
-from p2pgan.protocol.gossip._progress import ROUND
+from p2pgan.protocol.gossip._shares import ROUND
 from p2pgan.protocol.instructions import Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_SECONDS, Standing

@@ -12,6 +12,7 @@ from typing import ClassVar, Final, Literal, NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from p2pgan.protocol._suspicions import PushWatch
 from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._confirmation import Confirmation
@@ -20,7 +21,6 @@ from p2pgan.protocol.gossip._last_mean import OF_THE_MEAN, LastMean
 from p2pgan.protocol.gossip._pace import Pace
 from p2pgan.protocol.gossip._shares import EQUAL
 from p2pgan.protocol.gossip.last_step import SETTLE_TIMER, LastStep
-from p2pgan.protocol.gossip.push_watch import PushWatch
 from p2pgan.protocol.gossip.strategies import Strategy
 from p2pgan.protocol.instructions import Adopt, CancelTimer, Mix, SetTimer
 from p2pgan.protocol.links.handshake import Link

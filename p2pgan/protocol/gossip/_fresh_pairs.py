@@ -19,8 +19,8 @@ from msgspec.structs import asdict, replace
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._pace import SLACK, WAIT_MIN_S, Pace
-from p2pgan.protocol.gossip._progress import ROUND
 from p2pgan.protocol.gossip._shared_work import SharedWork
+from p2pgan.protocol.gossip._shares import ROUND
 from p2pgan.protocol.gossip._transfers import Key, Transfers
 from p2pgan.protocol.instructions import CancelTimer, Forget, GuardedMix, Mix, Send, SetTimer
 from p2pgan.protocol.links.neighborhood import Neighborhood
@@ -360,7 +360,8 @@ class FreshPairs(SharedWork):
         if transfer is not None and transfer.exchange == out.exchange and reason == "late":
             self._give_up(self._key(out))
 
-    def spoiled(self, peer: str) -> None:
+    def failed_gate(self, peer: str, reason: str) -> None:
+        super().failed_gate(peer, reason)
         for key in [key for key in self.transfers.open if key[0] == peer]:
             self._give_up(key)
 

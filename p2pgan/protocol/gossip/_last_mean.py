@@ -24,7 +24,7 @@ from p2pgan.protocol._suspicions import GATE_REASONS
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip import _shares
-from p2pgan.protocol.gossip._progress import ROUND
+from p2pgan.protocol.gossip._shares import ROUND
 from p2pgan.protocol.instructions import GuardedJudge, GuardedMix, Mix, Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_COUNT, Branch

@@ -1,6 +1,6 @@
 """How much a partner's networks count in a merge, and what a paired node has done for the run.
 
-Networks count by their progress (`_progress.py`), so old ones catch up and set no partner back.
+Networks count by their progress (`_shares.py`), so old ones catch up and set no partner back.
 Training that no partner merges adds none, and one neighbor's claim is not enough (`_claims.py`). A
 partner that the guard has named does not count at all.
 """
@@ -16,8 +16,7 @@ from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip._claims import Claims
 from p2pgan.protocol.gossip._pace import WAIT_MIN_S, Pace
-from p2pgan.protocol.gossip._progress import ROUND, Lag, discount
-from p2pgan.protocol.gossip._shares import Record
+from p2pgan.protocol.gossip._shares import ROUND, Lag, Record, discount
 from p2pgan.protocol.gossip.strategies import Strategy
 from p2pgan.protocol.instructions import Mix
 from p2pgan.protocol.links.handshake import Link
@@ -172,7 +171,6 @@ class SharedWork(Strategy):
     def failed_gate(self, peer: str, reason: str) -> None:
         if reason in GATE_REASONS:
             self._judged(peer, GATE_REASONS[reason])
-        self.spoiled(peer)
 
     def lost(self, peer: str) -> None:
         self._claims.forget(peer)

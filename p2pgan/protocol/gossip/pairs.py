@@ -159,8 +159,9 @@ class Pairs(Strategy):
             del self._given_up[arrival.peer]
             self._taken = Half(arrival=arrival, base="")
 
-    def returned(self, out: Outgoing) -> None:
+    def refused(self, out: Outgoing, reason: str) -> None:
         """Cancels a pairwise averaging because the peer refused the weights that this node sent."""
+        del reason
         answered = self._answered
         if self._request is not None and self._request.exchange == out.exchange:
             self._request = None

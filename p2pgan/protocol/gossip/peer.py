@@ -17,6 +17,7 @@ import msgspec
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol._suspicions import PushWatch
 from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
@@ -26,7 +27,6 @@ from p2pgan.protocol.gossip._pace import Pace, TimeNews
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
-from p2pgan.protocol.gossip.push_watch import PushWatch
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, Push, Strategy
 from p2pgan.protocol.gossip.swaps import Swaps
 from p2pgan.protocol.links.handshake import Link

@@ -68,7 +68,8 @@ class PushSum(Strategy):
         if out.purpose == "mass":
             self._doubts.accepted(out)
 
-    def returned(self, out: Outgoing) -> None:
+    def refused(self, out: Outgoing, reason: str) -> None:
+        del reason
         if out.purpose == "mass":
             self._returned.append(self._doubts.returned(out))
 

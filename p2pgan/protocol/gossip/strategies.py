@@ -11,14 +11,53 @@ from typing import Final, NamedTuple
 from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip._lanes import Lanes
-from p2pgan.protocol.gossip.own_view import OwnView
-from p2pgan.protocol.instructions import Mix
+from p2pgan.protocol.instructions import Mix, Scene
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import Nets, Readiness
-from p2pgan.protocol.settings import PeerSettings
+from p2pgan.protocol.settings import Adjacency, PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
+
+
+class OwnView:
+    """The neighbors of every node, as far as one node knows them. `first` is the initial graph."""
+
+    def __init__(self, core: Core, first: Adjacency) -> None:
+        self._core = core
+        self._overlay = self._told = first
+        """The current overlay, and the one last passed to the shell."""
+        self._seen: object = None
+        """The last `OverlayView` merged into the overlay."""
+
+    def overlay(self, peers: Sequence[str]) -> Adjacency:
+        """Returns the current overlay. Any of `peers` that it lacks is added as our neighbor."""
+        view, us = self._core.view, self._core.us.node
+        if view is not None and view is not self._seen:
+            self._overlay, self._seen = updated(self._overlay, view.neighbors), view
+        if unknown := {peer: (us,) for peer in peers if peer not in self._overlay}:
+            self._overlay = updated(self._overlay, unknown)
+        return self._overlay
+
+    def scene(self, mix: Mix, round: int, ready: tuple[str, ...]) -> Scene:
+        """Returns what the user's mixer must know for this merge."""
+        before = self._told
+        self._told = self.overlay([*ready, *(arrival.peer for arrival in mix.arrivals)])
+        return Scene(round=round, ready=ready, overlay=None if self._told is before else self._told)
+
+
+def updated(overlay: Adjacency, rows: Mapping[str, Collection[str]]) -> Adjacency:
+    """Returns the adjacency map `overlay` with the neighbor lists in `rows` replaced or added.
+
+    If nothing changes, the same object is returned.
+    """
+    places = {node: place for place, node in enumerate({**overlay, **rows})}
+    changed = {
+        node: tuple(sorted(around, key=places.__getitem__))
+        for node, around in rows.items()
+        if node not in overlay or {*around} != {*overlay[node]}
+    }
+    return {**overlay, **changed} if changed else overlay
+
 
 SLOW_ROUNDS: Final = 128
 """The rounds for which a link counts as slow after a slow transfer. Then it is tried again."""
@@ -165,14 +204,9 @@ class Strategy(ABC):
         """Called when a peer accepts the weights that this node sent."""
         del out
 
-    def returned(self, out: Outgoing) -> None:
-        """Called when a peer refuses the weights that this node sent."""
-        del out
-
     def refused(self, out: Outgoing, reason: str) -> None:
-        """Does what `returned` does, knowing the reason."""
-        del reason
-        self.returned(out)
+        """Called when a peer refuses the weights that this node sent."""
+        del out, reason
 
     def left(self, peer: str) -> None:
         """Called when a peer announces that it is about to stop."""
@@ -186,14 +220,9 @@ class Strategy(ABC):
         """Called when the outgoing connection to a peer breaks."""
         del peer
 
-    def spoiled(self, peer: str) -> None:
-        """Called when the weights received from `peer` fail validation."""
-        del peer
-
     def failed_gate(self, peer: str, reason: str) -> None:
-        """Does what `spoiled` does, knowing the reason."""
-        del reason
-        self.spoiled(peer)
+        """Called when the weights received from `peer` fail validation."""
+        del peer, reason
 
     def fired(self, name: str) -> None:
         """Called when a timer fires. The timer may belong to another component."""
@@ -306,3 +335,44 @@ def weighted(settings: PeerSettings, arrivals: tuple[Arrival, ...], round: int) 
         return Mix(arrivals=arrivals)
     weights = tuple(rule.of(arrival.weight, round - arrival.round) for arrival in arrivals)
     return Mix(arrivals=arrivals, own=rule.own, weights=weights)
+
+
+_UNTRIED_MAX: Final = 2
+"""A link of unknown speed is tried while fewer transfers than this are under way."""
+
+
+class Lanes:
+    """Knows which links have room for a push of one group of networks."""
+
+    def __init__(self, exchanges: Exchanges) -> None:
+        self._exchanges = exchanges
+        self._open: dict[str, tuple[str, float]] = {}
+        """The id and the time of the transfer that is under way to each neighbor."""
+        self._is_slow: dict[str, bool] = {}
+        """Whether the latest transfer to each neighbor has outlasted a round."""
+
+    def end_round(self) -> None:
+        for peer, transfer in [*self._open.items()]:
+            if self._exchanges.is_under_way(*transfer):
+                self._is_slow[peer] = True
+            else:
+                del self._open[peer]
+
+    def is_sending(self, since_s: float) -> bool:
+        return any(sent_s <= since_s for _, sent_s in self._open.values())
+
+    def with_room(self, peers: Sequence[str]) -> list[str]:
+        """Returns those of the `peers` whose links have room, if all of these get a push."""
+        chosen: list[str] = []
+        taken = len(self._open)
+        for peer in peers:
+            is_slow = self._is_slow.get(peer)
+            if is_slow is False:
+                chosen.append(peer)
+            elif taken < (1 if is_slow else _UNTRIED_MAX):
+                chosen.append(peer)
+                taken += 1
+        return chosen
+
+    def sent(self, peer: str, exchange: str, now: float) -> None:
+        self._open[peer], self._is_slow[peer] = (exchange, now), False

@@ -341,7 +341,8 @@ class Swaps(Strategy):
             self._part()
             self._seek_if_free()
 
-    def returned(self, out: Outgoing) -> None:
+    def refused(self, out: Outgoing, reason: str) -> None:
+        del reason
         if out.purpose != "swap":
             return
         arrival, bond = self._doubts.returned(out), self._bond
@@ -394,9 +395,9 @@ class Swaps(Strategy):
             self._asked = ""
             self._seek_if_free()
 
-    def spoiled(self, peer: str) -> None:
-        """Cancels the swap with `peer`, whose network failed validation. Each node
-        keeps its own."""
+    def failed_gate(self, peer: str, reason: str) -> None:
+        """Cancels the swap with `peer`. Each node keeps its own network."""
+        del reason
         if self._bond is not None and self._bond.former is None and self._bond.peer == peer:
             self._outlive("late")
 

@@ -17,7 +17,7 @@ from p2pgan.protocol.gossip._last_mean import precedence, rounds_to_mean
 from p2pgan.record.schema import OutOfLineReason, PeerOutOfLine
 from p2pgan.run._merging import Details, guards_of, push_guard, push_verdict, trained_values
 from p2pgan.run.plan import RunPlan
-from p2pgan.sim.lockstep._last_mean import MeanTree, trusted
+from p2pgan.sim.lockstep.last_step import MeanTree, trusted
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import NETS, Net
 

@@ -48,12 +48,10 @@ from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep._guards import Guards, WorkerWatch
-from p2pgan.sim.lockstep._last_mean import Conclusion
-from p2pgan.sim.lockstep.changes import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange, OwnStates
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
-from p2pgan.sim.lockstep.fl_gan import Federation, Weights
-from p2pgan.sim.lockstep.last_step import Election
+from p2pgan.sim.lockstep.fl_gan import AsyncFederation, ChangeFederation, Federation, Weights
+from p2pgan.sim.lockstep.last_step import Conclusion, Election
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import COORDINATOR, NETS, Net

@@ -1,10 +1,14 @@
 """The base of both lockstep engines: the loop over rounds, the log and time accounting."""
 
 import math
+import multiprocessing
+import os
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
 from typing import Literal
 
 import msgspec
@@ -35,7 +39,6 @@ from p2pgan.run.results.summary import Costs, LastStep, Standing, consensus_reco
 from p2pgan.run.scoring import as_logged, scores_record
 from p2pgan.run.start import attacks
 from p2pgan.seeds import EVERYONE
-from p2pgan.sim._processor_time import processor_s
 from p2pgan.sim.output import save_node_samples, with_relative_path
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import Net
@@ -454,3 +457,15 @@ class Simulation(ABC):
         parts = asdict(self.costs)
         parts["processor_s"] += processor_s() - used_s if is_busy else 0.0
         self.costs = Costs(**parts | {part: parts[part] + self.time_s() - start_s})
+
+
+def processor_s() -> float:
+    """Returns the processor seconds that this process and its child processes have used."""
+    total_s = time.process_time()
+    for child in multiprocessing.active_children():
+        with suppress(OSError):  # it has just ended, or this is not Linux, where workers fork
+            fields = Path(f"/proc/{child.pid}/stat").read_text().rpartition(")")[2].split()
+            user_ticks, system_ticks = map(int, fields[11:13])
+            total_s += (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
+    ended = os.times()
+    return total_s + ended.children_user + ended.children_system

@@ -50,14 +50,12 @@ from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
 from p2pgan.sim.virtual.checks.members import has_views
 from p2pgan.sim.virtual.checks.story import Trace
-from p2pgan.sim.virtual.collector import rare_collections
 from p2pgan.sim.virtual.connected import FEW_NODES
-from p2pgan.sim.virtual.faults import Outage, outages, resolved
+from p2pgan.sim.virtual.faults import Outage, outages, planned_outages, resolved
 from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds
 from p2pgan.sim.virtual.links import HELD_ROUNDS, Links
 from p2pgan.sim.virtual.roles import CohortNodes, CoordinatedNodes
-from p2pgan.sim.virtual.scenario import planned_outages
-from p2pgan.sim.virtual.standin import StandIn, StandInCohort, stand_in
+from p2pgan.sim.virtual.standin import StandIn, StandInCohort, rare_collections, stand_in
 from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
 from p2pgan.sim.virtual.world import MachineStep, NodeFactory, Observers, Physics, Watch, World
 from p2pgan.text.escaping import shell_word

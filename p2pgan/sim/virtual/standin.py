@@ -4,7 +4,9 @@ State machines, wire, mixing and checkpoints are real; training and scores are m
 nodes run in seconds, and checks can recompute every mixture.
 """
 
-from collections.abc import Collection, Mapping
+import gc
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
@@ -27,10 +29,7 @@ from p2pgan.mixing.common_sum import WORD
 from p2pgan.run import compatibility
 from p2pgan.run.plan import RunPlan, overlay_of
 from p2pgan.run.scheduled import with_schedule
-from p2pgan.run.validation import (
-    check_exchange,
-    check_own_draw,
-)
+from p2pgan.run.validation import check_exchange, check_own_draw
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity
@@ -231,3 +230,28 @@ def stand_in(config: RunConfig) -> StandIn:
     plan = StandIn(resolved, chosen, overlay, stand_in_model())
     check_own_draw(plan)
     return plan
+
+
+OBJECTS_PER_NODE: Final = 1_000
+"""New objects per node between two collections. A node is made of a few hundred, so garbage stays
+in proportion to the run."""
+
+THRESHOLD_MAX: Final = 2**31 - 1
+"""The collector counts in a C int."""
+
+
+@contextmanager
+def rare_collections(plan: RunPlan) -> Iterator[None]:
+    """Runs Python's garbage collector less often while simulating nodes without real networks.
+
+    Such protocol-only runs may have thousands of nodes, which are slow to scan. Runs with real
+    networks keep the usual pace, since there a few dead objects can hold much memory.
+    """
+    usual = gc.get_threshold()
+    if isinstance(plan, StandIn) and usual[0]:  # 0: the collector is off
+        rare = min(OBJECTS_PER_NODE * len(plan.nodes), THRESHOLD_MAX)
+        gc.set_threshold(max(usual[0], rare), *usual[1:])
+    try:
+        yield
+    finally:
+        gc.set_threshold(*usual)

@@ -4,8 +4,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip._last_mean import LastMean
 from p2pgan.protocol.gossip._pace import Pace
-from p2pgan.protocol.gossip._progress import ROUND
-from p2pgan.protocol.gossip._shares import Record
+from p2pgan.protocol.gossip._shares import ROUND, Record
 from p2pgan.protocol.messages import Branch, Offer
 from p2pgan.protocol.settings import LastStepSettings
 from tests.protocol.cores import Node, arrival_from

@@ -4,7 +4,7 @@ import pytest
 
 from p2pgan.protocol.gossip._claims import Claims
 from p2pgan.protocol.gossip._pace import Pace
-from p2pgan.protocol.gossip._progress import ROUND
+from p2pgan.protocol.gossip._shares import ROUND
 from tests.protocol.cores import Node
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from p2pgan.mixing.weights import BySamples
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip._progress import ROUND
+from p2pgan.protocol.gossip._shares import ROUND
 from p2pgan.protocol.messages import Speed
 from tests.protocol.cores import arrival_from
 from tests.protocol.gossip.nodes import Paired
@@ -171,7 +171,7 @@ def test_an_offer_tells_for_how_long_the_run_has_trained():
     "end",
     [
         lambda node, order: node.pairs.lost("B"),
-        lambda node, order: node.pairs.spoiled("B"),
+        lambda node, order: node.pairs.failed_gate("B", "digest"),
         lambda node, order: node.pairs.refused(node.answer(order, "late"), "late"),
         lambda node, order: node.pairs.finish(),
     ],

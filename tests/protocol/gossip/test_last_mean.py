@@ -3,7 +3,7 @@
 import pytest
 
 from p2pgan.protocol.gossip._last_mean import LastMean
-from p2pgan.protocol.gossip._progress import ROUND
+from p2pgan.protocol.gossip._shares import ROUND
 from p2pgan.protocol.messages import Branch
 from tests.protocol.cores import arrival_from
 from tests.protocol.gossip.nodes import WAIT_S, Summing

@@ -323,7 +323,7 @@ def test_a_request_whose_answer_is_refused_is_not_mixed():
     node, pairs = trained_once()
     pairs.keep(arrival_from("B", "pair"))
     (answer,) = node.sent()
-    pairs.returned(node.answer(answer, "late"))
+    pairs.refused(node.answer(answer, "late"), "late")
     assert pairs.take(2) is None
     assert node.told(do.Forget) == [do.Forget(exchange=answer.exchange)]
     assert [fields["reason"] for fields in node.logged("vector_dropped")] == ["late", "unanswered"]

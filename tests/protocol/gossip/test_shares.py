@@ -3,8 +3,8 @@
 import pytest
 
 from p2pgan.protocol import frames
-from p2pgan.protocol.gossip._progress import ROUND
 from p2pgan.protocol.gossip._shares import (
+    ROUND,
     Record,
     blend,
     composition_of,

@@ -9,8 +9,7 @@ import p2pgan
 from p2pgan.errors import LocalProtocolError
 from p2pgan.mixing.weights import Averaging, SumWeights
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip.own_view import updated
-from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Push
+from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Push, updated
 from p2pgan.protocol.settings import OverlayView, OwnSettings
 from p2pgan.types import MOST_WEIGHT
 from tests.protocol.cores import Node, arrival_from

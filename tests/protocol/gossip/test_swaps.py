@@ -299,7 +299,7 @@ def test_a_bound_node_takes_only_the_return_of_its_own_swap():
 def test_a_node_whose_partner_fails_keeps_its_network_and_is_free_again(fate, reason):
     node, swaps, order = bound()
     if fate == "spoils":
-        swaps.spoiled("B")
+        swaps.failed_gate("B", "digest")
     else:
         node.disconnect("B")
         swaps.lost("B")

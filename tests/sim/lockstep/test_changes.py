@@ -15,7 +15,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.lockstep.changes import AsyncFederation, ChangeFederation
+from p2pgan.sim.lockstep.fl_gan import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.types import NETS
 from tests.node.seats import SEALED, seat_of

@@ -28,10 +28,9 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.run.experiment import Experiment
-from p2pgan.sim.lockstep._last_mean import MeanTree
 from p2pgan.sim.lockstep.exchange_log import ExchangeLog
 from p2pgan.sim.lockstep.gossip import Lockstep
-from p2pgan.sim.lockstep.last_step import Election
+from p2pgan.sim.lockstep.last_step import Election, MeanTree
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
 from tests.sim.lockstep.untrained import all_nodes, drifted, levels

@@ -118,10 +118,10 @@ def deaf_after_sleep(patch: pytest.MonkeyPatch) -> None:
 def mass_lost(patch: pytest.MonkeyPatch) -> None:
     """A piece of mass that is refused is forgotten."""
 
-    def forgetful(self: PushSum, out: Outgoing) -> None:
+    def forgetful(self: PushSum, out: Outgoing, reason: str) -> None:
         self._doubts.returned(out)
 
-    patch.setattr(PushSum, "returned", forgetful)
+    patch.setattr(PushSum, "refused", forgetful)
 
 
 def former_life_heard(patch: pytest.MonkeyPatch) -> None:

@@ -9,7 +9,7 @@ import pytest
 import p2pgan
 from p2pgan.errors import ConfigError
 from p2pgan.overlay.graph import Overlay
-from p2pgan.sim.virtual.scenario import planned_outages
+from p2pgan.sim.virtual.faults import planned_outages
 
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 
