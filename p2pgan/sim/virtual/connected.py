@@ -49,8 +49,8 @@ class ConnectedWire(SimulatedWire):
         self._first_routes = first_routes([*neighbors])
         self._ended: set[str] = set()
         """The nodes whose first process is over."""
-        self._farewells: dict[str, list[tuple[str, Leave]]] = {}
-        """What each leaving node has just said on unused connections."""
+        self._farewells: dict[str, tuple[Leave, list[str]]] = {}
+        """What each leaving node has just said on unused connections, and to whom."""
 
     def _open(self, caller: str, callee: str) -> Connection:
         if (connection := self._connections.get((caller, callee))) is not None:
@@ -105,9 +105,9 @@ class ConnectedWire(SimulatedWire):
     def send(self, caller: str, callee: str, message: Message) -> None:
         if type(message) is Leave and (caller, callee) not in self._connections:
             if caller not in self._farewells:
-                self._farewells[caller] = []
+                self._farewells[caller] = message, []
                 self._timeline.after(0.0, partial(self._bid_farewell, caller))
-            self._farewells[caller].append((callee, message))
+            self._farewells[caller][1].append(callee)
         else:
             self._open(caller, callee)
             super().send(caller, callee, message)
@@ -118,8 +118,11 @@ class ConnectedWire(SimulatedWire):
 
     def _bid_farewell(self, node: str) -> None:
         """Sends a node's farewells, but not to nodes that leave too and have sent it nothing."""
+        if node not in self._farewells:
+            return
+        leave, peers = self._farewells.pop(node)
         silent = []
-        for peer, leave in self._farewells.pop(node, ()):
+        for peer in peers:
             if self._is_leaving(peer) and (peer, node) not in self._connections:
                 silent.append(peer)
             else:
