@@ -1,5 +1,6 @@
 """`p2pgan dashboard`: a page to watch runs on."""
 
+import html
 from collections.abc import Sequence
 from importlib.util import find_spec
 from pathlib import Path
@@ -7,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pgan._temporary import temporary_folder
 from p2pgan.cli.runs import resolved, run_paths
 from p2pgan.cli.terminal import say
 from p2pgan.errors import ConfigError
@@ -117,9 +119,17 @@ def dashboard(
     def ready(url: str) -> None:
         typer.echo(url)
         if open_it:
-            typer.launch(url)
+            typer.launch(_leading_to(url))
 
     serve(watched, host, port, ready, url, access)
+
+
+def _leading_to(url: str) -> str:
+    """Returns a private page that leads to `url`. Other users can read a browser's arguments."""
+    page = temporary_folder() / "dashboard.html"
+    refresh = f'<meta http-equiv="refresh" content="0;url={html.escape(url)}">'
+    page.write_text(refresh, encoding="utf-8")
+    return page.as_uri()
 
 
 def _check_address(host: str, port: int, url: str | None, prefix: str | None) -> None:
