@@ -160,7 +160,7 @@ def _known(log: Log) -> Iterator[Record]:
 def _cell(value: object) -> object:
     if isinstance(value, datetime):
         return value.isoformat(timespec="microseconds")
-    if isinstance(value, bool | list | dict):
+    if isinstance(value, bool | list | dict | msgspec.Struct):
         # The same JSON, without the semicolons at which some spreadsheets begin a cell.
         return encode(value).decode().replace(";", "\\u003b")
     return csv_cell(value)
