@@ -60,12 +60,12 @@ _MARKERS: Final = (
 
 _MARKS_MAX: Final = 8
 """Maximum number of markers on one line."""
-_CLASSES: Final = (
+CLASS_COLORS: Final = (
     *("#77aadd", "#ee8866", "#eedd88", "#ffaabb", "#99ddff"),
     *("#44bb99", "#bbcc33", "#c3a6e8", "#aaaa00", "#c8c8c8"),
 )
 """The colors of classes, as in the dashboard."""
-_HATCHES: Final = ("", "////", "...", "\\" * 4, "xxx", "----", "oo", "||||", "+++", "/" * 9, "**")
+HATCHES: Final = ("", "////", "...", "\\" * 4, "xxx", "----", "oo", "||||", "+++", "/" * 9, "**")
 _KEYS_MAX: Final = 20
 """Maximum number of classes in a legend."""
 
@@ -221,8 +221,10 @@ def class_bars(
                 zip(np.repeat(x_N, 2), y_K, strict=True) for x_N in (ends, ends - counts)
             )
             boxes = [[*right, *reversed([*left])]]
-        bars = PolyCollection(boxes, facecolor=_CLASSES[label % len(_CLASSES)], edgecolor=INK)
-        bars.set(hatch=_HATCHES[label % len(_HATCHES)], linewidth=0.4 * (len(nodes) <= 50))
+        bars = PolyCollection(
+            boxes, facecolor=CLASS_COLORS[label % len(CLASS_COLORS)], edgecolor=INK
+        )
+        bars.set(hatch=HATCHES[label % len(HATCHES)], linewidth=0.4 * (len(nodes) <= 50))
         axes.add_collection(bars)
     axes.set(xlim=(0, ends_NC.max(initial=0) or 1), ylim=(len(nodes) - 0.5, -0.5))
     axes.set(xlabel="images", ylabel="node")

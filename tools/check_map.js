@@ -1,4 +1,4 @@
-/** Counts the faults of the map on a dashboard or in a report; `check_map.py` defines them. */
+/** Counts the faults of the map on a dashboard; `check_map.py` defines them. */
 () => {
   const box = (x, y, wide, high) => new DOMRect(x - wide, y - high, 2 * wide, 2 * high);
   const holds = (r, [x, y]) => x >= r.left && x <= r.right && y >= r.top && y <= r.bottom;
@@ -26,22 +26,7 @@
     };
   }
 
-  function ofReport(svg) {
-    const { a: scale, e: left, f: top } = svg.getScreenCTM();
-    const nodes = [...svg.querySelectorAll(".node")].map((node) => ({
-      body: node.children[1].getBoundingClientRect(),
-      label: node.querySelector("text")?.getBoundingClientRect(),
-    }));
-    const edges = [...svg.querySelectorAll(".edge")]
-      .flatMap((path) => path.getAttribute("d").split("M").slice(1))
-      .map((curve) => curve.split(/[ Q]/).map((value, i) => value * scale + (i % 2 ? top : left)));
-    const named = nodes.filter(({ label }) => label);
-    const isSeen = (point) => !named.some(({ label }) => holds(label, point));
-    return { frame: svg.getBoundingClientRect(), nodes, edges, isSeen };
-  }
-
-  const svg = document.querySelector("svg.map");
-  const { frame, nodes, edges, isSeen } = svg ? ofReport(svg) : ofDashboard(document.querySelector("#map"));
+  const { frame, nodes, edges, isSeen } = ofDashboard(document.querySelector("#map"));
   const found = { overlaps: 0, hidden: 0, crossed: 0, named: nodes.filter(({ label }) => label).length, drawn: edges.length };
 
   const parts = nodes.flatMap((node) => [node.body, node.label].filter(Boolean).map((r) => ({ node, r })));

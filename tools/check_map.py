@@ -1,9 +1,9 @@
-"""Overlapping labels and hidden edges on the maps of dashboard and report, counted in a browser.
+"""Overlapping labels and hidden edges on the dashboard's map, counted in a browser.
 
 python -m tools.check_map --nodes 10 --nodes 50 --nodes 300 --width 1440 --width 390
 
 For every family of overlays and for a coordinator's star, it writes a run with scores, samples and
-one dead node, and opens its dashboard and its report, not zoomed. The columns:
+one dead node, and opens its dashboard, not zoomed. The columns:
 
 overlaps  Pairs of bounding boxes of nodes and labels that intersect (a node and its own label are
           no pair), and boxes that leave the map.
@@ -12,7 +12,7 @@ hidden    Drawn edges of which less than half, or less than 3 pixels, is seen be
 crossed   Edges that touch the box of a third node anywhere.
 named     Nodes with a label. A label without room is left out, so read this beside `overlaps`.
 drawn     Curves, of so many `edges`. An edge around a torus is two. The dashboard draws at most
-          10,000; the report leaves out the unused ones of a crowd, and here `USED_MAX` are used.
+          10,000.
 
 Exit status 1 if anything overlaps or is hidden.
 """
@@ -30,7 +30,6 @@ from PIL import Image
 from playwright.sync_api import Page, sync_playwright
 
 from p2pgan.dashboard.state.rows import thinned
-from p2pgan.inspect.report.page import report
 from p2pgan.overlay import files
 from p2pgan.overlay.generate import families, generate
 from p2pgan.overlay.graph import Overlay
@@ -95,24 +94,17 @@ def _story(overlay: Overlay, rng: np.random.Generator) -> Iterator[tuple[str, An
         yield node, schema.NodeStopped(reason="finished", iterations=20, rounds=1)
 
 
-def visits(page: Page, url: str, run: RunDirectory) -> Iterator[str]:
-    """Opens the dashboard of a run, then its report; yields which one is there."""
+def visit(page: Page, url: str, run: RunDirectory) -> None:
     page.goto(f"{url}#{run.path.name}")
     page.wait_for_function(IS_DRAWN)
-    yield "dashboard"
-    file = run.path / "report.html"
-    file.write_text(report(run, datetime.now(UTC), {}), encoding="utf-8")
-    page.goto(file.as_uri())
-    yield "report"
 
 
 def faults(page: Page, width: int) -> dict[str, int]:
     """The columns for the map that is open, in a window of a width."""
     page.set_viewport_size({"width": width, "height": 900})
     page.evaluate(NEXT_FRAME)
-    if page.url.startswith("http"):
-        page.wait_for_function(IS_DRAWN)
-        page.evaluate(NEXT_FRAME)
+    page.wait_for_function(IS_DRAWN)
+    page.evaluate(NEXT_FRAME)
     return dict(page.evaluate(COUNT))
 
 
@@ -135,17 +127,13 @@ def main(
         with dashboard(Path(folder)) as url:
             for run in runs:
                 edges = files.read(run.overlay_json).graph.number_of_edges()
-                for kind, px in (
-                    (k, w) for k in visits(page, url, run) for w in width or (1440, 390)
-                ):
-                    found, name = (
-                        faults(page, px) | {"edges": edges},
-                        f"{run.path.name}-{kind}-{px}",
-                    )
+                visit(page, url, run)
+                for px in width or (1440, 390):
+                    found, name = faults(page, px) | {"edges": edges}, f"{run.path.name}-{px}"
                     total += found["overlaps"] + found["hidden"]
                     print(f"{name:36}", *(f"{key} {n:<4}" for key, n in found.items()), flush=True)
                     if pictures:
-                        page.locator("#map, svg.map").screenshot(path=pictures / f"{name}.png")
+                        page.locator("#map").screenshot(path=pictures / f"{name}.png")
     print(f"{total} overlaps and hidden edges")
     raise typer.Exit(total > 0)
 

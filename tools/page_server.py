@@ -173,7 +173,7 @@ class MadeUp:
             is_shared=False,
             nodes=self.nodes,
             troubles={},
-            warnings=[],
+            traffic="",
         )
 
     def mix(self) -> dict[str, Any]:

@@ -57,7 +57,7 @@ def _check_replaceable(out: Path, what: str, signature: str, *, force: bool) -> 
 def summary(
     run: Run,
     every_node: Annotated[
-        bool, typer.Option("--nodes", help="List every node, however many.")
+        bool, typer.Option("--nodes", help="List every node and fault, however many.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:

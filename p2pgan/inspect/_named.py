@@ -149,7 +149,7 @@ def _with_names(struct: S, names: Names) -> S:
             changes[field] = names.get(value, value)
         elif field in _BY_NODE:
             changes[field] = {names.get(node, node): each for node, each in value.items()}
-        elif field == "others":
+        elif field in ("others", "nodes") and isinstance(value, list):
             changes[field] = [names.get(node, node) for node in value]
         elif field == "disagreements":
             changes[field] = [_with_names(one, names) for one in value]

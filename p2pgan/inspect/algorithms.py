@@ -1,12 +1,14 @@
 """Describes each algorithm for readers of a log, without loading PyTorch."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from msgspec import Struct
 from msgspec.json import decode
 
+from p2pgan.inspect._named import relabeled
+from p2pgan.overlay.files import from_node_link, read, to_node_link
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import star_around
 from p2pgan.record.history import RunHistory
@@ -63,6 +65,23 @@ def as_used(overlay: Overlay, algorithm: object) -> Overlay:
     This is `overlay`, unless the algorithm has a coordinator: then it is a star around that.
     """
     return star_around(overlay.nodes) if traits_of(algorithm).has_coordinator else overlay
+
+
+def overlay_with(log: Log, nodes: Iterable[str], links: Iterable[tuple[str, str]]) -> Overlay:
+    """Returns the overlay with which a run began, if any, extended by these nodes and links.
+
+    Raises:
+        OverlayError: if the run's overlay cannot be read, or a node's id is invalid.
+    """
+    tables: dict[str, Any] = {"graph": {"name": "exchanges"}, "nodes": [], "edges": []}
+    if isinstance(log, RunDirectory) and log.overlay_json.is_file():
+        tables = to_node_link(relabeled(read(log.overlay_json), log))
+    known = {row["id"] for row in tables["nodes"]}
+    tables["nodes"] += [{"id": node} for node in nodes if node not in known]
+    joined = {frozenset((row["source"], row["target"])) for row in tables["edges"]}
+    new = {frozenset(link) for link in links if link[0] != link[1]} - joined
+    tables["edges"] += [{"source": one, "target": other} for one, other in sorted(map(sorted, new))]
+    return from_node_link(tables, str(log))
 
 
 def setup_of(log: Log, history: RunHistory) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Score curves, sample grids and forgetting maps, and the plotting helpers they share.
+"""Grids of images, and the plotting helpers that all figures share.
 
 Figures are drawn without pyplot, so they share no state and need no display. Shape letters: K
 samples, C channels, H and W pixels.
@@ -8,32 +8,18 @@ import io
 import math
 import os
 import textwrap
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 import numpy.typing as npt
-from msgspec.structs import astuple
 
-from p2pgan.config.scorers import metrics_of, networks_of, titles_of
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
-from p2pgan.inspect.run_charts import curve_charts
-from p2pgan.inspect.summary import Curves
-from p2pgan.paper import (
-    COLUMN_INCHES,
-    INK,
-    SCORES,
-    color_bar,
-    marker,
-    new_figure,
-    ramp,
-    short,
-    styled,
-)
-from p2pgan.record.recognition import Recognitions
+from p2pgan.paper import COLUMN_INCHES, marker, new_figure, short, styled
+from p2pgan.record.schema import SamplesSaved
 from p2pgan.text.escaping import without_mathtext
 
 if TYPE_CHECKING:
@@ -48,123 +34,18 @@ COLORS = ("#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9", "#00
 """Okabe and Ito's colorblind-safe palette, without its yellow, which is too pale for lines."""
 
 DPI = 100
-CHART_INCHES = 1.5
-"""Height of a panel with curves."""
 BETTER = {"FID": "FID (lower is better)", "MS": "MS (higher is better)"}
 """The axis label of each score."""
 NOTHING = "nothing recorded"
 """The text of an empty panel."""
 HEADROOM = 1.06
 """Top of an axis, relative to the greatest value."""
-PICTURED_NODES = 10
-"""The most nodes shown in the forgetting map."""
 _GAP_PX = 4
 """Gap between the images of a grid."""
 _IMAGE_PX = 48
 """Images are enlarged by a whole factor to about this size."""
 _SHEET_MAX = 1024
 """The most images that a saved sheet may have and still be enlarged."""
-
-
-@styled()
-def draw_curves(
-    figure: "Figure | SubFigure", curves: Mapping[str, Curves], title: str, *, has_ms: bool = True
-) -> None:
-    """Draws the runs' FID, Inception score (if `has_ms`) and consensus distance side by side.
-
-    `curves` maps a legend label to each run's curves.
-    """
-    names = _panels(curves.values(), has_ms)
-    for name, axes in zip(names, figure.subplots(1, len(names), squeeze=False).flat, strict=True):
-        _panel(axes, name, curves.values(), by_time=False)
-    if len(curves) > 1:
-        keys = [stroke(COLORS[i % len(COLORS)], **marker(i)) for i in range(len(curves))]
-        figure.legend(keys, list(curves), loc="outside lower center", ncols=7)
-    caption = _caption(curves.values())
-    figure.suptitle(f"{title}: {caption}" if title else caption, fontsize=9, x=0.01, ha="left")
-
-
-@styled()
-def scores_figure(
-    curves: Curves, *, has_ms: bool = True, by_time: bool = False, real_fid: float | None = None
-) -> "Figure":
-    """Returns a figure of one run's FID, Inception score (if `has_ms`) and consensus distance.
-
-    The x-axis shows iterations, or simulated time if `by_time`. The FID of real images, `real_fid`,
-    is drawn as a dotted line.
-    """
-    names = _panels([curves], has_ms)
-    figure = new_figure(CHART_INCHES * len(names) + 0.3, caption=_caption([curves]))
-    for name, axes in zip(names, figure.subplots(len(names), squeeze=False).flat, strict=True):
-        _panel(axes, name, [curves], by_time=by_time, real_fid=real_fid)
-    right = max(axes.get_xlim()[1] for axes in figure.axes)
-    for axes in figure.axes:
-        axes.set_xlim(0, right)
-    figure.align_ylabels()
-    return figure
-
-
-def _panels(curves: Iterable[Curves], has_ms: bool) -> list[str]:
-    panels = ["FID", "MS"] if has_ms else ["FID"]
-    if any(one.consensus for one in curves):
-        panels.append("consensus distance")
-    return panels
-
-
-def _caption(curves: Iterable[Curves]) -> str:
-    samples = {point.samples for curve in curves for point in curve.scores}
-    on = f" on {min(samples):,} samples" if len(samples) == 1 else ""
-    return f"Scores{on}; line: mean over nodes; band: from the lowest to the highest"
-
-
-def _panel(
-    axes: "Axes",
-    name: str,
-    curves: Collection[Curves],
-    *,
-    by_time: bool,
-    real_fid: float | None = None,
-) -> None:
-    for series, curve in enumerate(curves):
-        charts = dict(
-            zip([*metrics_of(curve.scorer), ""], curve_charts(curve, by_time=by_time), strict=True)
-        )
-        chart = charts.get(name.lower() if name in BETTER else "")
-        if chart:
-            for line in chart.lines:
-                rows = [[one for one in astuple(point) if one is not None] for point in line.points]
-                draw_line(axes, rows, series, "-" if line.series == 1 else "--")
-    is_diverged = any(math.isnan(point.fid.mean) for curve in curves for point in curve.scores)
-    unit, empty = (
-        "virtual time, s" if by_time else "iterations",
-        "diverged" if is_diverged else NOTHING,
-    )
-    keys = {}
-    if name == "FID" and axes.lines and real_fid is not None and 0 < real_fid < math.inf:
-        keys["real images"] = axes.axhline(real_fid, color=INK, linestyle=":", linewidth=0.9)
-    scorer = next((curve.scorer for curve in curves), "")
-    title = titles_of(scorer).get(name.lower(), name)
-    if name == "FID" and len(own := {curve.metric for curve in curves}) == 1:
-        title = own.pop() or title
-    finish(axes, "", x=unit, y=title, log=name == "FID", empty=empty)
-    if name == "FID" and is_diverged and axes.lines and len(curves) == 1:
-        first = next(p for curve in curves for p in curve.scores if math.isnan(p.fid.mean))
-        keys |= _mark_divergence(axes, first.time_s if by_time else first.iterations)
-    if keys:
-        key_above(axes, list(keys.values()), list(keys))
-    if name != "FID":
-        from_zero([axes])
-    if name not in BETTER and axes.lines and "d" in networks_of(scorer):
-        key_above(axes, [stroke(INK), stroke(INK, "--")], ["generators", "discriminators"])
-
-
-def _mark_divergence(axes: "Axes", x: float | None) -> dict[str, "Line2D"]:
-    """Draws a vertical line at `x`, where training diverged, and returns its legend entry."""
-    if x is None:
-        return {}
-    line = axes.axvline(x, color=INK, linestyle="-.")
-    axes.set_xlim(right=max(HEADROOM * x, axes.get_xlim()[1]))
-    return {"diverged": line}
 
 
 @styled()
@@ -177,40 +58,6 @@ def samples_figure(images_by_label: Mapping[str, npt.NDArray[Any]], caption: str
     rows = [(label, tiles(images, columns)) for label, images in images_by_label.items()]
     figure = new_figure(sheets_inches(rows, 1), caption=caption)
     draw_sheets(figure, rows, 1)
-    return figure
-
-
-@styled()
-def recognition_figure(recognitions: Recognitions) -> "Figure":
-    """Returns heat maps of how well each node's discriminator recognizes each class over time."""
-    looks = recognitions.looks
-    shown = list(recognitions.last)[:PICTURED_NODES]
-    classes = max(len(known) for look in looks.values() for known in look.values())
-    columns = min(2 if len(shown) == 4 else 3, len(shown))
-    lines = -(-len(shown) // columns)
-    figure = new_figure(1.05 * lines + 0.7, caption="Recognition of each class by discriminators")
-    all_axes = [figure.add_subplot(lines, columns, place + 1) for place in range(len(shown))]
-    for node, axes in zip(shown, all_axes, strict=True):
-        known_CT = np.full((classes, len(looks)), np.nan)
-        for column, look in enumerate(looks.values()):
-            if node in look:
-                known_CT[:, column] = np.array(look[node], dtype=float)  # `None` is NaN
-        picture = axes.imshow(
-            known_CT,
-            vmin=0,
-            vmax=1,
-            cmap=ramp(SCORES).reversed(),
-            aspect="auto",
-            interpolation="none",
-        )
-        axes.set_title(f"node {short(node, 10)}", fontsize=8)
-        ends = sorted({0, len(looks) - 1}) if axes in all_axes[-columns:] else []
-        axes.set_xticks(ends, [f"{list(looks)[end]:,}" for end in ends])
-        axes.set_yticks(range(0, classes, -(-classes // 5)) if axes in all_axes[::columns] else [])
-    bar = color_bar(axes, picture, ax=all_axes, location="top", shrink=0.7)
-    bar.set_ticks([0, 0.5, 1], labels=["forgotten", "0.5", "known"])
-    figure.supylabel("class", fontsize=9)
-    figure.supxlabel("iterations", fontsize=9)
     return figure
 
 
@@ -248,7 +95,7 @@ def image_rows(
     Raises:
         RecordError: if the file cannot be written.
     """
-    save(rows_figure(images_by_label, title), path)
+    write_atomic(path, png(rows_figure(images_by_label, title)), RecordError)
 
 
 def rows_figure(images_by_label: Mapping[str, npt.NDArray[Any]], title: str) -> "Figure":
@@ -298,6 +145,25 @@ def file_inside(folder: Path, path: Path) -> Path | None:
         if resolved.is_relative_to(folder.resolve()) and resolved.is_file():
             return resolved if os.access(resolved, os.R_OK) else None
     return None
+
+
+def saved_sheet(folder: Path, saved: SamplesSaved, bytes_max: float = math.inf) -> bytes:
+    """Returns the samples that a record points to, as a PNG file with gaps between them.
+
+    The result is empty if the file is missing, too large, no PNG, or outside the run's `folder`.
+    """
+    data = png_inside(folder, folder / saved.path, bytes_max)
+    smoothed = data and smoothed_sheet(data, saved.count, saved.columns)
+    return smoothed if len(smoothed) <= bytes_max else data
+
+
+def png_inside(folder: Path, path: Path, bytes_max: float) -> bytes:
+    """Returns the content of a PNG file inside `folder`, or nothing for any other path."""
+    with suppress(OSError):
+        if (file := file_inside(folder, path)) and 25 < file.stat().st_size <= bytes_max:
+            data = file.read_bytes()
+            return data if data.startswith(b"\x89PNG\r\n\x1a\n") else b""
+    return b""
 
 
 def smoothed_sheet(file: bytes, count: int, columns: int) -> bytes:
@@ -388,22 +254,6 @@ def draw_line(
     axes.plot(x, y, color=color, linestyle=style, **marker(series, len(x)))
 
 
-def marks(points: int) -> dict[str, Any]:
-    """Returns matplotlib's marker arguments for a chart with one line of `points` data points."""
-    return marker(0, points)
-
-
-def key_columns(names: Sequence[str]) -> int:
-    """Returns how many legend entries fit side by side above a panel."""
-    return max(1, 58 // (9 + max(map(len, names), default=0)))
-
-
-def key_above(axes: "Axes", lines: Sequence["Line2D"], names: Sequence[str]) -> None:
-    """Draws a legend above the axes, where it covers no curve."""
-    place: dict[str, Any] = {"loc": "lower right", "bbox_to_anchor": (1, 1), "borderaxespad": 0}
-    axes.legend(lines, names, ncols=key_columns(names), borderpad=0.1, handlelength=2.6, **place)
-
-
 def stroke(color: str, style: str = "-", **look: Any) -> "Line2D":
     """Returns a matplotlib line without data, for use as a legend entry."""
     from matplotlib.lines import Line2D
@@ -440,7 +290,8 @@ def finish(
         logarithmic(axes)
     axes.set_xlim(left=0)
     if x == "iterations":
-        whole_numbers(axes)
+        axes.locator_params("x", nbins=6, integer=True, steps=[1, 2, 5, 10])
+        axes.xaxis.set_major_formatter("{x:,.0f}")
 
 
 def from_zero(sharing: Sequence["Axes"]) -> None:
@@ -463,26 +314,9 @@ def logarithmic(axes: "Axes", which: Literal["x", "y"] = "y") -> None:
     axis.set_minor_locator(NullLocator())
 
 
-def whole_numbers(axes: "Axes") -> None:
-    """Restricts the ticks of the x-axis to whole numbers."""
-    from matplotlib.ticker import MaxNLocator
-
-    axes.xaxis.set_major_locator(MaxNLocator(6, integer=True, steps=[1, 2, 5, 10]))
-    axes.xaxis.set_major_formatter("{x:,.0f}")
-
-
 def in_lines(text: str, width: int) -> str:
     """Wraps each line of a text to `width` characters."""
     return "\n".join(textwrap.fill(line, max(width, 1)) for line in text.splitlines())
-
-
-def save(figure: "Figure", path: Path) -> None:
-    """Writes the figure atomically as PNG.
-
-    Raises:
-        RecordError: if it cannot be written.
-    """
-    write_atomic(path, png(figure), RecordError)
 
 
 def png(figure: "Figure") -> bytes:

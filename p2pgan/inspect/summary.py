@@ -1,12 +1,13 @@
 """The one reading of a log that all views share, and the summary that it gives."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Protocol, Self
 
 import msgspec
+from msgspec.structs import asdict, replace
 
 from p2pgan.config._metrics import own_title
 from p2pgan.config.scorers import metrics_of, scorer_of
@@ -14,44 +15,24 @@ from p2pgan.errors import P2PGanError
 from p2pgan.files import natural
 from p2pgan.inspect._diagnosis.diagnosis import diagnose
 from p2pgan.inspect._diagnosis.evidence import Evidence
-from p2pgan.inspect._diagnosis.findings import Diagnosis
+from p2pgan.inspect._diagnosis.findings import Diagnosis, Finding, warning
 from p2pgan.inspect._diagnosis.flow import TOO_LARGE_REMEDY
 from p2pgan.inspect._diagnosis.timings import Timings
 from p2pgan.inspect._named import ids_in
 from p2pgan.inspect._stored_outcome import outcome_of
-from p2pgan.inspect.troubles import NodeTroubles, Troubles
+from p2pgan.inspect.clock import RecordClock
+from p2pgan.inspect.troubles import NodeTroubles, Outage, Troubles
 from p2pgan.inspect.vectors.accounts import OpenVector, OpenVectors
 from p2pgan.inspect.vectors.exchanges import NodeTraffic, VectorTally, tally
-from p2pgan.record._problems import warnings_of
+from p2pgan.record import schema
+from p2pgan.record._problems import worded
 from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.recognition import Recognitions
 from p2pgan.record.rundir import Log, RunDirectory, skimmed_gulps
-from p2pgan.record.schema import (
-    UNRECORDED,
-    VECTORS,
-    Agreed,
-    Consensus,
-    FaultInjected,
-    NodeStarted,
-    NodeStopped,
-    PeerLost,
-    PeerRefused,
-    Quality,
-    Record,
-    RoundFinished,
-    RunOutcome,
-    Scores,
-    Tally,
-)
-from p2pgan.record.scores import (
-    OfAll,
-    Score,
-    ScorePoint,
-    quality_statistics,
-    score_statistics,
-)
+from p2pgan.record.schema import UNRECORDED, VECTORS, Record, RunOutcome, Tally
+from p2pgan.record.scores import OfAll, Score, ScorePoint, quality_statistics, score_statistics
 from p2pgan.record.traffic import count_sent
-from p2pgan.record.verdict import RunVerdict
+from p2pgan.record.verdict import RunStatus, RunVerdict, status_and_title
 from p2pgan.stored.summaries import unlogged_warnings
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, names_text
@@ -63,6 +44,10 @@ SILENT_AFTER_S = 120.0
 
 SETTINGS = ("algorithm", "dataset", "partition", "seed", "minutes")
 """Keys of the configuration that a summary repeats."""
+
+
+_TOTALS = ("sent", "received", "mixed", "judged", "discarded", "dropped", "bytes_sent")
+"""The counts of a summary that are sums over all links."""
 
 
 class ConsensusPoint(msgspec.Struct, frozen=True, kw_only=True):
@@ -197,6 +182,13 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     diagnosis: Diagnosis = Diagnosis()
     ranks_by_all: bool = True
     """Whether the scores against the pooled test images can be ranked."""
+    outages: list[Outage] = []
+    advice: list[Finding] = []
+    """What holds the run back, its warnings, and any remedy of its verdict."""
+
+    @property
+    def standing(self) -> RunStatus:
+        return status_and_title(self.verdict.standing, self.outcome)[0]
 
     @property
     def is_timed(self) -> bool:
@@ -233,7 +225,8 @@ class Reader(Protocol):
 
 def summarise(log: Log, *others: Reader) -> RunSummary:
     """Summarizes a run directory or a single log file. The arguments are `RunState.read`'s."""
-    return RunState.read(log, *others).judged()
+    state = RunState.read(log, *others)
+    return state.summary(state.outcome())
 
 
 def read_summary(log: Log) -> tuple[RunSummary, RunHistory]:
@@ -262,14 +255,13 @@ def unaccounted(log: Log) -> list[OpenVector]:
 
 
 def gate_warnings(refused: int) -> list[str]:
-    """Returns a list with one warning if any received weights were rejected as too large.
+    """Returns a line on the transfers that have exceeded `gate.norm`, if there are any."""
+    return [str(_too_large(refused))] if refused > 0 else []
 
-    `refused` is the number of transfers that exceeded the limit `gate.norm`.
-    """
-    if refused <= 0:
-        return []
-    count = count_text(refused, "vector")
-    return [f"{count} refused as too large (`gate.norm`); {TOO_LARGE_REMEDY}"]
+
+def _too_large(refused: int) -> Finding:
+    what = f"{count_text(refused, 'vector')} refused as too large (`gate.norm`)"
+    return Finding(kind="too_large", what=what, remedy=TOO_LARGE_REMEDY)
 
 
 class RunState:
@@ -279,26 +271,25 @@ class RunState:
     """
 
     def __init__(self, log: Log) -> None:
-        self.log, self._run = log, ""
-        self.tally, self._timings = VectorTally(ids=ids_in(log)), Timings()
+        self.log, self._run, self._records = log, "", 0
+        self.history, self.clock, self.timings = RunHistory(), RecordClock(), Timings()
+        self.tally, self.troubles = VectorTally(ids=ids_in(log)), Troubles(self.history)
+        self.recognitions = Recognitions()
         self._diagnosis: Diagnosis | None = None
         self._kinds: dict[str, Tally] = {}
-        self._rounds: dict[str, RoundFinished] = {}
+        self._rounds: dict[str, schema.RoundFinished] = {}
         self._busy_s: defaultdict[str, float] = defaultdict(float)
-        self._stopped: dict[str, NodeStopped] = {}
-        self._troubles = Troubles()
-        self.history = self._troubles.history
-        self._quality: dict[str, Quality] = {}
-        self._recognitions = Recognitions()
-        self._scores_after: dict[str, Scores] = {}
+        self._stopped: dict[str, schema.NodeStopped] = {}
+        self._quality: dict[str, schema.Quality] = {}
+        self._scores_after: dict[str, schema.Scores] = {}
         self._origins: dict[str, str] = {}
         self._consensus: list[ConsensusPoint] = []
-        self._iterations_at: dict[int, int] = {}
+        self.iterations_at: dict[int, int] = {}
+        """The iterations at the end of each round."""
         self._lost: list[PeerEvent] = []
         self._refused: list[PeerEvent] = []
-        self._faults = self._records = 0
-        self._first: datetime | None = None
-        self._last: datetime | None = None
+        self.walls: tuple[datetime, ...] = ()
+        """The times of the earliest and the latest record."""
 
     @classmethod
     def read(cls, log: Log, *others: Reader) -> Self:
@@ -318,75 +309,46 @@ class RunState:
             state.history.settings = log.read_run_toml()
         return state
 
-    @property
-    def payload_bytes(self) -> int:
-        """The run's traffic: all networks, images and feedback that were sent."""
-        unrecorded = (self._kinds[kind] for kind in UNRECORDED if kind in self._kinds)
-        vectors = sum(row.bytes_sent for row in self.tally.node_traffic())
-        return vectors + sum(tally.payload_bytes for tally in unrecorded)
-
-    def evidence(self) -> Evidence:
-        """Returns the measured times of the nodes and links."""
-        return Evidence(self.log, self._timings, self.history, self.tally)
-
-    def diagnosis(self) -> Diagnosis:
-        """Returns what holds the run back."""
-        self._diagnosis = self._diagnosis or diagnose(self.evidence())
-        return self._diagnosis
-
-    def judged(self) -> RunSummary:
-        """Returns the summary with the run's outcome, if it has one."""
-        summary = self.summary()
-        if (outcome := outcome_of(self.log, self.history)) is None:
-            return summary
-        # The outcome has judged what single nodes have warned of, and words it for all of them.
-        told = {printable(line) for lines in self.history.warnings.values() for line in lines}
-        told |= {printable(problem.text) for problem in outcome.problems}
-        further = [line for line in summary.warnings if line not in told]
-        warnings = dict.fromkeys([*further, *map(printable, warnings_of(outcome.problems))])
-        return msgspec.structs.replace(summary, outcome=outcome, warnings=[*warnings])
-
     def add(self, records: Sequence[Record]) -> None:
         """Consumes the next batch of records, in log order."""
         self._records, self._diagnosis = self._records + len(records), None
-        self._timings.add_all(records)
-        walls = [record.wall for record in records]
-        if self._first is None or self._last is None:
-            self._run, self._first, self._last = records[0].run, walls[0], walls[0]
-        self._first, self._last = min(self._first, *walls), max(self._last, *walls)
+        self._run = self._run or records[0].run
+        walls = [*self.walls, *[record.wall for record in records]]
+        self.walls = min(walls), max(walls)
+        self.clock.see(records[0])
+        self.timings.add_all(records)
         self.tally.add_all(records)
         for record in [record for record in records if record.kind not in VECTORS]:
-            self._troubles.add(record)
             body: Any = record.body
             if record.kind == "round_finished":  # the two frequent kinds skip the slow `match`
-                self._add_round(record.node, body)
-            elif record.kind == "traffic":
-                if not body.sent.keys().isdisjoint(UNRECORDED):
-                    count_sent(self._kinds, body)
-            else:
+                self._rounds[record.node] = body
+                self._busy_s[record.node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
+                self.iterations_at.setdefault(body.round, body.iterations)
+            elif record.kind != "traffic":
                 self._add(record)
-        self._troubles.saw(records)
-
-    def _add_round(self, node: str, body: RoundFinished) -> None:
-        self._rounds[node] = body
-        self._busy_s[node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
-        self._iterations_at.setdefault(body.round, body.iterations)
+            elif not body.sent.keys().isdisjoint(UNRECORDED):
+                count_sent(self._kinds, body)
+            self.history.add(record)
+        seen = {one.node: one.wall for one in records if one.kind != "fault_injected"}
+        self.history.seen.update(seen)
 
     def _add(self, record: Record) -> None:
-        self._recognitions.add(record)
+        self.clock.see(record)
+        self.troubles.add(record, max(0.0, self.clock.since_s(record)))  # a clock may be set back
+        self.recognitions.add(record)
         node, body = record.node, record.body
         match body:
-            case Scores() if body.after is not None:
-                self._scores_after[node] = body  # not part of the training curve
-            case NodeStarted():
+            case schema.Scores() if body.after is not None:
+                self._scores_after[node] = body
+            case schema.NodeStarted():
                 self._stopped.pop(node, None)
-            case NodeStopped():
+            case schema.NodeStopped():
                 self._stopped[node] = body
-            case Agreed():
+            case schema.Agreed():
                 self._origins[node] = body.origin
-            case Quality():
+            case schema.Quality():
                 self._quality[node] = body
-            case Consensus():
+            case schema.Consensus():
                 point = ConsensusPoint(
                     round=body.round,
                     iterations=body.iterations,
@@ -395,85 +357,114 @@ class RunState:
                     d=body.d,
                 )
                 self._consensus.append(point)
-            case PeerLost():
+            case schema.PeerLost():
                 self._lost.append(PeerEvent(node=node, peer=body.peer, reason=body.reason))
-            case PeerRefused():
+            case schema.PeerRefused():
                 who = "refused them" if body.by == "us" else "refused by them"
                 reason = f"{who}: {body.reason}"
                 self._refused.append(PeerEvent(node=node, peer=body.peer, reason=reason))
-            case FaultInjected() if not (body.detail or "").startswith("ends"):
-                self._faults += 1
 
-    def summary(self) -> RunSummary:
-        """Returns the summary without an outcome."""
-        history, gone, result = self.history, self.history.gone, result_of(self.log)
-        config = history.settings
-        silent_s = (datetime.now(UTC) - self._last).total_seconds() if self._last else 0
-        is_live = not result and silent_s < SILENT_AFTER_S
-        every = {node: Score.of(one) for node, one in history.latest.without(gone).items()}
-        last_scores = {node: every[node] for node in history.counted()}
-        rows = self.tally.node_traffic()
-        nodes = [self._node(row, every) for row in rows]
-        for node in nodes:
-            if node.node in gone:
-                node.stopped = "crash"
-        edges = self.tally.edges()
-        loose = self.tally.loose()
+    @property
+    def payload_bytes(self) -> int:
+        """The run's traffic: all networks, images and feedback that were sent."""
+        vectors = sum(row.bytes_sent for row in self.tally.node_traffic())
+        return vectors + sum(tally.payload_bytes for tally in self._unrecorded.values())
+
+    @property
+    def _unrecorded(self) -> dict[str, Tally]:
+        return {kind: self._kinds[kind] for kind in UNRECORDED if kind in self._kinds}
+
+    def curves(self) -> Curves:
+        """Returns the scores and the consensus distance over the run."""
+        scorer = scorer_of(self.history.settings)
+        metric = own_title(scorer, self.history.task_metrics())
+        consensus = [
+            replace(point, iterations=point.iterations or self.iterations_at.get(point.round))
+            for point in self._consensus
+        ]
+        return Curves(
+            scores=self.history.points(), consensus=consensus, scorer=scorer, metric=metric
+        )
+
+    def evidence(self) -> Evidence:
+        """Returns the measured times of the nodes and links."""
+        return Evidence(self.log, self.timings, self.history, self.tally)
+
+    def diagnosis(self) -> Diagnosis:
+        """Returns what holds the run back."""
+        self._diagnosis = self._diagnosis or diagnose(self.evidence())
+        return self._diagnosis
+
+    def advice(self, verdict: RunVerdict, warnings: Sequence[Finding] = ()) -> list[Finding]:
+        """Returns what holds the run back, then the `warnings`, then any remedy of the verdict."""
+        advice = [*self.diagnosis().findings, *warnings]
+        if remedy := self.diagnosis().advice(verdict.remedy):
+            advice.append(Finding(kind="verdict", what=verdict.title, remedy=remedy))
+        return advice
+
+    def outcome(self) -> RunOutcome | None:
+        """Returns how the run has ended; `None` while it runs, or if its log breaks off."""
+        return outcome_of(self.log, self.history)
+
+    def summary(self, outcome: RunOutcome | None = None) -> RunSummary:
+        """Returns the summary of a run that has ended with `outcome`, if that is given."""
+        history, tally, result = self.history, self.tally, result_of(self.log)
+        first, last = self.walls or (datetime.now(UTC),) * 2
+        is_live = not result and (datetime.now(UTC) - last).total_seconds() < SILENT_AFTER_S
+        verdict = history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid"))
+        nodes, edges, loose = self._nodes(), tally.edges(), tally.loose()
+        scores = [*map(Score.of, history.counted().values())]
         # An FL-GAN worker also counts the rounds that it missed.
         hub = [n for n in nodes if n.node == COORDINATOR and (n.rounds or n.stopped is not None)]
         iterations = max((node.iterations for node in hub or nodes), default=0)
-        stored = map(printable, unlogged_warnings(result, iterations))
+        stored = [
+            warning("reported", printable(one)) for one in unlogged_warnings(result, iterations)
+        ]
+        warnings = self._with_outcome([*self._warnings(nodes, loose), *stored], outcome)
+        quality = {node: asdict(self._quality[node]) for node in sorted(self._quality, key=natural)}
         return RunSummary(
             run=self._run,
-            settings={key: config[key] for key in SETTINGS if key in config},
+            settings={key: history.settings[key] for key in SETTINGS if key in history.settings},
             nodes=nodes,
             rounds=max((node.rounds for node in hub or nodes), default=0),
             iterations=iterations,
-            wall_s=(self._last - self._first).total_seconds() if self._first and self._last else 0,
+            wall_s=(last - first).total_seconds(),
             spent_s=history.spent_s,
             virtual_s=history.virtual_s,
             records=self._records,
-            sent=sum(row.sent for row in rows),
-            received=sum(row.received for row in rows),
-            mixed=sum(edge.mixed for edge in edges),
-            judged=sum(edge.judged for edge in edges),
-            discarded=sum(edge.discarded for edge in edges),
-            discarded_reasons=dict(self.tally.discarded.most_common()),
-            dropped=sum(edge.dropped for edge in edges),
-            dropped_reasons=dict((+self.tally.reasons).most_common()),
-            copies=self.tally.copies,
-            bytes_sent=sum(row.bytes_sent for row in rows),
-            unrecorded={kind: self._kinds[kind] for kind in UNRECORDED if kind in self._kinds},
+            **{name: sum(getattr(edge, name) for edge in edges) for name in _TOTALS},
+            discarded_reasons=dict(tally.discarded.most_common()),
+            dropped_reasons=dict((+tally.reasons).most_common()),
+            copies=tally.copies,
+            payload_bytes=self.payload_bytes,
+            unrecorded=self._unrecorded,
             on_way=loose.on_way,
             held=loose.held,
             elsewhere=loose.elsewhere,
             unaccounted=loose.unaccounted,
             peers_lost=self._lost,
             peers_refused=self._refused,
-            troubled=self._troubles.nodes(),
-            faults=self._faults,
-            scorer=scorer_of(config),
+            troubled=self.troubles.nodes(),
+            faults=len(self.troubles.outages),
+            outages=self.troubles.outages,
+            scorer=scorer_of(history.settings),
             scores=score_statistics(
-                [(scores.fid, scores.ms) for scores in last_scores.values()],
-                min((scores.samples for scores in last_scores.values()), default=0),
-                [scores.of_all for scores in last_scores.values() if scores.of_all is not None],
+                [(one.fid, one.ms) for one in scores],
+                min((one.samples for one in scores), default=0),
+                [one.of_all for one in scores if one.of_all is not None],
             ),
-            quality=self._quality_statistics(),
-            recognition={node: list(row) for node, row in self._recognitions.last.items()},
-            curves=Curves(
-                scores=history.points(),
-                consensus=self._consensus_curve(),
-                scorer=scorer_of(config),
-                metric=own_title(scorer_of(config), history.task_metrics()),
-            ),
-            warnings=[*dict.fromkeys([*self._warnings(nodes, last_scores, loose), *stored])],
-            metrics=history.task_metrics(),
-            ranks_by_all=not history.comparability.obstacle(history.counted(), of_all=True),
+            quality=quality_statistics(quality) if quality else None,
+            recognition={node: list(row) for node, row in self.recognitions.last.items()},
+            curves=self.curves(),
+            warnings=[*map(str, warnings)],
             too_large=self._too_large,
-            diagnosis=self.diagnosis(),
-            payload_bytes=self.payload_bytes,
             hostile=sorted(history.hostile, key=natural),
-            verdict=history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid")),
+            verdict=verdict,
+            outcome=outcome,
+            metrics=history.task_metrics(),
+            diagnosis=self.diagnosis(),
+            ranks_by_all=not history.comparability.obstacle(history.counted(), of_all=True),
+            advice=self.advice(verdict, warnings),
         )
 
     @property
@@ -481,108 +472,94 @@ class RunState:
         unrecorded = [times for (_, why), times in self.tally.refused.items() if why == "norm"]
         return self.tally.reasons["norm"] + sum(unrecorded)
 
-    def _node(self, row: NodeTraffic, last_scores: Mapping[str, Score]) -> NodeSummary:
-        summary = NodeSummary(node=row.node, traffic=row, busy_s=self._busy_s[row.node])
-        if (finished := self._rounds.get(row.node)) is not None:
-            summary.rounds, summary.iterations = finished.round, finished.iterations
-            summary.loss_d, summary.loss_g = finished.loss_d, finished.loss_g
-        if (stopped := self._stopped.get(row.node)) is not None:
-            summary.stopped = stopped.reason
-            summary.rounds, summary.iterations = stopped.rounds, stopped.iterations
-        if (scores := last_scores.get(row.node)) is not None:
-            summary.is_scored, summary.fid, summary.ms = True, scores.fid, scores.ms
-            summary.of_all = scores.of_all
-        return summary
+    def _nodes(self) -> list[NodeSummary]:
+        gone, nodes = self.history.gone, []
+        latest = self.history.latest.without(gone)
+        for row in self.tally.node_traffic():
+            node = NodeSummary(node=row.node, traffic=row, busy_s=self._busy_s[row.node])
+            if (finished := self._rounds.get(row.node)) is not None:
+                node.rounds, node.iterations = finished.round, finished.iterations
+                node.loss_d, node.loss_g = finished.loss_d, finished.loss_g
+            if (stop := self._stopped.get(row.node)) is not None:
+                node.stopped, node.rounds, node.iterations = (
+                    stop.reason,
+                    stop.rounds,
+                    stop.iterations,
+                )
+            if row.node in gone:
+                node.stopped = "crash"
+            if (scores := latest.get(row.node)) is not None:
+                node.is_scored, node.fid, node.ms = True, scores.fid, scores.ms
+                node.of_all = Score.of(scores).of_all
+            nodes.append(node)
+        return nodes
 
-    def _quality_statistics(self) -> dict[str, Any] | None:
-        nodes = sorted(self._quality, key=natural)
-        rows = {node: msgspec.structs.asdict(self._quality[node]) for node in nodes}
-        return quality_statistics(rows) if rows else None
+    def _with_outcome(self, warnings: list[Finding], outcome: RunOutcome | None) -> list[Finding]:
+        """Returns each warning once. An outcome words for all nodes what single ones reported."""
+        if outcome:
+            problems = [
+                Finding(
+                    kind=p.code, nodes=p.nodes, what=printable(p.text), remedy=printable(p.remedy)
+                )
+                for p in worded(outcome.problems)
+            ]
+            told = {printable(line) for lines in self.history.warnings.values() for line in lines}
+            told |= {problem.what for problem in problems}
+            warnings = [one for one in warnings if str(one) not in told] + problems
+        return [*{str(one): one for one in warnings}.values()]
 
-    def _consensus_curve(self) -> list[ConsensusPoint]:
-        return [
-            msgspec.structs.replace(
-                point, iterations=point.iterations or self._iterations_at.get(point.round)
-            )
-            for point in self._consensus
-        ]
-
-    def _warnings(
-        self, nodes: list[NodeSummary], last: Mapping[str, Score], loose: OpenVectors
-    ) -> Iterable[str]:
-        """Yields the summary's warnings, one line per kind of problem, most serious first.
-
-        `last` holds each node's latest score, and `loose` the transfers without a logged outcome.
-        """
+    def _warnings(self, nodes: list[NodeSummary], loose: OpenVectors) -> Iterator[Finding]:
+        """Yields a finding for each kind of problem that the log shows, the most serious first."""
+        history = self.history
         yield from self._warnings_of_vectors(loose)
-        yield from self._troubles.warnings()
-        yield from self._warnings_of_scores(last)
-        yield from gate_warnings(self._too_large)
+        yield from self.troubles.warnings()
+        if diverged := history.diverged - history.hostile:
+            yield warning("diverged", "nodes that diverged (no finite score)", diverged)
+        scored = history.curve.last().keys() - history.gone - history.crashed
+        if unscored := scored - history.counted().keys():
+            yield warning("unscored", "not scored since a restart, so not in the mean", unscored)
+        if self._too_large:
+            yield _too_large(self._too_large)
         if any(node.traffic.sent for node in nodes):
             # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
             writers = self.tally.writers - {COORDINATOR}
-            listening = [
-                node.traffic for node in nodes if node.node in writers and node.stopped != "crash"
-            ]
-            if deaf := [of.node for of in listening if not of.received]:
-                yield f"nodes that received no vectors: {names_text(deaf)}"
-            if mute := [of.node for of in listening if of.received and not of.sent]:
-                yield f"nodes that sent no vectors: {names_text(mute)}"
+            living = [n.traffic for n in nodes if n.node in writers and n.stopped != "crash"]
+            if deaf := [one.node for one in living if not one.received]:
+                yield warning("deaf", "nodes that received no vectors", deaf)
+            if mute := [one.node for one in living if one.received and not one.sent]:
+                yield warning("mute", "nodes that sent no vectors", mute)
         yield from self._warnings_of_the_last_step(nodes)
 
-    def _warnings_of_scores(self, last: Mapping[str, Score]) -> Iterable[str]:
-        if diverged := self.history.diverged - self.history.hostile:
-            yield f"nodes that diverged (no finite score): {names_text(diverged)}"
-        dead = self._troubles.gone | self._troubles.crashed
-        if unscored := self.history.curve.last().keys() - last.keys() - dead:
-            yield f"not scored since a restart, so not in the mean: {names_text(unscored)}"
-
-    def _warnings_of_vectors(self, loose: OpenVectors) -> Iterable[str]:
-        """Yields warnings about weight transfers that were refused or are not fully logged.
-
-        `loose` lists the transfers without a logged outcome.
-        """
-        for vectors, what in (
-            (loose.unaccounted, "no outcome was logged, although no node died"),
-            (loose.unsent, "missing from the sender's log"),
+    def _warnings_of_vectors(self, loose: OpenVectors) -> Iterator[Finding]:
+        """Yields the transfers that were refused, or that are not fully logged."""
+        for kind, vectors, what in (
+            ("unaccounted", loose.unaccounted, "no outcome was logged, although no node died"),
+            ("unlogged_send", loose.unsent, "missing from the sender's log"),
         ):
-            if vectors:
-                one = vectors[0]
-                yield (
-                    f"{what}: {count_text(len(vectors), 'vector')}, the first `{one.exchange}` "
-                    f"from `{one.sender}` to `{one.receiver}` in round {one.round}"
-                )
+            for one in vectors[:1]:
+                way = f"from `{one.sender}` to `{one.receiver}` in round {one.round}"
+                count = count_text(len(vectors), "vector")
+                yield warning(kind, f"{what}: {count}, the first `{one.exchange}` {way}")
         if not loose.unsent and (wrong := self.tally.unbalanced()):
             names = names_text({f"{edge.sender}→{edge.receiver}" for edge in wrong})
-            yield f"the counts of sent, received and dropped vectors do not add up: {names}"
+            what = f"the counts of sent, received and dropped vectors do not add up: {names}"
+            yield warning("unbalanced", what)
         if loose.elsewhere and len(self.tally.writers) > 1:  # a site has only its own log
-            receivers = {one.receiver for one in loose.elsewhere}
+            names = names_text({one.receiver for one in loose.elsewhere})
             count = count_text(len(loose.elsewhere), "vector")
-            yield f"sent to nodes whose logs are missing: {count} to {names_text(receivers)}"
+            yield warning("elsewhere", f"sent to nodes whose logs are missing: {count} to {names}")
         for (kind, reason), times in self.tally.refused.items():
-            yield f"{kind} refused {count_text(times, 'time')}: {printable(reason)}"
+            what = f"{kind} refused {count_text(times, 'time')}: {printable(reason)}"
+            yield warning("refused_messages", what)
 
-    def _warnings_of_the_last_step(self, nodes: list[NodeSummary]) -> Iterable[str]:
-        """Yields warnings on the phase after training that gives all nodes the same
-        networks.
-
-        A node may have missed that phase, found no partner for it, or ended with different
-        networks.
-        """
-        absent, alone = [], []
-        for node in nodes:
-            scores = self._scores_after.get(node.node)
-            if scores is None and self._scores_after and node.is_scored:
-                absent.append(node.node)
-            elif scores is not None and scores.round <= node.rounds:
-                alone.append(node.node)
-        if absent:
-            yield f"did not take the last step: {names_text(absent)}"
-        if alone:
-            yield f"found nobody to take the last step with: {names_text(alone)}"
-        holders = Counter(self._origins.values())
-        if len(holders) > 1:
-            counts = ", ".join(
-                f"{count} with the pair of `{origin}`" for origin, count in holders.most_common()
-            )
-            yield f"after the last step not all nodes hold the same pair: {counts}"
+    def _warnings_of_the_last_step(self, nodes: list[NodeSummary]) -> Iterator[Finding]:
+        """Yields the nodes that missed the last step, took it alone, or ended it differently."""
+        after = self._scores_after
+        if absent := [n.node for n in nodes if after and n.is_scored and n.node not in after]:
+            yield warning("missed_last_step", "did not take the last step", absent)
+        if alone := [n.node for n in nodes if n.node in after and after[n.node].round <= n.rounds]:
+            yield warning("alone_in_last_step", "found nobody to take the last step with", alone)
+        if len(holders := Counter(self._origins.values())) > 1:
+            counts = ", ".join(f"{n} with the pair of `{one}`" for one, n in holders.most_common())
+            what = f"after the last step not all nodes hold the same pair: {counts}"
+            yield warning("unlike_pairs", what)

@@ -10,7 +10,8 @@ import numpy.typing as npt
 from matplotlib.figure import Figure
 from matplotlib.image import imread
 
-from p2pgan.inspect.pictures import DPI, draw_curves, tiles
+from p2pgan.inspect.pictures import DPI, tiles
+from p2pgan.inspect.run_figures import run_charts, scores_caption
 from p2pgan.inspect.summary import RunSummary
 from p2pgan.paper import styled
 from p2pgan.text.escaping import without_mathtext
@@ -36,7 +37,10 @@ def run_figure(summary: RunSummary, images: Mapping[str, npt.NDArray[Any]]) -> F
     heights = [2.7, *([0.3 + 0.4 * len(images)] if images else [])]
     figure = NotebookFigure(figsize=(8, sum(heights)), dpi=1.375 * DPI, layout="constrained")
     parts = figure.subfigures(len(heights), squeeze=False, height_ratios=heights)[:, 0]
-    draw_curves(parts[0], {summary.run: summary.curves}, summary.run, has_ms=summary.has_ms)
+    charts = run_charts(summary)
+    for number, chart in enumerate(charts, 1):
+        chart.plot(parts[0].add_subplot(1, len(charts), number))
+    parts[0].suptitle(f"{summary.run}: {scores_caption(summary)}", fontsize=9, x=0.01, ha="left")
     if images:
         every = np.concatenate([*images.values()])
         grid = tiles(every, len(every) // len(images))

@@ -215,6 +215,8 @@ def scores_text(
     if is_single:
         name = printable(main_metric(scores[0].metrics))
         return _joined(f"{name} {fid:{form}}{spread}", f"accuracy {ms:.3f}" if ms > 0 else "")
+    if isinstance(scores[0], schema.Scores) and not scores[0].samples:  # stand-ins for networks
+        return f"distance {fid:.1f}{spread}"
     has_ms = has_ms and math.isfinite(ms) and ms != 1  # 1: the scorer knows no classes
     return _joined(f"FID {fid:.1f}{spread}", f"MS {ms:.2f}" if has_ms else "")
 

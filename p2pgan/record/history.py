@@ -201,8 +201,6 @@ class RunHistory:
                 values[name].append(value)
         return {name: asdict(spread(each)) for name, each in values.items()}
 
-    _task_metrics = task_metrics
-
     def points(self) -> list[ScorePoint]:
         """Returns the scores over the course of training, aggregated over the nodes.
 

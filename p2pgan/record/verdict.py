@@ -10,12 +10,20 @@ import numpy as np
 from p2pgan.config._uncertainty import has_risen, is_lower
 from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.record._skew import class_skew, minds_skew
-from p2pgan.record.schema import Shard
+from p2pgan.record.schema import RunOutcome, Shard
 from p2pgan.record.scores import Spread
 
 RunStatus = Literal["finished", "stopped", "running", "silent", "empty"]
 """`finished`: all surviving nodes completed; `stopped`: ended early; `silent`: the log breaks off;
 `empty`: no records."""
+
+_STATUS_TITLES: Final[Mapping[RunStatus, str]] = {
+    "finished": "Finished",
+    "stopped": "Interrupted",
+    "running": "Still running",
+    "silent": "Ended unexpectedly",
+    "empty": "No records",
+}
 
 Trend = Literal["unknown", "learning", "plateau", "far", "failed", "flat", "worse", "diverged"]
 """`plateau`: FID has fallen and falls no more; `far`: it stays far above that of real images;
@@ -116,6 +124,14 @@ class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
     def __str__(self) -> str:
         detail = f" ({self.detail})" if self.detail else ""
         return f"{self.title}{detail}{f'; {self.remedy}' if self.remedy else ''}"
+
+
+def status_and_title(logged: RunStatus, outcome: RunOutcome | None) -> tuple[RunStatus, str]:
+    """Returns how a run stands. Its outcome may say that it finished without its stopped nodes."""
+    if outcome is None:
+        return logged, _STATUS_TITLES[logged]
+    has_finished = logged == "stopped" and outcome.state == "finished"
+    return "finished" if has_finished else logged, outcome.state.capitalize()
 
 
 def trend(

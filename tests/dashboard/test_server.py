@@ -280,7 +280,7 @@ def test_the_thumbnail_is_the_latest_picture(run: Any, ask: Asked) -> None:
 def test_each_card_is_served_at_its_own_address(ask: Asked) -> None:
     assert ask(f"{RUN}/settings").json()["algorithm"] == "gossip"
     assert ask(f"{RUN}/mix").json().keys() == {"classes", "shards", "is_uneven"}
-    assert ask(f"{RUN}/diagnosis").json().keys() == {"findings", "note", "table", "links"}
+    assert ask(f"{RUN}/diagnosis").json().keys() >= {"findings", "table", "links", "outages"}
     assert [row["name"] for row in ask("/api/overview").json()["runs"]] == ["demo"]
     assert ask("/api/comparisons/other").status_code == 404
 

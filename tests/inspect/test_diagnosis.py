@@ -20,6 +20,7 @@ from p2pgan.inspect.vectors.mixing import mixing_of
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.sim.virtual.faults import Outage
 from tests.docs.terminal import done
+from tests.inspect.report.test_figures import figures_of
 from tools.reliability.diagnoses import CAUSES, MEGABITS, Scene, mistake, play
 
 pytestmark = pytest.mark.slow
@@ -76,11 +77,11 @@ def test_all_views_open_with_the_same_diagnosis(troubled: RunDirectory) -> None:
     summary, watched = summarise(troubled), WatchedRun("run", troubled)
     list(watched.look())
     assert watched.whole.diagnosis() == summary.diagnosis
+    assert watched.advice() == summary.advice
     assert summary_text(summary).split("\n\n")[1].startswith("held back node `a` is 5.0 times")
     page = report(troubled, START, {})
     assert page.index("<code>a</code> is 5.0 times") < page.index("Main figures")
-    assert 'class="edge poor"' in page
-    assert "no failures" not in page
+    assert "poor" in figures_of(troubled).overlay().drawing.looks
     assert "longer" not in summary.diagnosis.advice("train longer, with more `--iterations`")
     slow, fast, *_ = summary.diagnosis.sites
     assert (slow.training_s, fast.training_s) == pytest.approx((200, 40))
@@ -172,7 +173,7 @@ def test_a_dead_bridge_splits_the_overlay(tmp_path: Path) -> None:
     run = play(line, tmp_path)
     assert found(run) == [("dead_link", [("b", "c")]), ("split", ["a", "b"])]
     assert graph_of(run, "json").graph["b"]["c"]["loss"] == 1
-    assert 'class="edge dead"' in report(run, START, {})
+    assert figures_of(run).overlay().drawing.looks[1] == "dead"
 
 
 def test_rare_exchanges_leave_parts_unmixed(tmp_path: Path) -> None:
@@ -227,7 +228,7 @@ def test_only_comparable_scores_are_ranked(
     summary = summarise(run)
     assert why in summary_text(summary)
     assert ("375 (`b`)" in summary_text(summary)) == bool(summary.verdict.worst) == (not why)
-    assert ("better to worse" in report(run, START, {})) == (not why)
+    assert bool(figures_of(run).overlay().drawing.span) == (not why)
 
 
 def test_a_sender_that_drops_its_vector_does_not_halt_a_watched_log(tmp_path: Path) -> None:

@@ -4,29 +4,15 @@ import math
 import sys
 from pathlib import Path
 from typing import Any
-from unittest.mock import MagicMock
 
 import numpy as np
 import numpy.typing as npt
 import pytest
-from matplotlib.figure import Figure
 from PIL import Image
 
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import RecordError
-from p2pgan.inspect import pictures
-from p2pgan.inspect.pictures import (
-    draw_curves,
-    image_grid,
-    image_rows,
-    save,
-    scores_figure,
-    smoothed_sheet,
-    tiles,
-)
-from p2pgan.inspect.summary import ConsensusPoint, Curves, summarise
-from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.scores import ScorePoint, spread
+from p2pgan.inspect.pictures import image_grid, image_rows, smoothed_sheet, tiles
 
 
 def pixels(path: Path) -> npt.NDArray[Any]:
@@ -36,22 +22,6 @@ def pixels(path: Path) -> npt.NDArray[Any]:
     assert path.read_bytes().startswith(b"\x89PNG\r\n\x1a\n")
     picture: npt.NDArray[Any] = imread(path)
     return picture[..., :3]
-
-
-def curves(fid: list[float | None], ms: float = 5.0) -> Curves:
-    return Curves(
-        scores=[
-            ScorePoint(
-                iterations=100 * (index + 1),
-                nodes=1,
-                samples=500,
-                fid=spread([value]),
-                ms=spread([ms]),
-            )
-            for index, value in enumerate(fid)
-        ],
-        consensus=[ConsensusPoint(round=1, iterations=20, g=0.0, d=None)],
-    )
 
 
 def test_tiles_are_enlarged_by_a_whole_factor_and_set_apart() -> None:
@@ -126,46 +96,6 @@ def test_a_long_title_is_broken_and_does_not_widen_the_picture(tmp_path: Path) -
     assert long[0] > short[0] + 40
 
 
-def drawn(curves: dict[str, Curves], path: Path) -> None:
-    figure = Figure(figsize=(9.6, 3.1), dpi=125, layout="constrained")
-    draw_curves(figure, curves, "a run")
-    save(figure, path)
-
-
-@pytest.mark.slow
-def test_score_curves_of_a_run(tmp_path: Path, run: RunDirectory) -> None:
-    """One of the two points has no FID, since a node diverged."""
-    drawn({"gossip": summarise(run).curves}, tmp_path / "deep" / "x.png")
-    picture = pixels(tmp_path / "deep" / "x.png")
-    height, width = picture.shape[:2]
-    assert 300 < height < 600
-    assert 900 < width < 1600
-    for third in range(3):
-        panel = picture[:, third * width // 3 : (third + 1) * width // 3]
-        blue = (panel[..., 2] > 0.6) & (panel[..., 0] < 0.1)
-        assert blue.sum() > 20
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "several",
-    [
-        {},
-        {"nothing": Curves(scores=[], consensus=[])},
-        {"one point": curves([20.0])},
-        {"a narrow range": curves([20.0, 21.0, 22.0])},
-        {"a wide range": curves([1e-3, 1e9])},
-        {"diverged": curves([None, None], ms=math.nan), "fine": curves([5.0, 6.0])},
-        {"no logarithm": curves([0.0, -1e-9])},
-        {f"label {index}": curves([10.0 + index, 5.0]) for index in range(9)},
-    ],
-    ids=lambda several: next(iter(several), "no curve"),
-)
-def test_any_curves_can_be_drawn(tmp_path: Path, several: dict[str, Curves]) -> None:
-    drawn(several, tmp_path / "x.png")
-    assert pixels(tmp_path / "x.png").std() > 0.01
-
-
 def test_a_place_that_takes_no_picture_is_named() -> None:
     with pytest.raises(RecordError, match=r"at /proc/none/x\.png"):
         image_grid(np.zeros((1, 1, 8, 8)), Path("/proc/none/x.png"))
@@ -174,42 +104,3 @@ def test_a_place_that_takes_no_picture_is_named() -> None:
 def test_nothing_global_is_used() -> None:
     """pyplot keeps figures, and may look for a display."""
     assert "matplotlib.pyplot" not in sys.modules
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("last", "more"), [(50.0, []), (None, ["diverged"])])
-def test_scores_have_the_line_of_real_images(last: float | None, more: list[str]) -> None:
-    axes = scores_figure(curves([300.0, 100.0, last]), real_fid=9.0).axes[0]
-    legend = axes.get_legend()
-    assert legend is not None
-    assert [text.get_text() for text in legend.get_texts()] == ["real images", *more]
-    assert axes.get_ylim()[0] < 9
-
-
-@pytest.fixture
-def pens(monkeypatch: pytest.MonkeyPatch) -> MagicMock:
-    """Stands in for everything that draws, and keeps what it was asked to."""
-    pens = MagicMock()
-    for name in ("new_figure", "draw_line", "finish", "from_zero", "key_above", "color_bar"):
-        monkeypatch.setattr(pictures, name, getattr(pens, name))
-    return pens
-
-
-@pytest.mark.parametrize(("has_ms", "names"), [(True, ["FID", "MS"]), (False, ["FID"])])
-def test_each_panel_has_its_own_score_and_only_fid_a_log_scale(pens, has_ms, names) -> None:
-    figure = MagicMock()
-    figure.subplots.side_effect = lambda _, count, **__: MagicMock(flat=[MagicMock()] * count)
-    pictures.draw_curves(figure, {"x": curves([20.0])}, "trial", has_ms=has_ms)
-    panels = [(call.kwargs["y"], call.kwargs["log"]) for call in pens.finish.call_args_list]
-    assert panels == [(name, name == "FID") for name in (*names, "consensus distance")]
-    firsts = [call.args[1][0][:2] for call in pens.draw_line.call_args_list if call.args[1]]
-    assert firsts == [[100, 20], *[[100, 5]] * has_ms, [20, 0]]
-    assert figure.suptitle.call_args.args[0].startswith("trial: Scores on 500 samples")
-
-
-def test_a_forgetting_map_has_classes_as_rows_and_times_as_columns(pens) -> None:
-    looks = {10: {"a": [0.1, 0.2, 0.3]}, 20: {"a": [0.4, None, 0.6]}}
-    pictures.recognition_figure(MagicMock(looks=looks, last=looks[20]))
-    axes = pens.new_figure().add_subplot()
-    np.testing.assert_equal(axes.imshow.call_args.args[0], [[0.1, 0.4], [0.2, np.nan], [0.3, 0.6]])
-    axes.set_xticks.assert_called_once_with([0, 1], ["10", "20"])

@@ -80,7 +80,7 @@ def test_no_report_table_or_export_holds_a_mark(seed, tmp_path):
     files = {path.name: path.read_bytes() for path in out.rglob("*") if path.is_file()}
     assert [name for name, data in files.items() if MARK.encode() in data] == []
     assert all(b"north" in files[name] for name in ("page.html", "graph.json", "chrome-trace"))
-    assert b"cannot write x.png: full" in files["page.html"]
+    assert b"Cannot write x.png: full" in files["page.html"]
     assert b"has not learned some classes" in files["run_outcome.csv"]
 
 

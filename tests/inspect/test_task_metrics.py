@@ -1,7 +1,6 @@
 """A task's main metric has its own name in the views of its log."""
 
-from p2pgan.inspect.pictures import scores_figure
-from p2pgan.inspect.run_charts import curve_charts
+from p2pgan.inspect.run_figures import run_charts
 from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.terminal.story import story_lines, story_of
 from p2pgan.record.schema import Evaluated, NodeStarted, RunStarted
@@ -13,7 +12,5 @@ def test_charts_and_a_node_s_history_name_the_metric(tmp_path, write):
         when = {"round": round_, "iterations": 10 * round_, "samples": 40}
         lines += [(node, Evaluated(fid=error, metrics={"mae": error}, **when)) for node in "01"]
     write(log, [("", RunStarted(config={"score": {"scorer": "loss"}}, versions={})), *lines])
-    curves = summarise(log).curves
-    assert curve_charts(curves, by_time=False)[0].title == "mae"
-    assert scores_figure(curves).axes[0].get_ylabel() == "mae"
+    assert run_charts(summarise(log))[0].y == "mae"
     assert story_lines(story_of(log, "0"))[1][0].startswith("mae 0.25")

@@ -1,12 +1,10 @@
 """Who died, came back, was suspected or refused."""
 
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from p2pgan.inspect.troubles import Troubles
-from p2pgan.record.reader import read
+from p2pgan.inspect.summary import RunState
 from p2pgan.record.schema import (
     CheckpointFailed,
     FaultInjected,
@@ -29,30 +27,34 @@ END = NodeStopped(reason="finished", iterations=20, rounds=1)
 
 
 @pytest.fixture
-def troubles(tmp_path: Path, write: Any) -> Any:
-    """Troubles of a log of these lines."""
+def troubles(tmp_path, write):
+    """The troubles of a log of these lines, which are a second apart."""
 
-    def of(*lines: Any) -> Troubles:
-        path = tmp_path / "events.jsonl"
-        path.unlink(missing_ok=True)
+    def of(*lines):
+        (path := tmp_path / "events.jsonl").unlink(missing_ok=True)
         write(path, lines)
-        found = Troubles()
-        for record in read(path):
-            found.add(record)
-        return found
+        return RunState.read(path).troubles
 
     return of
+
+
+def gone(found):
+    return [one.node for one in found.nodes() if one.is_gone]
+
+
+def warned(found):
+    return [(one.kind, one.nodes) for one in found.warnings()]
 
 
 def test_who_ends_without_a_word_and_is_missed_is_gone(troubles: Any) -> None:
     """Whose log goes on after that was only out of reach."""
     broken = PeerLost(peer="a", reason="disconnected")
-    assert troubles(("a", UP), ("b", UP), ("b", broken)).gone == {"a"}
+    assert gone(troubles(("a", UP), ("b", UP), ("b", broken))) == ["a"]
     late = ("a", RoundFinished(round=1, iterations=20))
-    assert troubles(("a", UP), ("b", UP), ("b", broken), late).gone == set()
+    assert gone(troubles(("a", UP), ("b", UP), ("b", broken), late)) == []
     left = PeerLost(peer="a", reason="left")
-    assert troubles(("a", UP), ("b", UP), ("b", left)).gone == set()
-    assert troubles(("a", UP), ("b", UP)).gone == set()
+    assert gone(troubles(("a", UP), ("b", UP), ("b", left))) == []
+    assert gone(troubles(("a", UP), ("b", UP))) == []
 
 
 def test_who_is_started_again_has_died_unless_it_had_stopped(troubles: Any) -> None:
@@ -60,7 +62,7 @@ def test_who_is_started_again_has_died_unless_it_had_stopped(troubles: Any) -> N
     (a, b) = found.nodes()
     assert (a.node, a.deaths, a.restarts, a.is_gone) == ("a", 1, 1, False)
     assert (b.node, b.deaths, b.restarts, b.is_gone) == ("b", 0, 1, False)
-    assert list(found.warnings()) == ["died and was started again: `a`"]
+    assert warned(found) == [("restarted", ["a"])]
 
 
 def test_a_crash_in_the_simulator_is_one_death(troubles: Any) -> None:
@@ -86,7 +88,7 @@ def test_only_refusals_that_last_are_warned_of(troubles: Any) -> None:
     """A node that was just started again is taken for an impostor for a while."""
     taken = ("b", PeerRefused(peer="a", reason="identity_taken", by="us"))
     told = ("a", PeerRefused(peer="b", reason="identity_taken", by="them"))
-    assert list(troubles(taken, told).warnings()) == [
+    assert [*map(str, troubles(taken, told).warnings())] == [
         "`b` refused `a`: another process has that id (`identity_taken`)"
     ]
     assert list(troubles(taken, told, ("b", PeerJoined(peer="a"))).warnings()) == []
@@ -104,11 +106,27 @@ def test_each_kind_of_trouble_has_its_line(troubles: Any) -> None:
         ("coordinator", SumFailed(round=1, reason="a share is missing")),
         ("a", NodeStopped(reason="failed", iterations=1, rounds=0)),
     )
-    assert list(found.warnings()) == [
-        "stopped, failed: `a`",
-        "found no checkpoint to resume from, and started over: `a`",
-        "got stuck in training: `a`",
-        "could not save, 2 times: `b`",
-        "did not log 14 minor records because of a slow disk: `b`",
-        "the secure sum failed in 1 round: a share is missing",
+    assert warned(found) == [
+        *((kind, ["a"]) for kind in ("failed", "anew", "stuck")),
+        *((kind, ["b"]) for kind in ("unsaved", "slow_disk")),
+        ("sum_failed", []),
     ]
+
+
+def test_simulated_faults_name_their_nodes_and_times(troubles):
+    def fault(node, kind, detail, **more):
+        return node, FaultInjected(fault=kind, detail=detail, **more)
+
+    found = troubles(
+        fault("", "partition", "begins: 2 of 6", nodes=["a", "b"]),
+        fault("c", "cut", "begins", peer="d"),
+        fault("e", "speed", "begins: speed 0.2"),
+        fault("", "partition", "ends: 2 of 6", nodes=["a", "b"]),
+        fault("e", "speed", "begins: speed 1"),
+    )
+    assert [*map(str, found.outages)] == [
+        "nodes `a` and `b` cut off from the rest from 0.0 s to 3.0 s",
+        "the link between nodes `c` and `d` cut from 1.0 s on",
+        "node `e` at speed 0.2 from 2.0 s to 4.0 s",
+    ]
+    assert [one.holds(3) for one in found.outages] == [False, True, True]

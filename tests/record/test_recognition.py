@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.inspect.pictures import recognition_figure, save
+from p2pgan.inspect.pictures import png
+from p2pgan.inspect.run_figures import recognition_figure
 from p2pgan.inspect.terminal.tables import recognition_text
 from p2pgan.record.recognition import Recognitions, recognition_statistics
 from p2pgan.record.schema import Body, Recognition, Record, RoundFinished
@@ -94,5 +95,4 @@ def test_without_a_record_it_says_how_to_get_one() -> None:
 def test_any_number_of_nodes_is_drawn_also_those_that_came_late(tmp_path: Path) -> None:
     many = [(20, str(node), [0.1, None, 0.9]) for node in range(12)]
     for name, looks in (("one", many[:1]), ("many", [(10, "0", [0.5, 0.5, 0.5]), *many])):
-        save(recognition_figure(recognitions(looks)), tmp_path / f"{name}.png")  # type: ignore[arg-type]
-        assert (tmp_path / f"{name}.png").read_bytes().startswith(b"\x89PNG")
+        assert png(recognition_figure(recognitions(looks))).startswith(b"\x89PNG"), name

@@ -19,20 +19,19 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.liveness import STATUSES, Status
 from p2pgan.inspect.progress import left_text, time_left_s
-from p2pgan.inspect.report.verdict import TITLES
 from p2pgan.inspect.summary import result_of
 from p2pgan.record._closing import traffic_text
-from p2pgan.record._problems import warnings_of
 from p2pgan.record.history import figure_in
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
-from p2pgan.record.verdict import Ranked, RunStatus, Trend
+from p2pgan.record.verdict import Ranked, RunStatus, Trend, status_and_title
 from p2pgan.text.wording import duration_text
 from p2pgan.types import COORDINATOR
 
 Mask = npt.NDArray[np.bool_]
 
 _SITES_MAX: Final = 200
+_OUTAGES_MAX: Final = 500
 
 STUCK_ROUNDS: Final = 10
 """A node is stuck after this many of its round times without finishing a round."""
@@ -82,8 +81,8 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     """Nodes that are `dead`, `stopped` early, `diverged`, `stuck` or `suspect`."""
     finished: list[str] = []
     """Nodes that completed their training."""
-    warnings: list[str]
-    """The warnings of the summary, once the run is over, and what to try."""
+    outages: list[str] = []
+    """The simulated faults that hold at this moment."""
     outcome: RunOutcome | None = None
 
 
@@ -94,18 +93,11 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
     """
     look = _Look(run, at_s, clock())
     verdict = look.verdict
-    outcome = look.outcome
-    stored = look.summary.get("warnings") if look.standing != "running" else None
-    warnings = [str(line) for line in stored] if isinstance(stored, list) else []
-    warnings = [*dict.fromkeys([*warnings_of(outcome.problems if outcome else ()), *warnings])]
-    remedy = verdict.remedy
-    if remedy and look.standing != "running":  # a live run would be diagnosed for every frame
-        remedy = run.whole.diagnosis().advice(remedy)
     time_text, time_note = look.times()
     return Glance(
         standing=look.standing,
         title=look.title,
-        outcome=outcome,
+        outcome=look.outcome,
         iterations=look.iterations,
         total=look.total,
         share=look.share,
@@ -129,7 +121,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         nodes=int((look.ids != COORDINATOR).sum()),
         troubles=look.troubles,
         finished=look.finished(),
-        warnings=[*warnings, *filter(None, [remedy])],
+        outages=[one.text for one in run.whole.troubles.outages if one.holds(look.at_s)],
     )
 
 
@@ -139,8 +131,8 @@ class _Look:
     def __init__(self, run: WatchedRun, at_s: float | None, now_s: float) -> None:
         self._run, timeline = run, run.timeline
         self._timeline = timeline
-        self._at_s = timeline.end_s if at_s is None else min(max(at_s, 0), timeline.end_s)
-        self._end = end = timeline.number_at(self._at_s)
+        self.at_s = timeline.end_s if at_s is None else min(max(at_s, 0), timeline.end_s)
+        self._end = end = timeline.number_at(self.at_s)
         self._is_last = end == timeline.count and not run.is_live
         self._silent_s = 0.0
         """Time since the last record of a live run."""
@@ -160,11 +152,9 @@ class _Look:
         self.summary = result_of(run.log)
         real_fid = figure_in(self.summary, "real", "fid")
         self.verdict = timeline.verdict(end, is_live=run.is_live, real_fid=real_fid)
-        self.standing = self.verdict.standing if end or not timeline.count else "running"
         self.outcome = run.outcome if self._is_last else None
-        self.title = self.outcome.state.capitalize() if self.outcome else TITLES[self.standing]
-        if self.standing == "stopped" and self.outcome and self.outcome.state == "finished":
-            self.standing = "finished"  # without the nodes that were stopped
+        logged = self.verdict.standing if end or not timeline.count else "running"
+        self.standing, self.title = status_and_title(logged, self.outcome)
         if not timeline.count and run.is_live:
             self.standing, self.title = "running", "Starting"
 
@@ -215,7 +205,7 @@ class _Look:
         rounds, timeline = self._rounds, self._timeline
         since_s = np.full(len(rounds), 0.0 if timeline.is_virtual else self._silent_s)
         if not timeline.is_lockstep:  # in lockstep, no node can fall behind
-            since_s += self._at_s - rounds["at_s"]
+            since_s += self.at_s - rounds["at_s"]
         limit_s = np.maximum(
             STUCK_ROUNDS * rounds["round_s"], 0 if timeline.is_virtual else STUCK_S
         )
@@ -292,7 +282,7 @@ class _Look:
     def share(self) -> float:
         parts = (
             (self.iterations, self.total),
-            (self._at_s, self._duration_s),
+            (self.at_s, self._duration_s),
             (self._used_s, self._limit_s),
         )
         return min(max((done / whole for done, whole in parts if whole), default=0.0), 1.0)
@@ -303,7 +293,7 @@ class _Look:
             return self._timeline.history.spent_s
         if not self._timeline.is_virtual:
             paused_s = float(self._timeline.restarts.between(0, self._end)["paused_s"].sum())
-            return self._at_s - paused_s + (self._silent_s if self.standing == "running" else 0)
+            return self.at_s - paused_s + (self._silent_s if self.standing == "running" else 0)
         return float(np.fmax.reduce(self._rounds["real_s"], initial=0))
 
     @cached_property
@@ -330,7 +320,7 @@ class _Look:
         """Returns the status bar's two time labels, like "About 5 min left" and "2 min so
         far"."""
         spent = duration_text(self.spent_s)
-        notes = [f"{duration_text(self._at_s)} virtual"] if self._timeline.is_virtual else []
+        notes = [f"{duration_text(self.at_s)} virtual"] if self._timeline.is_virtual else []
         if self.standing != "running":
             return f"{'Took' if self.standing == 'finished' else 'Ran'} {spent}", "".join(notes)
         left = (
@@ -351,14 +341,20 @@ async def get_glance(run: WatchedRun, request: Request) -> Response:
 
 
 async def get_diagnosis(run: WatchedRun, request: Request) -> Response:
-    """Serves the diagnosis of the whole log so far, and the node ids of the links to mark."""
+    """Serves the advice and the faults of the whole log so far, and the links to mark, by id."""
     del request
     diagnosis, ids = run.whole.diagnosis(), {name: node for node, name in run.sites.items()}
     links = [
         [ids.get(one, one), ids.get(other, other), look]
         for (one, other), look in diagnosis.troubled_links().items()
     ]
-    table = diagnosis.table(_SITES_MAX)
+    outages = run.whole.troubles.outages[-_OUTAGES_MAX:]
     return Json(
-        {"findings": diagnosis.findings, "note": diagnosis.note, "table": table, "links": links}
+        {
+            "findings": run.advice(),
+            "note": diagnosis.note,
+            "table": diagnosis.table(_SITES_MAX),
+            "links": links,
+            "outages": [msgspec.structs.asdict(one) | {"text": str(one)} for one in outages],
+        }
     )

@@ -29,6 +29,7 @@ from p2pgan.dashboard.state.news import NewsLine
 from p2pgan.dashboard.state.rows import BEFORE, thinned
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
+from p2pgan.inspect._diagnosis.findings import Finding
 from p2pgan.inspect._named import named, site_names
 from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.inspect.algorithms import as_used, setup_of
@@ -38,6 +39,7 @@ from p2pgan.inspect.summary import RunState
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
+from p2pgan.record._closing import with_names
 from p2pgan.record._recency import is_summed_up, last_written_s
 from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, retold
 from p2pgan.record.schema import Record, RunOutcome
@@ -174,8 +176,14 @@ class WatchedRun:
     def outcome(self) -> RunOutcome | None:
         """How the run has ended, if it has. Ask only once its log has stopped growing."""
         if self._outcome[0] != self.timeline.count:
-            self._outcome = self.timeline.count, outcome_of(self.log)
+            self._outcome = self.timeline.count, outcome_of(self.log, self.timeline.history)
         return self._outcome[1]
+
+    def advice(self) -> list[Finding]:
+        """Returns the summary's advice, with its warnings only once the run is over."""
+        if self.is_live:
+            return self.whole.advice(self.timeline.verdict(self.timeline.count))
+        return self.whole.summary(self.outcome and with_names(self.outcome, self.sites)).advice
 
     @property
     def is_live(self) -> bool:

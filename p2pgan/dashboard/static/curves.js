@@ -116,6 +116,7 @@ class Chart {
       y: titled(name),
       log: false,
       series: this.lines.map(({ name, points }) => ({ name, points })),
+      faults: this.faults,
       levels: this.real ? { "real images": this.real } : {},
     });
     this.name = name;
@@ -140,6 +141,8 @@ class Chart {
     const planned = (run) => (run.is_live || run.at_s < run.end_s) && Number(run.settings?.iterations);
     this.end = Math.max(this.data[0].at(-1) ?? 0, ...runs.map((run) => (isTime ? run.end_s : planned(run) || 1)));
     this.real = "fid" in this.curves && isOne ? runs[0].real_fid : null;
+    const toX = isTime ? (at_s) => at_s : (at_s) => runs[0].curves.trained?.findLast(([when]) => when <= at_s)?.[1] ?? 0;
+    this.faults = ((isOne && runs[0].faults) || []).map(([from_s, to_s]) => [toX(from_s), toX(to_s ?? runs[0].end_s)]);
     this.hadPoints ||= this.data[0].length > 0;
     this.figure.hidden = !this.hadPoints && !runs.some((run) => run.is_live);
     if (this.figure.hidden) return;
@@ -182,9 +185,21 @@ class Chart {
       axes: [x, y],
       series: [{}, ...series],
       bands,
-      hooks: { setCursor: [(plot) => this.say(plot.cursor.idx)], draw: [(plot) => this.drawReal(plot)] },
+      hooks: { setCursor: [(plot) => this.say(plot.cursor.idx)], drawClear: [(plot) => this.drawFaults(plot)], draw: [(plot) => this.drawReal(plot)] },
     };
     this.plot = new uPlot(options, this.data, this.place);
+  }
+
+  /** Shade the times of simulated faults. */
+  drawFaults(plot) {
+    const { ctx, bbox } = plot;
+    ctx.save();
+    ctx.fillStyle = `${color("--warn")}22`;
+    for (const span of this.faults) {
+      const [left, right] = span.map((x) => plot.valToPos(Math.min(x, this.end), "x", true));
+      ctx.fillRect(left, bbox.top, right - left, bbox.height);
+    }
+    ctx.restore();
   }
 
   /** Draw the score of real images as a dotted line. */

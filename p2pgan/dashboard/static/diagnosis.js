@@ -1,4 +1,4 @@
-/** What holds the run back, which opens the page, and the table of each site's time. */
+/** What holds the run back, which opens the page, any simulated faults, and each site's time. */
 
 import { asking, renew } from "./asking.js";
 import { byId, calm, coded, element, td, th } from "./dom.js";
@@ -10,7 +10,7 @@ export class Diagnosis {
     this.host = host;
     this.page = page;
     const ask = asking((answer) => this._draw(answer));
-    this.ask = () => ask([this.run.run, "diagnosis"], {}, this.run.end_s);
+    this.ask = () => ask([this.run.run, "diagnosis"], {}, `${this.run.end_s} ${this.run.is_live}`);
     this.askCalmly = calm(this.ask, ASK_MS);
   }
 
@@ -25,7 +25,7 @@ export class Diagnosis {
   }
 
   _draw(answer) {
-    const { findings = [], note = "", table = [], links = [] } = answer ?? {};
+    const { findings = [], note = "", table = [], links = [], outages = [] } = answer ?? {};
     const [head = [], ...rows] = table;
     this.host.hidden = !findings.length;
     renew(this.host.querySelector("ul"), ...findings.map(item));
@@ -37,6 +37,13 @@ export class Diagnosis {
     renew(sites.querySelector("p"), ...(note ? sentence(note) : []));
     renew(sites.querySelector("thead"), element("tr", {}, ...head.map((name) => element("th", { scope: "col" }, name))));
     renew(sites.querySelector("tbody"), ...rows.map(row));
+    const faults = byId("faults");
+    faults.hidden = !outages.length;
+    renew(faults.querySelector("ul"), ...outages.map(({ text }) => element("li", {}, ...sentence(text))));
+    faults.querySelector("ul").saved = () => (
+      { kind: "table", head: ["Fault", "Nodes", "From, s", "To, s"], rows: outages.map((one) => [one.fault, one.nodes.join(" "), one.from_s, one.to_s]) }
+    );
+    this.run.shade(outages);
     this.page.map.markLinks(links);
     this.page.legend.show(this.run);
   }
@@ -45,6 +52,6 @@ export class Diagnosis {
 const row = ([site, ...cells]) => element("tr", {}, th(site), ...cells.map((cell) => td(cell)));
 
 const item = ({ what, cost, remedy }) =>
-  element("li", {}, element("b", {}, ...sentence(what)), ...sentence(` Cost: ${cost}`), ...sentence(` Remedy: ${remedy}`));
+  element("li", {}, element("b", {}, ...sentence(what)), ...(cost ? sentence(` Cost: ${cost}`) : []), ...(remedy ? sentence(` Remedy: ${remedy}`) : []));
 
 const sentence = (text) => coded(`${text.charAt(0).toUpperCase()}${text.slice(1)}.`);

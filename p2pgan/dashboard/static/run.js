@@ -2,6 +2,7 @@
 
 import { stateOf } from "./words.js";
 
+const SHADED_MAX = 20;
 const COLUMNS = [
   "status", "round", "fid", "ms", "distance", "loss_d", "loss_g", "received",
   "discarded", "dropped", "diverged", "iterations", "scored", "pictured", "sampled",
@@ -70,6 +71,15 @@ export class Run extends EventTarget {
     const key = JSON.stringify([stuck, dead, stopped, finished, real_fid, unranked]);
     if (key === this.noted) return;
     Object.assign(this, { noted: key, stuck: new Set(stuck), dead: new Set(dead), left: new Set(stopped), finished: new Set(finished), real_fid, unranked });
+    this.dispatchEvent(new Event("noted"));
+  }
+
+  /** Keep the times of simulated faults, which the curves shade. Many would cover them. */
+  shade(outages) {
+    const spans = outages.filter(({ fault }) => fault !== "attack").map(({ from_s, to_s }) => [from_s, to_s]);
+    const faults = spans.length <= SHADED_MAX ? spans : [];
+    if (String(faults) === String(this.faults ?? [])) return;
+    this.faults = faults;
     this.dispatchEvent(new Event("noted"));
   }
 

@@ -58,7 +58,7 @@ const READERS = {
     head: ["Time", "News"],
     rows: all(list, "li:has(.moment)").map((line) => all(line, ".moment, .text").map(text)),
   }),
-  p: (line) => line.matches(".warnings:not(:empty)") && { kind: "table", name: "Values", rows: [["Warning", text(line)]] },
+  p: (line) => line.matches(".warnings:not(:empty)") && { kind: "table", name: "Values", rows: [["Faults", text(line)]] },
   img: (image) => image.src && !image.closest(".real") && {
     kind: "samples",
     sheets: [{ image, ...image.about, label: text(image.closest("figure")?.querySelector("figcaption")) }],

@@ -44,7 +44,7 @@ export class Strip {
       renew(big, ...told.big);
       renew(note, ...told.note);
     });
-    renew(this.warnings, ...coded(capital(glance.warnings.join("; "))));
+    renew(this.warnings, ...coded(glance.outages.length ? `Simulated at this moment: ${listed(glance.outages)}` : ""));
   }
 
   _ranks() {
@@ -110,5 +110,7 @@ function progress({ standing, outcome, title, iterations, total, share }) {
     tone: { silent: "bad", failed: "bad", stopped: "warn", incomplete: "warn" }[state],
   };
 }
+
+const listed = (texts) => texts.slice(0, NAMED).join("; ") + (texts.length > NAMED ? `; and ${count(texts.length - NAMED)} more` : "");
 
 const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);

@@ -49,8 +49,9 @@ class Evidence:
     """Who should have taken part in a run, and when each node did."""
 
     def __init__(self, log: Log, timings: Timings, history: RunHistory, tally: VectorTally) -> None:
-        self._log, self.history, self.tally = log, history, tally
+        self._log, self.history, self.tally, self.gone = log, history, tally, history.gone
         self.is_virtual, self.is_lockstep = timings.is_virtual, timings.is_lockstep
+        self.faulted = timings.faulted
         self.nodes = {name: node for name, node in timings.nodes.items() if name}
         """The nodes whose own logs are there."""
         self.trainers = {name: node for name, node in self.nodes.items() if name != COORDINATOR}
@@ -216,10 +217,6 @@ class Evidence:
             later_s = (at_s for at_s in self.extensions_s if at_s > from_s)
             there.append((from_s, min(later_s, default=math.inf)))
         return without(self.training, there)
-
-    @cached_property
-    def gone(self) -> set[str]:
-        return self.history.gone
 
     @cached_property
     def stalls(self) -> dict[str, list[Span]]:

@@ -1,45 +1,46 @@
-"""The result of a diagnosis, in the words that all views show."""
+"""The one form of all advice, and the result of a diagnosis, in the words that all views show."""
 
 from collections.abc import Callable, Collection, Sequence
-from typing import Final, Literal
+from typing import Final
 
 import msgspec
 
+from p2pgan.files import natural
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import duration_text, names_text
-
-Kind = Literal[
-    "slow_node",
-    "absent_node",
-    "scoring",
-    "dead_link",
-    "one_way_link",
-    "lossy_link",
-    "slow_link",
-    "indirect_link",
-    "split",
-    "discarded",
-]
 
 NAMED_MAX: Final = 3
 """The most nodes or links that a sentence names."""
 
 MEND_REFUSAL: Final = "mend what the warning about the refusal names, such as a setting or a key"
 
+EXPECTED: Final = "simulate without the faults to see what they cost"
+"""The remedy for what a simulator has broken on purpose."""
+
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
-    """One thing that holds a run back."""
+    """One thing that is wrong with a run, or that holds it back, and what to do about it."""
 
-    kind: Kind
+    kind: str
+    """Its code, such as `slow_node`, `dead_link`, or that of a problem of the outcome."""
     nodes: list[str] = []
     links: list[tuple[str, str]] = []
     what: str
-    cost: str
-    remedy: str
-    severity: float
+    cost: str = ""
+    remedy: str = ""
+    severity: float = 0.0
     """Roughly the share of the run's time, training or exchanges that is lost."""
     costs_only_time: bool = False
     """Whether the run still does all its training, only later."""
+
+    def __str__(self) -> str:
+        return "; ".join(filter(None, (self.what, self.remedy)))
+
+
+def warning(kind: str, what: str, nodes: Collection[str] = ()) -> Finding:
+    """Returns a finding that reports an event, followed by the names of any `nodes`."""
+    names = sorted(nodes, key=natural)
+    return Finding(kind=kind, nodes=names, what=f"{what}: {names_text(names)}" if names else what)
 
 
 class SiteTime(msgspec.Struct, frozen=True, kw_only=True):

@@ -9,6 +9,7 @@ from typing import Final
 
 from p2pgan.inspect._diagnosis.evidence import Evidence, Pair, typical
 from p2pgan.inspect._diagnosis.findings import (
+    EXPECTED,
     MEND_REFUSAL,
     Finding,
     links_text,
@@ -248,6 +249,10 @@ def _named(run: Evidence, links: Sequence[Link]) -> str:
     return f"{text} (all at {quoted(*shared)})" if len(shared) == 1 else text
 
 
+def _remedy(run: Evidence, links: Sequence[Link], check: str = _CHECK) -> str:
+    return EXPECTED if all(run.faulted.intersection(link.ends) for link in links) else check
+
+
 def _reach(run: Evidence, links: Sequence[Link]) -> float:
     """Returns the share of the nodes that are at an end of these links."""
     return len({end for link in links for end in link.ends}) / len(run.neighbors)
@@ -264,7 +269,7 @@ def _dead(run: Evidence, links: Sequence[Link]) -> Finding:
         links=[link.ends for link in links],
         what=f"{_named(run, links)} delivered nothing",
         cost=f"{count_text(lost, 'vector')} lost, and {cost}" if lost else cost,
-        remedy=MEND_REFUSAL if is_refused else _CHECK,
+        remedy=MEND_REFUSAL if is_refused else _remedy(run, links),
         severity=_reach(run, links),
     )
 
@@ -277,7 +282,7 @@ def _down(run: Evidence, links: Sequence[Link]) -> Finding:
         links=[link.ends for link in links],
         what=f"{_named(run, links)} delivered nothing for {duration_text(links[0].down_s)}",
         cost=f"no exchange there in {percent_text(share)} of the run",
-        remedy=_CHECK,
+        remedy=_remedy(run, links),
         severity=share * _reach(run, links) / 2,
     )
 
@@ -289,7 +294,7 @@ def _one_way(run: Evidence, links: Sequence[Link]) -> Finding:
         links=ways,
         what=f"{links_text(ways, '→')} delivered nothing, although the other way works",
         cost=f"{count_text(sum(sum(link.lost) for link in links), 'vector')} lost",
-        remedy="check the sender's uplink and the receiver's firewall",
+        remedy=_remedy(run, links, "check the sender's uplink and the receiver's firewall"),
         severity=_reach(run, links) / 2,
     )
 
@@ -303,7 +308,7 @@ def _lossy(run: Evidence, links: Sequence[Link]) -> Finding:
         links=[link.ends for link in links],
         what=f"{_named(run, links)} lost {percent_text(lost / sent)} of the vectors",
         cost=f"{lost:,} of {sent:,} vectors were sent in vain",
-        remedy=_CHECK,
+        remedy=_remedy(run, links),
         severity=lost / sent * _reach(run, links),
     )
 

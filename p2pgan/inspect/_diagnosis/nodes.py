@@ -7,6 +7,7 @@ from typing import Final
 
 from p2pgan.inspect._diagnosis.evidence import Evidence, typical
 from p2pgan.inspect._diagnosis.findings import (
+    EXPECTED,
     MEND_REFUSAL,
     Finding,
     nodes_text,
@@ -188,7 +189,7 @@ def _absence(run: Evidence, name: str) -> tuple[str, str]:
     spans = run.away[name]
     is_late, is_gone = spans[0][0] <= run.training[0][0], spans[-1][1] >= run.training[-1][1]
     if name in run.nodes and length_s(run.nodes[name].offline) > length_s(spans) / 2:
-        return "went offline", "simulate less churn to see what it costs"
+        return "went offline", EXPECTED
     if any(run.contact(peer, name).is_refused for peer in run.neighbors[name]):
         return "was refused", MEND_REFUSAL
     # An absence that began before the resume has another cause.
@@ -216,7 +217,8 @@ def _absent(run: Evidence) -> Iterator[Finding]:
     times_s = {name: time_s for name in run.neighbors if (time_s := absent_s(run, name))}
     groups: dict[tuple[str, str], list[str]] = {}
     for name in sorted(times_s, key=lambda name: -times_s[name]):
-        groups.setdefault(_absence(run, name), []).append(name)
+        how, remedy = _absence(run, name)
+        groups.setdefault((how, EXPECTED if name in run.faulted else remedy), []).append(name)
     for (how, remedy), names in groups.items():
         share = run.share_of(times_s[names[0]])
         whose, up_to = ("their", "up to ") if len(names) > 1 else ("its", "")
@@ -242,7 +244,7 @@ def _crashed(run: Evidence) -> Iterator[Finding]:
             nodes=names,
             what=f"{nodes_text(names)} died",
             cost=f"images were missing from the last {count_text(missed, 'iteration')}",
-            remedy="simulate without crashes to see what they cost",
+            remedy=EXPECTED,
             severity=missed / max(1, most),
         )
 

@@ -1,7 +1,7 @@
 """Measures the time of each node and link in one pass over a log.
 
 Times are on the clock of the node that wrote the record, and clocks need not agree. Of the faults
-that a simulator has injected, only absences are read, which it has planned and nobody need find.
+that a simulator has injected, only absences are timed, which it has planned and nobody need find.
 """
 
 import math
@@ -143,6 +143,8 @@ class Timings:
         self.is_virtual = self.is_lockstep = False
         self.is_connected = False
         """Whether the nodes start connected, without handshakes."""
+        self.faulted: set[str] = set()
+        """The nodes that a simulator has stopped or cut off."""
         self._period = 0
         self._under_way: dict[str, tuple[Contact, float]] = {}
         self._handlers: dict[str, Callable[[str, NodeTimes, Any, float], None]] = {
@@ -168,8 +170,8 @@ class Timings:
             if (handle := handlers.get(kind)) is not None:
                 node = nodes.get(record.node) or self._started(record)
                 handle(record.node, node, record.body, node.zero_s + record.time_s)
-            elif kind == "fault_injected":
-                self._fault(record)
+            elif kind == "fault_injected" and isinstance(record.body, schema.FaultInjected):
+                self._fault(record.node, record.body, record.time_s)
             elif kind == "node_started":
                 self._started(record)
             elif kind == "run_started" and isinstance(body := record.body, schema.RunStarted):
@@ -198,13 +200,14 @@ class Timings:
         self.is_connected |= bool(getattr(record.body, "is_connected", None))
         return node
 
-    def _fault(self, record: Record) -> None:
-        body, node = record.body, self.nodes.get(record.node)
-        if node and isinstance(body, schema.FaultInjected) and body.fault == "absence":
+    def _fault(self, name: str, body: schema.FaultInjected, now_s: float) -> None:
+        if body.fault in ("absence", "crash", "cut", "freeze", "partition"):
+            self.faulted.update(body.nodes or [name])
+        if body.fault == "absence" and (node := self.nodes.get(name)):
             if (body.detail or "").startswith("ends"):
-                _close(node.offline, record.time_s)
+                _close(node.offline, now_s)
             elif not _is_open(node.offline):
-                node.offline.append((record.time_s, math.inf))
+                node.offline.append((now_s, math.inf))
 
     def _stopped(self, name: str, node: NodeTimes, body: schema.NodeStopped, now_s: float) -> None:
         if body.reason == "finished":

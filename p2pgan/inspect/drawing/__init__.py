@@ -1,5 +1,1 @@
-"""Inline SVG drawings for the report, styled by `static/drawing.css` and `static/theme.css`.
-
-They stretch with their container while text keeps its size, and never rely on color alone. `told`
-is always the text alternative.
-"""
+"""Descriptions of charts, which the report, a run's pictures and the dashboard's cards share."""

@@ -8,16 +8,17 @@ import msgspec
 
 from p2pgan.config.scorers import LOSS, worded
 from p2pgan.inspect._diagnosis.evidence import pair_of
+from p2pgan.inspect.algorithms import overlay_with
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.exports._measured import link_attributes, machine_attributes
 from p2pgan.inspect.sharing import Sharing
 from p2pgan.inspect.summary import RunState
 from p2pgan.inspect.vectors.exchanges import Edge
 from p2pgan.overlay._properties import IDEAL_LINK
-from p2pgan.overlay.files import from_node_link, read, to_node_link
+from p2pgan.overlay.files import from_node_link
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import positions
-from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.record.rundir import Log
 from p2pgan.record.schema import (
     Evaluated,
     FaultInjected,
@@ -65,7 +66,7 @@ def graph_of(log: Log, format: str) -> Overlay:
     nodes, edges, evidence = story.node_totals(state), _totals_by_edge(state), state.evidence()
     machines, links = machine_attributes(evidence), link_attributes(evidence)
     nodes = {node: totals | machines.get(node, {}) for node, totals in nodes.items()}
-    plan = _plan(log, story.run, nodes, edges)
+    plan = overlay_with(log, nodes, edges)
     sharing = Sharing(log, is_named=False)
     labels = {node: {"label": name} for node, name in sharing.names.items()}
     rows = [
@@ -100,28 +101,6 @@ def graph_of(log: Log, format: str) -> Overlay:
         ],
         "edges": rows,
     }
-    return from_node_link(tables, str(log))
-
-
-def _plan(log: Log, run: str, nodes: Iterable[str], pairs: Iterable[Pair]) -> Overlay:
-    """Returns the run's initial graph, extended by any `nodes` and edges (`pairs`) that it lacks.
-
-    If the initial graph is not available, a new one named `run` is built from them.
-    """
-    start = None
-    if isinstance(log, RunDirectory) and log.overlay_json.is_file():
-        start = read(log.overlay_json)
-    bare: dict[str, Any] = {"graph": {"name": run or "run"}, "nodes": [], "edges": []}
-    tables = to_node_link(start) if start else bare
-    new_nodes = [{"id": node} for node in nodes if not start or node not in start.graph]
-    new_edges = [
-        {"source": one, "target": other}
-        for one, other in pairs
-        if not start or not start.graph.has_edge(one, other)
-    ]
-    if start and not new_nodes and not new_edges:
-        return start
-    tables["nodes"], tables["edges"] = tables["nodes"] + new_nodes, tables["edges"] + new_edges
     return from_node_link(tables, str(log))
 
 

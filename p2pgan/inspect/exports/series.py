@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from p2pgan.config.scorers import LOSS, worded
 from p2pgan.inspect.liveness import Liveness
+from p2pgan.inspect.pictures import saved_sheet
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import Log, RunDirectory, check_node_id
 from p2pgan.record.schema import (
@@ -25,8 +26,6 @@ from p2pgan.types import COORDINATOR
 
 OVER_NODES: Final = {"mean": "mean", "lowest": "min", "highest": "max"}
 """The aggregates over the nodes that count, each with its field of `Spread`."""
-
-_PNG: Final = b"\x89PNG\r\n\x1a\n"
 
 
 class MetricPoint(NamedTuple):
@@ -45,7 +44,8 @@ class Series:
     """Converts log records to metric values for experiment trackers, per node and aggregated."""
 
     def __init__(self, log: Log, *, has_samples: bool = True) -> None:
-        self._log, self._has_samples = log, has_samples
+        self._folder = log.path if has_samples and isinstance(log, RunDirectory) else None
+        """The folder from which samples are sent."""
         self._standing, self.history = Liveness(), RunHistory()
         self._reached: dict[str, int] = {}
         """Iterations of each node."""
@@ -85,7 +85,7 @@ class Series:
                     yield from self._of_node(record, body.iterations, _scores(body))
                 case Consensus():
                     yield from self._consensus(body, record.wall.timestamp())
-                case SamplesSaved() if self._has_samples and (png := self._picture(body)):
+                case SamplesSaved() if self._folder and (png := saved_sheet(self._folder, body)):
                     wall_s = record.wall.timestamp()
                     yield MetricPoint(_of(record.node), "samples", body.iterations, wall_s, png)
 
@@ -126,20 +126,6 @@ class Series:
                 yield MetricPoint("mean", f"consensus/{name}", step, wall_s, value)
         for node, distance in (body.distances or {}).items():
             yield MetricPoint(_of(node), "consensus/generator", step, wall_s, distance)
-
-    def _picture(self, saved: SamplesSaved) -> bytes:
-        """Returns the PNG bytes of the sample images that a `samples_saved` record points to.
-
-        The result is empty if the file is missing, is no PNG, or lies outside the run directory.
-        """
-        from p2pgan.inspect.pictures import file_inside, smoothed_sheet
-
-        if not isinstance(self._log, RunDirectory):
-            return b""
-        file = file_inside(self._log.path, self._log.path / saved.path)
-        data = file.read_bytes() if file else b""
-        is_png = data.startswith(_PNG) and len(data) > 25
-        return smoothed_sheet(data, saved.count, saved.columns) if is_png else b""
 
 
 def _of(node: str) -> str:

@@ -10,11 +10,13 @@ import math
 from collections.abc import Mapping
 from datetime import datetime
 from importlib import resources
+from pathlib import Path
 from typing import Any, Final
 
 import jinja2
 import msgspec
 from markupsafe import Markup
+from msgspec.structs import replace
 
 from p2pgan.config._metrics import shown_metrics
 from p2pgan.config._sites import dataset_text
@@ -24,29 +26,22 @@ from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect._named import site_names
 from p2pgan.inspect.algorithms import setup_of
-from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
-from p2pgan.inspect.report.figures import (
-    charts,
-    exchanges_map,
-    nodes_map,
-    staleness_bars,
-    time_line,
-)
-from p2pgan.inspect.report.mixed import mixed
-from p2pgan.inspect.report.verdict import diverged_of, state_of, verdict
+from p2pgan.inspect.report.collected import ReportData, last_pictures
+from p2pgan.inspect.report.figures import Figures, svg_uri
 from p2pgan.inspect.sharing import Sharing, shared_settings
 from p2pgan.inspect.summary import RunState, RunSummary, result_of
+from p2pgan.inspect.terminal.overview import progress_text
+from p2pgan.inspect.vectors.mixing import staleness_table
 from p2pgan.record._closing import outcome_lines
 from p2pgan.record._comparable import plus_minus
-from p2pgan.record._problems import warnings_of
 from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
 from p2pgan.record.recognition import FORGOTTEN
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.record.traffic import kinds_table
+from p2pgan.record.verdict import status_and_title
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.wording import bytes_text, count_text, duration_text, figure_text, like
-from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
 # The settings table
@@ -154,7 +149,8 @@ def tiles(summary: RunSummary, result: Mapping[str, Any]) -> list[Tile]:
 
 
 def _diverged_note(summary: RunSummary) -> str:
-    diverged, scored = diverged_of(summary)
+    fids = [node.fid for node in summary.counted]
+    diverged, scored = sum(fid is None or not math.isfinite(fid) for fid in fids), len(fids)
     if diverged < 2:
         return "a node has diverged"
     return f"{'all' if diverged == scored else f'{diverged:,} of'} {scored:,} nodes have diverged"
@@ -163,7 +159,7 @@ def _diverged_note(summary: RunSummary) -> str:
 SIGNATURE: Final = '<meta name="generator" content="p2pgan">'
 """What tells a report from any other page."""
 
-SHEETS: Final = ("static/theme.css", "static/drawing.css", "report/templates/report.css")
+SHEETS: Final = ("static/theme.css", "report/templates/report.css")
 """The page's style sheets, within `p2pgan/inspect`."""
 
 
@@ -172,7 +168,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
 
     Args:
         log: a run directory, or a single log file, whose report has no sample images.
-        now: the current time. A log with recent records and no end counts as running.
+        now: the current time, which the page states.
         meanings: maps each logged reason for dropping a weight transfer to its explanation.
 
     Raises:
@@ -181,61 +177,43 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     """
     sharing = Sharing(log, is_named=True)
     log = sharing.log
-    state = RunState.read(log, collected := ReportData())
-    summary, vectors = _shared(state.judged(), sharing), state.tally
-    result, tables = result_of(log), _tables(log) or collected.traffic.config
-    stands = verdict(summary, collected.last, now, is_over=bool(result))
-    has_log = vectors.writers
-    states = {
-        node.node: state_of(node, stands.standing, has_log=node.node in has_log)
-        for node in summary.nodes
-    }
+    state = RunState.read(log, data := ReportData())
+    outcome = state.outcome()
+    summary = state.summary(outcome and sharing.fields(outcome))
+    tables, figures = _tables(log) or state.history.settings, Figures(state, summary, data)
     folder = log.path if isinstance(log, RunDirectory) else None
-    grid = over_time(folder, collected.samples) if folder else None
-    pace, spokes = collected.pace, collected.traffic.spokes if COORDINATOR in states else None
-    pace.dead = {node for node, state in states.items() if state == "gone"}
+    samples = data.samples(folder) if folder else {}
     main = shown_metrics(summary.scorer, summary.metrics)["fid"]
-    return _template().render(
-        name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
-        summary=summary,
-        titles=titles_of(summary.scorer) | {"fid": main.title},
-        facts=_facts(summary.settings) | setup_of(log, state.history),
-        sites=site_names(log).values(),
-        verdict=stands,
-        outcome=outcome_lines(summary.outcome) if summary.outcome else [],
-        states=states,
+    return filled(
+        "report.html",
+        name=summary.run or Path(str(log)).resolve().name,
         now=now,
-        tiles=tiles(summary, result),
-        map=nodes_map(log, summary, states, vectors, spokes),
-        has_axes=pace.is_known,
-        charts=charts(summary.curves, collected.losses, len(summary.nodes), pace),
-        matrix=exchanges_map(vectors, spokes),
-        grid=grid,
-        pictures=[] if grid or not folder else of_the_end(folder),
-        distances=collected.distances,
-        kinds=kinds_table(collected.traffic.kinds),
-        counted_bytes=collected.traffic.counted_bytes,
+        summary=summary,
+        title=status_and_title(summary.verdict.standing, outcome)[1],
+        leads=[
+            progress_text(summary),
+            *(outcome_lines(summary.outcome) if summary.outcome else ()),
+        ],
+        last=state.walls[-1] if state.walls and not outcome else None,
+        advice=[
+            replace(one, what=sharing.text(one.what), remedy=sharing.text(one.remedy))
+            for one in summary.advice
+        ],
+        titles=titles_of(summary.scorer) | {"fid": main.title},
+        facts=_facts(shared_settings(summary.settings)) | setup_of(log, state.history),
+        sites=site_names(log).values(),
+        tiles=tiles(summary, result_of(log)),
+        figures=figures,
+        data=data,
+        samples=samples,
+        pictures=last_pictures(folder) if folder and not samples else [],
+        kinds=kinds_table(data.traffic.kinds),
+        staleness=staleness_table(data.staleness),
         meanings=meanings,
-        troubles=time_line(collected.lanes, is_virtual=pace.is_virtual, pace=pace),
-        staleness=staleness_bars(collected.staleness),
         settings=settings(tables),
         forgotten=FORGOTTEN,
-        mixing=mixed(log, collected.traffic.config, pace),
-        versions=collected.versions,
-        commit=collected.commit,
+        start=state.history.starts[-1] if state.history.starts else None,
         again=_again(log, tables),
-        **_style(),
-    )
-
-
-def _shared(summary: RunSummary, sharing: Sharing) -> RunSummary:
-    """Applies the rules of sharing to what a summary has from other files than the log."""
-    outcome = summary.outcome and sharing.fields(summary.outcome)
-    before, after = (warnings_of(one.problems if one else ()) for one in (summary.outcome, outcome))
-    reworded = dict(zip(map(printable, before), after, strict=False))
-    warnings = dict.fromkeys(sharing.text(reworded.get(line, line)) for line in summary.warnings)
-    return msgspec.structs.replace(
-        summary, outcome=outcome, warnings=[*warnings], settings=shared_settings(summary.settings)
     )
 
 
@@ -281,12 +259,12 @@ def _style() -> dict[str, str]:
     return {"style": sheet, "policy": policy + "form-action 'none'"}
 
 
-def filled(name: str, **values: Any) -> str:
+def filled(name: str, /, **values: Any) -> str:
     """Renders the template `name` in the report's style."""
     return _template(name).render(**values, **_style())
 
 
-def _template(name: str = "report.html") -> jinja2.Template:
+def _template(name: str) -> jinja2.Template:
     environment = jinja2.Environment(
         loader=jinja2.PackageLoader("p2pgan.inspect.report"),
         autoescape=True,
@@ -301,6 +279,7 @@ def _template(name: str = "report.html") -> jinja2.Template:
         "duration": duration_text,
         "figure": figure_text,
         "marked": marked,
+        "svg_uri": svg_uri,
     }
     return environment.get_template(name)
 

@@ -17,6 +17,7 @@ from p2pgan.inspect._diagnosis.findings import Diagnosis
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.result import Result, coverage_text, details
 from p2pgan.inspect.terminal.tables import quality_lines, table
+from p2pgan.inspect.troubles import Outage
 from p2pgan.record._closing import outcome_lines, time_text, traffic_text
 from p2pgan.record._comparable import plus_minus
 from p2pgan.text.escaping import printable
@@ -24,6 +25,8 @@ from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
 
 NODES_MAX: Final = 20
 """With more nodes, only the extremes are shown by default."""
+
+OUTAGES_MAX: Final = 12
 
 WARNING: Final = "warning: "
 _INDENT: Final = " " * 10
@@ -74,6 +77,7 @@ def summary_text(
     times = summary.diagnosis.table(None if every_node else NODES_MAX)
     parts = [
         "\n".join([*_head(summary), *(outcome_lines(summary.outcome) if summary.outcome else ())]),
+        "\n".join(_outages(summary.outages, None if every_node else OUTAGES_MAX)),
         "\n".join(_diagnosis(summary.diagnosis)),
         "\n".join(f"{WARNING}{printable(warning)}" for warning in summary.warnings),
         "\n".join((*_scores(summary), *further)),
@@ -85,23 +89,31 @@ def summary_text(
     return "\n\n".join(part for part in parts if part)
 
 
-def _head(summary: RunSummary) -> Iterator[str]:
+def progress_text(summary: RunSummary) -> str:
+    """Returns how many nodes have trained for how long, and how they have ended."""
     nodes = summary.workers
     trained = sum(node.iterations > 0 for node in nodes)
     part = "" if trained in (0, len(nodes)) else f" ({trained} trained)"
     if unlogged := {node.node for node in nodes}.intersection(summary.diagnosis.unlogged):
         part = f" ({len(unlogged)} without a log)"
     part += " and a coordinator" if len(nodes) < len(summary.nodes) else ""
-    run = f"run {summary.run}: " if summary.run else ""
-    took = time_text(summary.spent_s, summary.virtual_s)
-    yield printable(f"{run}{_settings(summary.settings) or 'nothing on record'}")
-    who = f"{count_text(len(nodes), 'node')}{part}"
     rounds = "up to " if summary.is_timed else f"{count_text(summary.rounds, 'round')}, "
-    yield (
-        f"{who}, {rounds}"
-        f"{count_text(summary.iterations, 'iteration')} in {took}: "
-        f"{_standing(nodes)}"
-    )
+    work = f"{rounds}{count_text(summary.iterations, 'iteration')}"
+    took = time_text(summary.spent_s, summary.virtual_s)
+    return f"{count_text(len(nodes), 'node')}{part}, {work} in {took}: {_standing(nodes)}"
+
+
+def _head(summary: RunSummary) -> Iterator[str]:
+    run = f"run {summary.run}: " if summary.run else ""
+    yield printable(f"{run}{_settings(summary.settings) or 'nothing on record'}")
+    yield progress_text(summary)
+
+
+def _outages(outages: Sequence[Outage], most: int | None) -> Iterator[str]:
+    for number, outage in enumerate(shown := outages[:most]):
+        yield from _labeled("" if number else "simulated", str(outage))
+    if more := len(outages) - len(shown):
+        yield from _labeled("", f"and {more:,} more, which `--nodes` lists")
 
 
 def _diagnosis(diagnosis: Diagnosis) -> Iterator[str]:
@@ -278,8 +290,7 @@ def _reasons(counts: Mapping[str, int], reasons: Mapping[str, str]) -> Iterator[
 def _others(summary: RunSummary) -> Iterator[str]:
     """Yields the remaining lines of a run's summary.
 
-    They cover messages that are logged only as totals, nodes suspected of being dead, broken
-    connections and injected faults.
+    They cover messages that are logged only as totals, suspected nodes and broken connections.
     """
     for kind, tally in summary.unrecorded.items():
         yield f"{kind:<10}{tally.messages} sent ({bytes_text(tally.payload_bytes)})"
@@ -291,8 +302,6 @@ def _others(summary: RunSummary) -> Iterator[str]:
     missed = [one for one in summary.troubled if one.lost_by]
     if missed:
         yield f"{'missed':<10}{names_text([one.node for one in missed])}: connections broke"
-    if summary.faults:
-        yield f"{'faults':<10}{summary.faults} injected"
 
 
 def _logged(summary: RunSummary) -> list[NodeSummary]:

@@ -125,9 +125,7 @@ def details(result: Result) -> Iterator[tuple[str, str]]:
     if result["scores"] and not summary_lacks_tests(result):
         yield from _of_scores(result)
     if virtual := result.get("virtual"):
-        faults = ", ".join(f"{count} {kind}" for kind, count in virtual["faults"].items())
-        lost = count_text(virtual["messages_lost"], "message")
-        yield "outages", f"{faults or 'none'}; {lost} lost"
+        yield "network", f"{count_text(virtual['messages_lost'], 'message')} lost"
     if "train_s" in result["speed"]:
         yield "time", costs_text(result["speed"])
 

@@ -31,7 +31,7 @@ from p2pgan.record.schema import (
     RunOutcome,
 )
 from p2pgan.text.escaping import printable
-from p2pgan.text.wording import bytes_text, count_text, number_text
+from p2pgan.text.wording import bytes_text, count_text, names_text, number_text
 from p2pgan.types import COORDINATOR
 
 Weight = Literal["warning", "news", "progress", "detail"]
@@ -104,6 +104,7 @@ OUTAGES: Final[Mapping[str, tuple[str, str]]] = {
     "full_disk": ("ran out of disk space", "got disk space back"),
     "late": ("joined late", "joined late"),
     "partition": ("the network split", "the network healed"),
+    "cut": ("lost the link to {}", "got the link to {} back"),
 }
 """The beginning and the end of each simulated fault."""
 
@@ -290,14 +291,19 @@ def _age(fields: Mapping[str, Any]) -> str:
 
 
 def _of_fault(fields: Mapping[str, Any]) -> str:
-    """Describes a simulated fault of a node or an edge."""
-    if fields["fault"] in OUTAGES:
-        when, _, sides = fields.get("detail", "").partition(": ")
-        how = f", {printable(sides)}" if sides and when != "ends" else ""
-        return f"{OUTAGES[fields['fault']][when == 'ends']}{how} (simulated)"
-    peer = f" towards `{printable(fields['peer'])}`" if "peer" in fields else ""
-    detail = f" {printable(fields['detail'])}" if "detail" in fields else ""
-    return f"simulated {printable(fields['fault']).replace('_', ' ')}{peer}{detail}"
+    """Describes a simulated fault of a node, a link or the network."""
+    fault, peer = fields["fault"], node_name(fields["peer"]) if "peer" in fields else ""
+    turn, _, how = printable(fields.get("detail", "")).partition(": ")
+    if fault == "speed":
+        return f"changed to {how} (simulated)"
+    if fault not in OUTAGES:
+        detail = f" {printable(fields['detail'])}" if "detail" in fields else ""
+        return (
+            f"simulated {printable(fault).replace('_', ' ')}{peer and f' towards {peer}'}{detail}"
+        )
+    how = f"{names_text(fields['nodes'])} on one side" if "nodes" in fields else how
+    sides = f", {how}" if how and turn != "ends" else ""
+    return f"{OUTAGES[fault][turn == 'ends'].format(peer)}{sides} (simulated)"
 
 
 def _of_node(kind: str, fields: Mapping[str, Any]) -> str:
@@ -502,7 +508,7 @@ class Narrator:
                 self._explained.discard(node)
             case FaultInjected(fault="crash" | "absence" | "freeze"):
                 self.explain(node)
-            case FaultInjected() if record.body.fault not in OUTAGES:
+            case FaultInjected() if record.body.fault not in (*OUTAGES, "speed"):
                 return record
         return _turn(record, node, predicate, weigh(record))
 

@@ -33,7 +33,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.seeds import stream
 from p2pgan.text.escaping import printable
-from p2pgan.text.wording import count_text, number_text
+from p2pgan.text.wording import count_text, names_text, number_text
 from p2pgan.types import COORDINATOR, NETS, Net
 from p2pgan.user_code import is_own
 
@@ -491,84 +491,63 @@ LOOKS_MAX: Final = 12
 """The most rows in the table of distances."""
 
 
+_IDEALLY: Final = "if all averaged with all their neighbors in every round"
+
+
 def mixing_text(groups: Sequence[Mixing]) -> str:
     """Formats analyses of weight averaging for the terminal, one section for each of `groups`."""
     return "\n\n\n".join("\n\n".join(_parts(mixing)) for mixing in groups)
 
 
 def _parts(mixing: Mixing) -> Iterator[str]:
-    yield "\n".join(_facts(mixing))
+    rounds = f"rounds {mixing.first_round} to {mixing.last_round}"
+    head = f"{' and '.join(mixing.nets)}: {rounds} of {count_text(len(mixing.nodes), 'node')}"
+    yield "\n".join([head, *mixing_facts(mixing)])
     if len(mixing.nodes) <= MATRIX_NODES_MAX:
-        head = "Share of each node's networks (row) that each node (column) has trained, in %:"
-        yield f"{head}\n\n{_matrix(mixing)}"
+        yield "Share of each node's networks (row) that each node (column) has trained, in %:"
+        rows = zip(mixing.nodes, mixing.influence_NN.tolist(), strict=True)
+        cells = [[node, *(f"{100 * share:.0f}" for share in shares)] for node, shares in rows]
+        yield table(["", *mixing.nodes], cells)
     if mixing.spread:
-        yield f"{_about_distances(mixing)}\n\n{_distances(mixing)}"
-        yield "\n".join(_steps(mixing))
+        steps = " and ".join(f"{number_text(s.step)} ({net})" for net, s in mixing.spread.items())
+        yield (
+            "Consensus distances, and what they would be if a round of training always moved\n"
+            f"nodes equally far, {steps}, each in a direction of its own:"
+        )
+        yield _distances(mixing)
+        times = number_text(mixing.steps)
+        line = f"On average, nodes are {times} times as far from their mean as a round moves them."
+        ideal = mixing.overlay_steps
+        yield line if ideal is None else f"{line}\n  {number_text(ideal)} {_IDEALLY}"
     if len(mixing.staleness) > 1:
-        yield f"Vectors that were mixed, by how many rounds old they were:\n\n{_staleness(mixing)}"
+        yield "Vectors that were mixed, by how many rounds old they were:"
+        yield table(*staleness_table(mixing.staleness))
     if mixing.notes:
         yield "\n".join(f"note: {printable(note)}" for note in mixing.notes)
 
 
-def _facts(mixing: Mixing) -> Iterator[str]:
-    nodes, rounds = len(mixing.nodes), f"{mixing.first_round} to {mixing.last_round}"
-    yield f"{' and '.join(mixing.nets)}: rounds {rounds} of {count_text(nodes, 'node')}"
+def mixing_facts(mixing: Mixing) -> Iterator[str]:
+    """Yields a line on the spectral gap, on the reach, and on the nodes' influence."""
     yield f"spectral gap: {number_text(mixing.gap)} a round (0: never equal, 1: at once)"
     if mixing.overlay_gap is not None:
-        yield (
-            f"  {number_text(mixing.overlay_gap)} if all averaged with all their neighbors in every"
-            " round"
-        )
-    if mixing.median_reach is not None:
-        median = number_text(mixing.median_reach)
-        noun = "round" if mixing.median_reach == 1 else "rounds"
-        yield f"reach: a node's training has reached all nodes after {median} {noun} (median)"
-    missed = [node for node, rounds in mixing.reach.items() if rounds is None]
-    if missed:
-        yield f"  {len(missed)} of {nodes} did not reach all nodes: {_named(missed)}"
-    if nodes > 1:
+        yield f"  {number_text(mixing.overlay_gap)} {_IDEALLY}"
+    if (median := mixing.median_reach) is not None:
+        rounds = f"{number_text(median)} {'round' if median == 1 else 'rounds'}"
+        yield f"reach: a node's training has reached all nodes after {rounds} (median)"
+    if missed := [node for node, rounds in mixing.reach.items() if rounds is None]:
+        yield f"  {len(missed)} did not reach all nodes: {names_text(missed)}"
+    if len(mixing.nodes) > 1:
         yield "influence on the others, 1 being an even share (all nodes may have less):"
         ranked = sorted(mixing.heard.items(), key=lambda item: (-item[1], natural(item[0])))
-        if nodes <= 2 * NAMED_MAX:
+        if len(ranked) <= 2 * NAMED_MAX:
             yield f"  {_scored(ranked)}"
         else:
             yield f"  most: {_scored(ranked[:NAMED_MAX])}"
             yield f"  least: {_scored(ranked[: -NAMED_MAX - 1 : -1])}"
 
 
-def _named(nodes: Sequence[str]) -> str:
-    names = ", ".join(f"`{printable(node)}`" for node in nodes[:NAMED_MAX])
-    return names + (", …" if len(nodes) > NAMED_MAX else "")
-
-
 def _scored(nodes: Sequence[tuple[str, float]]) -> str:
-    return ", ".join(f"`{printable(node)}` {heard:.2f}" for node, heard in nodes)
-
-
-def _matrix(mixing: Mixing) -> str:
-    rows = [
-        [node, *(f"{100 * share:.0f}" for share in shares)]
-        for node, shares in zip(mixing.nodes, mixing.influence_NN.tolist(), strict=True)
-    ]
-    return table(["", *map(printable, mixing.nodes)], rows)
-
-
-def _about_distances(mixing: Mixing) -> str:
-    steps = " and ".join(f"{number_text(s.step)} ({net})" for net, s in mixing.spread.items())
-    return (
-        "Consensus distances, and what they would be if a round of training always moved nodes\n"
-        f"equally far, {steps}, each in a direction of its own:"
-    )
-
-
-def _steps(mixing: Mixing) -> Iterator[str]:
-    steps = number_text(mixing.steps)
-    yield f"On average, nodes are {steps} times as far from their mean as a round moves them."
-    if mixing.overlay_steps is not None:
-        yield (
-            f"  {number_text(mixing.overlay_steps)} if all averaged with all their neighbors in "
-            "every round"
-        )
+    return ", ".join(f"`{printable(node)}`: {heard:.2f}" for node, heard in nodes)
 
 
 def _distances(mixing: Mixing) -> str:
@@ -580,18 +559,15 @@ def _distances(mixing: Mixing) -> str:
     every = -(-len(rounds) // LOOKS_MAX)
     shown = rounds[::-1][::every][::-1]  # the last one always
     header = ["round", *(f"{net} {what}" for net in looks for what in ("logged", "predicted"))]
-    return table(header, [[str(round_), *_cells(looks, round_)] for round_ in shown])
-
-
-def _cells(looks: Mapping[Net, Mapping[int, tuple[float, float]]], round_: int) -> Iterator[str]:
-    for of_net in looks.values():
-        yield from map(number_text, of_net.get(round_, (None, None)))
-
-
-def _staleness(mixing: Mixing) -> str:
-    total = sum(mixing.staleness.values())
     rows = [
-        [str(rounds), str(count), f"{100 * count / total:.1f} %"]
-        for rounds, count in mixing.staleness.items()
+        [str(one), *(number_text(x) for of in looks.values() for x in of.get(one, (None, None)))]
+        for one in shown
     ]
-    return table(["rounds", "vectors", "share"], rows)
+    return table(header, rows)
+
+
+def staleness_table(counts: Mapping[int, int]) -> tuple[list[str], list[list[str]]]:
+    """Returns the header and the rows of a table of the mixed vectors, by their age in rounds."""
+    total = sum(counts.values())
+    rows = [[str(age), str(n), f"{100 * n / total:.1f} %"] for age, n in sorted(counts.items())]
+    return ["rounds", "vectors", "share"], rows

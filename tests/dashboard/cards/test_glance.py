@@ -163,7 +163,20 @@ def test_a_plateau_far_from_real_images_says_what_to_try(run, algorithm, classes
         train(run, "a", round_, round_, fid)
     seen = look(run)
     assert (seen.trend, seen.verdict) == ("far", "Stalled, far from real images")
-    assert any("algorithm=gossip-swap" in line for line in seen.warnings) == has_hint
+    list((watched := WatchedRun("demo", run.directory)).look())
+    assert any("algorithm=gossip-swap" in one.remedy for one in watched.advice()) == has_hint
+
+
+def test_the_faults_of_a_moment_are_named(run):
+    for turn, at_s in (("begins", 2), ("ends", 4)):
+        run.write("a", schema.FaultInjected(fault="absence", detail=turn), at_s)
+    run.write("", schema.RunStarted(config={}, versions={}), 5)
+    list((watched := WatchedRun("demo", run.directory)).look())
+    assert [glance(watched, at_s).outages for at_s in (1, 3, None)] == [
+        [],
+        ["node `a` offline"],
+        [],
+    ]
 
 
 def test_under_a_time_limit_progress_and_curves_go_by_time(run):

@@ -14,16 +14,9 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 
 from p2pgan.dashboard.cards import saving
-from p2pgan.dashboard.cards.saving import (
-    ChartPart,
-    ChartSeries,
-    MapNode,
-    MapPart,
-    MatrixPart,
-    TablePart,
-)
+from p2pgan.dashboard.cards.saving import Table
 from p2pgan.data.sheets import png_sheet
-from p2pgan.paper import new_figure
+from p2pgan.inspect.drawing.charts import figure_of
 
 NAME = "=<b>$\\x$\x01"
 PNG = png_sheet(np.zeros((1, 1, 8, 8), np.float32), 1)
@@ -83,48 +76,23 @@ def test_a_form_is_refused():
         saved("csv", TABLE, kind=b"text/plain")
 
 
-def drawn(part):
-    figure = new_figure(part.inches())
-    part.draw(figure.subfigures())
-    return figure.axes[0]
+def texts(table):
+    axes = figure_of([table]).axes[0]
+    cells = (cell.get_text() for cell in axes.tables[0].get_celld().values())
+    return [text.get_text() for text in (*cells, *axes.texts)]
 
 
 def test_a_long_table_says_how_many_rows_only_its_data_has():
-    table = TablePart(head=["n"], rows=[[n] for n in range(1000)])
-    *_, last, rest = (text.get_text() for text in drawn(table).texts)
+    table = Table(head=["n"], rows=[[n] for n in range(1000)])
+    *_, last, rest = texts(table)
     assert (last, rest) == ("58", "and 941 more; the CSV file has all rows")
     assert len(list(table.data())) == 1000
 
 
 def test_small_print_is_a_column_of_its_own():
-    table = TablePart(head=["FID"], rows=[[5]], notes=[["(4 to 6)"]])
+    table = Table(head=["FID"], rows=[[5]], notes=[["(4 to 6)"]])
     assert list(table.data()) == [{"FID": 5, "FID note": "(4 to 6)"}]
-    assert drawn(table).texts[-1].get_text() == "5 (4 to 6)"
-
-
-def test_a_curve_without_values_does_not_lend_its_name_to_the_next():
-    series = [ChartSeries("G", [(1, None, None, None)]), ChartSeries("D", [(1, 2, 1, 3)])]
-    axes = drawn(ChartPart(x="iterations", y="Loss", series=series))
-    assert [text.get_text() for text in axes.get_legend().get_texts()] == ["D"]
-
-
-def test_senders_are_rows():
-    matrix = MatrixPart(what="bytes", ids=["a", "b"], values=[[None, 7], [0, 0]])
-    [cell] = drawn(matrix).patches
-    assert cell.get_path().contains_point((1, 0))
-    assert {"sender": "a", "receiver": "b", "bytes": 7} in matrix.data()
-
-
-def test_a_zoomed_map_is_cut_as_on_the_page_and_its_data_is_whole():
-    nodes = [
-        MapNode("a", 20, 50, 9, "up", value=3.0),
-        MapNode("b", 5000, 50, 9, "up", trouble="stuck"),
-    ]
-    edges = [(20, 50, 99, 60, 5000, 50)]
-    part = MapPart(width=400, height=300, nodes=nodes, edges=edges, links=[(0, 1)], by="FID")
-    assert round(drawn(part).get_xlim()[1]) == 400
-    rows = [(row["state"], row["FID"], row["neighbors"]) for row in part.data()]
-    assert rows == [("up", 3.0, "b"), ("stuck", None, "a")]
+    assert texts(table)[-1] == "5 (4 to 6)"
 
 
 def csv_lines(part):
@@ -154,14 +122,3 @@ def test_class_counts_are_exported_by_node_and_class():
 def test_samples_are_exported_with_their_iteration_and_fid():
     sheet = {"label": "x", "image": PNG, "node": "a", "iterations": 20, "fid": 7.5}
     assert csv_lines({"kind": "samples", "sheets": [sheet]}) == ["iteration,node,FID", "20,a,7.5"]
-
-
-def test_a_map_is_exported_with_troubles_places_and_neighbors():
-    nodes = [
-        MapNode("a", 1.26, 2.0, 5, "up", value=9.0),
-        MapNode("b", 3.0, 4.0, 5, "up", trouble="stuck"),
-    ]
-    assert list(MapPart(50, 50, nodes, [], [(0, 1)], by="FID").data()) == [
-        {"node": "a", "state": "up", "FID": 9, "x": 1.3, "y": 2, "neighbors": "b"},
-        {"node": "b", "state": "stuck", "FID": None, "x": 3, "y": 4, "neighbors": "a"},
-    ]

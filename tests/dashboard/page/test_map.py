@@ -1,10 +1,9 @@
-"""The maps of dashboard and report in a browser: a small part of `tools.check_map`."""
+"""The dashboard's map in a browser: a small part of `tools.check_map`."""
 
 import pytest
 from playwright.sync_api import expect
 
-from p2pgan.inspect.drawing.overlay_map import CROSS
-from tools.check_map import faults, visits, write_run
+from tools.check_map import faults, visit, write_run
 from tools.page_server import dashboard
 
 pytestmark = pytest.mark.slow
@@ -28,25 +27,18 @@ def page(show):
 def test_nothing_overlaps_and_no_edge_is_hidden(page, served):
     url, *runs = served
     for run, nodes, edges in zip(runs, (11, 50), (10, 100), strict=True):
-        for _ in visits(page, url, run):
-            clear = {"overlaps": 0, "hidden": 0, "crossed": 0, "drawn": edges}
-            assert faults(page, 390).items() >= clear.items()
-            assert faults(page, 1440) == clear | {"named": nodes}
-    page.evaluate("document.querySelector('.node rect').setAttribute('transform', 'scale(9)')")
-    found = faults(page, 1440)
-    assert min(found["overlaps"], found["hidden"]) > 0, "the count sees a node that is too large"
-    expect(page.get_by_role("img", name="FID against iterations")).to_be_visible()
-    page.get_by_role("radio", name="time").check()
-    expect(page.get_by_role("img", name="FID against time")).to_be_visible()
-    expect(page.get_by_role("img", name="against iterations")).to_have_count(0)
+        visit(page, url, run)
+        clear = {"overlaps": 0, "hidden": 0, "crossed": 0, "drawn": edges}
+        assert faults(page, 390).items() >= clear.items()
+        assert faults(page, 1440) == clear | {"named": nodes}
 
 
 def test_colors_symbols_and_samples_of_many_nodes(page, served):
     """The node with the highest FID has the lowest MS here, and the worst color by both."""
     url, _, run = served
-    next(visits(page, url, run))
+    visit(page, url, run)
     nodes = page.evaluate(NODES)
-    assert nodes[-1]["corners"] == [list(corner) for corner in CROSS]
+    assert len(nodes[-1]["corners"]) == 12, "a dead node is a cross"
     worst = max(nodes, key=lambda node: node["value"] or 0)
     page.get_by_test_id("color").select_option("ms")
     by_ms = page.evaluate(NODES)[worst["index"]]

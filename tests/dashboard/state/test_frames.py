@@ -31,6 +31,7 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.types import COORDINATOR
+from tests.inspect.report.test_figures import figures_of
 
 Say = Callable[..., Record]
 
@@ -267,5 +268,6 @@ def test_the_report_has_the_curves_of_a_coordinator_in_virtual_time(run):
         run.write("a", RoundFinished(round=n, iterations=20 * n, loss_d=1.0, loss_g=2.0), n)
         run.write(COORDINATOR, RoundFinished(round=n, iterations=20 * n), n)
         run.write(COORDINATOR, Scores(round=n, iterations=20 * n, fid=8 / n, samples=9), n)
-    page = report(run.directory, datetime.now(UTC), {})
-    assert all(text in page for text in ("mean: 8 at 20<", "mean: 4 at 40<", "Losses against"))
+    captions = [chart.caption for chart in figures_of(run.directory).charts()]
+    assert captions[0] == "FID, in the end 4.00"
+    assert captions[-1] == "loss, in the end generators 2.00 and discriminators 1.00"

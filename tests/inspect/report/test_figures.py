@@ -1,229 +1,126 @@
-"""Pictures of a report, each with its key."""
+"""What the report's figures hold."""
 
-import math
 from collections import Counter
-from collections.abc import Callable
-from pathlib import Path
+from itertools import combinations
 
-import msgspec
-import networkx as nx
+import numpy as np
 import pytest
 
-from p2pgan.inspect.drawing.overlay_map import State
-from p2pgan.inspect.drawing.timeline import Lane
-from p2pgan.inspect.report.figures import (
-    EVERYONE,
-    EXCHANGES,
-    LANES_MAX,
-    STALE_ROWS_MAX,
-    Lanes,
-    Losses,
-    charts,
-    exchanges_map,
-    nodes_map,
-    overlay_of,
-    staleness_bars,
-    time_line,
-)
-from p2pgan.inspect.summary import Curves, summarise
-from p2pgan.inspect.vectors.exchanges import VectorTally, tally
-from p2pgan.overlay import files
-from p2pgan.overlay.graph import Overlay
-from p2pgan.record.reader import read
-from p2pgan.record.rundir import RunDirectory, records_of
-from p2pgan.record.schema import (
-    Body,
-    CheckpointFailed,
-    FaultInjected,
-    NodeDegraded,
-    NodeStarted,
-    NodeStopped,
-    PeerLost,
-    PeerRecovered,
-    PeerRefused,
-    PeerSuspected,
-)
-from p2pgan.types import COORDINATOR
+from p2pgan.inspect.report.collected import ReportData
+from p2pgan.inspect.report.figures import LANES_MAX, Figures
+from p2pgan.inspect.report.overlay import CROWD_SHOWN, SIDE, nodes_map
+from p2pgan.inspect.summary import RunState, summarise
+from p2pgan.overlay.generate import generate
+from p2pgan.record import schema
+
+UP = [(node, schema.NodeStarted()) for node in "ab"]
 
 
-def test_the_map_has_a_key_of_what_is_in_it(run: RunDirectory) -> None:
-    states: dict[str, State] = {"a": "ended", "b": "up", "c": "gone"}
-    found = nodes_map(run, summarise(run), states, tally(run))
-    assert found is not None
-    assert found.told == "exchanges: 3 nodes, 3 edges"
-    assert [text for _, text in found.levels] == ["10.0", "diverged"]
-    assert len(found.shapes) == 3
-
-
-def test_exchanges_that_arrived(run: RunDirectory) -> None:
-    found = exchanges_map(tally(run))
-    assert found is not None
-    assert found.told.startswith("3 vectors arrived, over 2 of")
-    assert exchanges_map(VectorTally()) is None
-
-
-def test_ages_of_vectors() -> None:
-    assert staleness_bars(Counter({0: 9})) is None
-    found = staleness_bars(Counter(range(STALE_ROWS_MAX + 5)))
-    assert found is not None
-    assert f">{STALE_ROWS_MAX}+</text>" in found.svg
-
-
-def test_the_worst_are_on_the_time_line(run: RunDirectory) -> None:
-    assert time_line(Lanes(), is_virtual=False) is None
-    lanes = Lanes()
-    record = next(records_of(run))
-    for number in range(LANES_MAX + 1):
-        for detail in ("begins", "ends") * (1 + number):
-            body = FaultInjected(fault="pause", detail=detail)
-            lanes.add(msgspec.structs.replace(record, node=f"n{number}", body=body), number)
-    found = time_line(lanes, is_virtual=True)
-    assert found is not None
-    assert f"the {LANES_MAX} most affected" in found.told
-    assert ">n0</text>" not in found.svg
-    assert [text for _, text in found.shapes] == ["frozen or paused"]
-
-
-def test_everything_on_record_has_a_chart(run: RunDirectory) -> None:
-    losses: Losses = {20: {"a": (1.0, 2.0), "b": (3.0, 4.0)}, 40: {"a": (None, 2.0)}}
-    found = {chart.title: chart for chart in charts(summarise(run).curves, losses, nodes=3)}
-    assert list(found) == ["FID", "MS", "Consensus distance", "Losses"]
-    assert found["Losses"].lines == ["generators", "discriminators"]
-    assert "in the end generators 2, discriminators 2" in found["Losses"].svg
-    assert found["FID"].lines == []
-
-
-def test_one_node_has_nobody_to_agree_with(run: RunDirectory) -> None:
-    titles = [chart.title for chart in charts(summarise(run).curves, {}, nodes=1)]
-    assert titles == ["FID", "MS"]
-
-
-def test_nothing_has_no_chart() -> None:
-    lost = {20: {"a": (math.nan, None)}}
-    assert charts(Curves(scores=[], consensus=[]), lost, nodes=3) == []
-
-
-Lines = list[tuple[str, Body]]
-LanesOf = Callable[[Lines], dict[str, Lane]]
+def figures_of(log):
+    state = RunState.read(log, data := ReportData())
+    return Figures(state, state.summary(), data)
 
 
 @pytest.fixture
-def lanes_of(tmp_path: Path, write: Callable[[Path, Lines], None]) -> LanesOf:
-    """Lanes of records, which lie a second apart."""
-
-    def of(lines: Lines) -> dict[str, Lane]:
+def figures(tmp_path, write):
+    def of(*lines):
         write(tmp_path / "log", lines)
-        found = Lanes()
-        for at_s, record in enumerate(read(tmp_path / "log")):
-            found.add(record, at_s)
-        return {lane.name: lane for lane in found.all()}
+        return figures_of(tmp_path / "log")
 
     return of
 
 
-def test_outages_last_until_they_end_or_the_log_does(lanes_of: LanesOf) -> None:
-    lanes = lanes_of(
-        [
-            ("a", FaultInjected(fault="freeze", detail="begins")),
-            ("", FaultInjected(fault="partition", detail="begins: 2 of 4 nodes on one side")),
-            ("a", FaultInjected(fault="freeze", detail="ends")),
-            ("b", NodeDegraded(is_degraded=True)),
-            ("c", FaultInjected(fault="full_disk", detail="ends")),
-            ("b", NodeStarted()),
-        ]
-    )
-    spans = {
-        name: [(span.kind, span.from_s, span.to_s) for span in lane.spans]
-        for name, lane in lanes.items()
-    }
-    assert spans == {
-        "a": [("still", 0, 2)],
-        "b": [("still", 3, 5)],
-        EVERYONE: [("away", 1, 5)],
-    }
+def end(node, reason="finished"):
+    return node, schema.NodeStopped(reason=reason, iterations=20, rounds=1)
 
 
-def test_others_tell_of_a_node(lanes_of: LanesOf) -> None:
-    lanes = lanes_of(
-        [
-            ("a", PeerSuspected(peer="c")),
-            ("b", PeerRecovered(peer="c", state="suspect")),
-            ("a", PeerLost(peer="c", reason="silent")),
-            ("a", PeerRefused(peer="d", reason="run", by="us")),
-            ("e", PeerRefused(peer="a", reason="run", by="them")),
-            ("a", CheckpointFailed(reason="no room")),
-        ]
-    )
-    kinds = {name: [event.kind for event in lane.events] for name, lane in lanes.items()}
-    assert kinds == {
-        "a": ["failed"],
-        "c": ["suspected", "recovered", "lost"],
-        "d": ["refused"],
-        "e": ["refused"],
-    }
-    assert lanes["c"].events[0].told == "0.0 s: node c stopped answering"
+def test_each_chart_has_both_axes(run):
+    fid, ms, consensus, losses = figures_of(run).charts()
+    assert (fid.drawing.x, fid.by_time.x, ms.drawing.y) == ("iterations", "time, s", "MS")
+    assert fid.drawing.series[0].points[0] == (20, 20, 10, 30)
+    assert fid.drawing.moments == {"diverged": 40}
+    assert [line.points[-1][1] for line in consensus.drawing.series] == [2, 4]
+    assert losses.caption == "loss, in the end generators 0.500 and discriminators 0.500"
 
 
-def test_a_farewell_is_no_trouble(lanes_of: LanesOf) -> None:
-    stopped = NodeStopped(reason="finished", iterations=1, rounds=1)
-    left = PeerLost(peer="b", reason="left")
-    missed = PeerLost(peer="b", reason="disconnected")
-    assert lanes_of([("a", left), ("b", stopped), ("a", missed)]) == {}
-    assert list(lanes_of([("b", stopped), ("b", NodeStarted()), ("a", missed)])) == ["b"]
+def test_the_matrix_counts_what_has_arrived(run):
+    assert figures_of(run).exchanges().drawing.values == [[0, 2, 0], [0, 0, 1], [0, 0, 0]]
 
 
-def test_a_node_lives_from_each_start_to_its_last_word(lanes_of: LanesOf) -> None:
-    crash = FaultInjected(fault="crash", detail="begins")
-    back = FaultInjected(fault="crash", detail="ends")
-    said = NodeDegraded(is_degraded=False)
-    twice = [("a", NodeStarted()), ("a", crash), ("a", back), ("a", NodeStarted()), ("a", said)]
-    assert lanes_of(twice)["a"].lives == [(0, 0), (3, 4)]
+def test_the_state_of_each_node(figures):
+    lines = [*UP, *((node, schema.NodeStarted()) for node in "cd"), end("a"), end("b", "crash")]
+    sent = schema.VectorSent(peer="e", round=1, nets=["G"], exchange="d.1", bytes=1)
+    states = figures(*lines, end("c", "interrupted"), ("d", sent)).states
+    assert [*states.values()] == ["finished", "dead", "interrupted", "running", "no records"]
 
 
-def _edges(overlay: Overlay | None) -> set[str]:
-    assert overlay is not None
-    return {"".join(sorted(edge)) for edge in overlay.graph.edges}
+def test_a_coordinator_needs_no_stop_and_has_its_star(figures):
+    hub = "coordinator", schema.RoundFinished(round=1, iterations=20)
+    shown = figures(*UP, hub, end("a"), end("b")).overlay().drawing
+    assert (shown.nodes[0].id, shown.nodes[0].state) == ("coordinator", "finished")
+    assert shown.links == [(0, 1), (0, 2)]
 
 
-@pytest.fixture
-def ring(run: RunDirectory) -> RunDirectory:
-    """The run, with an overlay file."""
-    files.write(Overlay("three", nx.Graph(["ab", "bc", "ca"])), run.overlay_json)
-    return run
+def test_the_map_colors_by_score_and_widens_busy_edges(run):
+    shown = figures_of(run).overlay().drawing
+    assert [node.share for node in shown.nodes] == [0, 0, 1]  # the last one has diverged
+    looks = dict(zip(shown.links, shown.looks, strict=True))
+    assert looks[0, 1] > looks[1, 2] > looks[0, 2]
 
 
-def test_the_run_says_its_overlay(ring: RunDirectory) -> None:
-    found = overlay_of(ring, ["a", "b"], {})
-    assert found is not None
-    assert (found.name, _edges(found)) == ("three", {"ab", "bc", "ac"})
+@pytest.mark.parametrize("family", ["ring", "complete", "torus", "star", "barabasi-albert"])
+@pytest.mark.parametrize("count", [9, 100])
+def test_labels_on_the_map_cover_nothing(run, family, count):
+    overlay = generate(family, count, np.random.default_rng(0))
+    shown = nodes_map(overlay, summarise(run), {"7": "dead"}, Counter())
+    labels = [node.label for node in shown.nodes if node.label]
+    assert len(labels) >= 9
+    assert len(shown.links) <= max(2 * count, CROWD_SHOWN)
+    assert all(0 < one.x < SIDE and 0 < one.y < SIDE for one in labels)
+    for one, other in combinations(labels, 2):
+        assert abs(one.y - other.y) >= 12 or abs(one.x - other.x) >= 3.5 * len(
+            one.text + other.text
+        )
 
 
-def test_who_joined_later_is_there_by_what_it_exchanged(ring: RunDirectory) -> None:
-    found = overlay_of(ring, ["a", "b", "c", "d"], {("d", "a"): 1, ("a", "a"): 1})
-    assert _edges(found) == {"ab", "bc", "ac", "ad"}
+def test_simulated_faults_are_in_the_lanes_and_behind_the_curves(figures):
+    cut = [
+        ("a", schema.FaultInjected(fault="cut", peer="b", detail=turn))
+        for turn in ("begins", "ends")
+    ]
+    scored = "a", schema.Scores(round=1, iterations=20, fid=9, samples=5)
+    found = figures(*UP, *cut, ("a", schema.PeerSuspected(peer="b")), scored)
+    lanes = found.incidents().by_time
+    assert lanes.faults == [("a", "cut", (2, 3)), ("b", "cut", (2, 3))]
+    assert lanes.incidents == [("suspected", "b", 4)]
+    assert found.charts()[0].by_time.faults == [(2, 3)]
 
 
-def test_without_a_file_vectors_tell(run: RunDirectory, tmp_path: Path) -> None:
-    for log in (run, tmp_path / "log"):
-        found = overlay_of(log, ["a", "b", "c"], {("a", "b"): 1})
-        assert found is not None
-        assert (found.name, _edges(found)) == (EXCHANGES, {"ab"})
+def test_only_the_most_affected_nodes_get_a_lane(figures):
+    doubts = [("a", schema.PeerSuspected(peer=str(n))) for n in (*range(LANES_MAX + 5), 44)]
+    lives = figures(*doubts).incidents().drawing.lives
+    assert (len(lives), "44" in lives) == (LANES_MAX, True)
 
 
-def test_a_coordinator_is_in_the_middle_and_knows_everybody(ring: RunDirectory) -> None:
-    found = overlay_of(ring, ["a", "b", COORDINATOR], {("a", "b"): 1})
-    assert found is not None
-    assert found.nodes[0] == COORDINATOR
-    assert found.family == "star"
-    assert found.neighbors(COORDINATOR) == ("a", "b")
+def test_a_run_without_troubles_or_weights_has_no_such_figures(figures):
+    found = figures(*UP, end("a"), ("b", schema.PeerLost(peer="a", reason="disconnected")))
+    assert (found.incidents(), found.exchanges(), found.mixing()) == (None, None, [])
 
 
-@pytest.mark.parametrize("nodes", [[], ["a", "../b"]])
-def test_nobody_or_an_id_that_cannot_be(run: RunDirectory, nodes: list[str]) -> None:
-    assert overlay_of(run, nodes, {}) is None
-
-
-def test_messages_to_and_from_a_coordinator_count_as_arrived(run: RunDirectory) -> None:
-    found = exchanges_map(tally(run), Counter({("c", "a"): 7}))
-    assert found is not None
-    assert found.told.startswith("10 vectors arrived, over 3 of 6 pairs; 7 of them are images")
+def test_mixing_has_its_influence_and_distances(run, write):
+    config = {"algorithm": "gossip", "nodes": 2}
+    vector = {"round": 1, "nets": ["G", "D"], "exchange": "a.1"}
+    lines = [
+        ("", schema.RunStarted(config=config, versions={})),
+        ("a", schema.VectorSent(peer="b", bytes=1, **vector)),
+        ("b", schema.VectorMixed(peer="a", weight=0.25, **vector)),
+        *((node, schema.RoundFinished(round=1, iterations=20)) for node in "ab"),
+        ("", schema.Consensus(round=1, g=1.0, d=2.0)),
+    ]
+    run.events.unlink()
+    write(run.events, lines)
+    [section] = figures_of(run).mixing()
+    influence, _, distance = (one.drawing for one in section.figures)
+    assert section.title == "generators and discriminators"
+    assert influence.values == [[100, 0], [25, 75]]
+    assert distance.series[0].points == [(20, 2, 2, 2)]

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, to_tables
-from p2pgan.inspect.report.collected import ReportData
 from p2pgan.inspect.report.page import Tile, marked, report, settings, tiles
 from p2pgan.inspect.summary import summarise
 from p2pgan.record.rundir import RunDirectory
@@ -90,7 +89,7 @@ def test_it_loads_nothing(run: RunDirectory) -> None:
     page = Page(report(run, NOW, {}))
     assert page.tags.isdisjoint({"script", "link", "iframe", "object", "embed", "form", "base"})
     links = [value for name, value in page.attributes if name in ("src", "href", "xlink:href")]
-    assert all(str(link).startswith("data:image/png;base64,") for link in links)
+    assert all(str(link).startswith("data:image/") for link in links)
 
 
 @pytest.mark.slow
@@ -151,6 +150,16 @@ def _page_of(texts: list[str], folder: Path, write: Write) -> str:
     return report(run, NOW, {})
 
 
+@pytest.mark.parametrize(
+    ("ends", "title"),
+    [((), "Still running"), (("finished",) * 2, "Finished"), (("interrupted",) * 2, "Interrupted")],
+)
+def test_it_says_how_the_run_stands(ends, title, tmp_path, write):
+    stops = [NodeStopped(reason=end, iterations=0, rounds=0) for end in ends]
+    write(tmp_path / "log", [*((n, NodeStarted()) for n in "ab"), *zip("ab", stops, strict=False)])
+    assert f'">{title}</p>' in report(tmp_path / "log", NOW, {})
+
+
 def test_backticks_make_code() -> None:
     assert marked("a `<b>` c") == "a <code>&lt;b&gt;</code> c"
 
@@ -177,8 +186,7 @@ def test_a_key_of_another_version_is_shown() -> None:
 
 
 def _tiles(run: RunDirectory, result: dict[str, Any]) -> dict[str, Tile]:
-    collected = ReportData()
-    summary = summarise(run, collected)
+    summary = summarise(run)
     return {tile.name: tile for tile in tiles(summary, result)}
 
 

@@ -158,7 +158,7 @@ def test_virtual_time_is_told_in_its_own_seconds(tmp_path: Path, write: Any) -> 
 def test_faults_are_counted(tmp_path: Path, write: Any) -> None:
     path = tmp_path / "events.jsonl"
     write(path, [("a", FaultInjected(fault="freeze"))] * 2)
-    assert "faults    2 injected" in lines_of(path)
+    assert "simulated node `a` frozen from 0.0 s to 1.0 s" in lines_of(path)
 
 
 def test_a_finding_is_told_with_its_cost_and_its_remedy(run: RunDirectory) -> None:

@@ -102,7 +102,7 @@ def test_the_summary_has_the_rest():
         "together": "FID 9.00 of all nodes' images mixed",
         "last step": "`agree` took 23 rounds; FID 30.0 before it; 2 nodes hold the networks of "
         "node `1`",
-        "outages": "7 crash; 5 messages lost",
+        "network": "5 messages lost",
     }
 
 

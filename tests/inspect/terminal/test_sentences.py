@@ -165,7 +165,7 @@ def test_a_vector_is_a_sentence_that_ends_with_its_id(
             {"fault": "full_disk", "detail": "ends"},
             "got disk space back (simulated)",
         ),
-        ("fault_injected", {"fault": "delay", "peer": "1"}, "simulated delay towards `1`"),
+        ("fault_injected", {"fault": "delay", "peer": "1"}, "simulated delay towards node 1"),
         ("consensus", {"g": 0.5}, "consensus distance of G 0.5, of D -"),
         (
             "recognition",

@@ -222,9 +222,9 @@ def test_a_page_for_few_nodes() -> None:
             "spectral gap: 0.25 a round (0: never equal, 1: at once)",
             "  0.5 if all averaged with all their neighbors in every round",
             "reach: a node's training has reached all nodes after 4 rounds (median)",
-            "  1 of 3 did not reach all nodes: `n0`",
+            "  1 did not reach all nodes: `n0`",
             "influence on the others, 1 being an even share (all nodes may have less):",
-            "  `n2` 0.67, `n1` 0.33, `n0` 0.00",
+            "  `n2`: 0.67, `n1`: 0.33, `n0`: 0.00",
             "",
             "Share of each node's networks (row) that each node (column) has trained, in %:",
             "",
@@ -233,8 +233,8 @@ def test_a_page_for_few_nodes() -> None:
             "n1  33  33  33",
             "n2  33  33  33",
             "",
-            "Consensus distances, and what they would be if a round of training always moved nodes",
-            "equally far, 0.5 (G), each in a direction of its own:",
+            "Consensus distances, and what they would be if a round of training always moved",
+            "nodes equally far, 0.5 (G), each in a direction of its own:",
             "",
             "round  G logged  G predicted",
             "1             1          0.9",
@@ -256,8 +256,8 @@ def test_a_page_for_few_nodes() -> None:
 
 def test_of_many_nodes_the_ends_are_named() -> None:
     text = mixing_text([mixing(nodes=20)])
-    assert "  most: `n19` 0.95, `n18` 0.90," in text
-    assert "  least: `n0` 0.00, `n1` 0.05," in text
+    assert "  most: `n19`: 0.95, `n18`: 0.90," in text
+    assert "  least: `n0`: 0.00, `n1`: 0.05," in text
     assert "by who made it" not in text
 
 
