@@ -2,6 +2,7 @@
 
 import math
 import statistics
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Literal
@@ -32,7 +33,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     """The metrics of a run at one scoring."""
 
     round: int
-    """In virtual time, where nodes are in different rounds, the number of the scoring."""
+    """In virtual time, where nodes are in different rounds, the scoring's number, or `_END`."""
     iterations: int
     """Iterations per node."""
     is_trained: bool = True
@@ -74,6 +75,9 @@ class SeedRange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 Value = Callable[[Point], float | None]
+
+_END = sys.maxsize
+"""The round of the last point in virtual time, at which runs of different lengths meet."""
 
 MEGA = 10**6
 
@@ -175,7 +179,7 @@ def read_virtual_curve(log: Log, nodes: int) -> Curve:
             points.append(point)
             fresh = {}
     if points:  # counts of messages are logged after the scores of their round
-        points[-1] = msgspec.structs.replace(points[-1], bytes_per_node=sent / nodes)
+        points[-1] = msgspec.structs.replace(points[-1], round=_END, bytes_per_node=sent / nodes)
     return _curve(points, last, faults_s)
 
 
@@ -210,10 +214,8 @@ def over_seeds(curves: Iterable[Curve], x: Value, y: Value) -> list[SeedRange]:
             place, value = x(point), y(point)
             if place is not None and value is not None:
                 by_round[point.round].append((place, value))
-    return [
-        _seen(statistics.median(place for place, _ in pairs), [value for _, value in pairs])
-        for _, pairs in sorted(by_round.items())
-    ]
+    seen = [_seen(pairs) for _, pairs in sorted(by_round.items())]
+    return [one for one in seen if one.x <= seen[-1].x]  # a long run may pass the median end
 
 
 def iterations(point: Point) -> float | None:
@@ -244,13 +246,13 @@ def after_last_step(curves: Iterable[Curve], x: Value, y: Value) -> SeedRange | 
             value = y(curve.points[-1])
             if place is not None and value is not None:
                 pairs.append((place, value))
-    if not pairs:
-        return None
-    return _seen(statistics.median(place for place, _ in pairs), [value for _, value in pairs])
+    return _seen(pairs) if pairs else None
 
 
-def _seen(x: float, values: Sequence[float]) -> SeedRange:
-    return SeedRange(x=x, low=min(values), middle=statistics.median(values), high=max(values))
+def _seen(pairs: Sequence[tuple[float, float]]) -> SeedRange:
+    places, values = zip(*pairs, strict=True)
+    x, middle = statistics.median(places), statistics.median(values)
+    return SeedRange(x=x, low=min(values), middle=middle, high=max(values))
 
 
 def _forgotten(look: Mapping[str, Classes]) -> float | None:

@@ -15,6 +15,7 @@ from p2pgan.comparison.curves import (
     iterations,
     over_seeds,
     read_curve,
+    read_virtual_curve,
 )
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.read import read
@@ -137,3 +138,18 @@ def test_the_median_of_seeds_leaves_out_what_is_not_finite() -> None:
     curves = [curve(9.0, 4.0), curve(1.0, None), curve(5.0, 8.0), curve(None, None)]
     seen = over_seeds(curves, iterations, lambda point: point.fid)
     assert [(s.x, s.low, s.middle, s.high) for s in seen] == [(10, 1, 5, 9), (20, 4, 6, 8)]
+
+
+def test_runs_of_different_lengths_in_virtual_time_end_in_one_point(tmp_path, write) -> None:
+    curves = []
+    for scorings in (2, 3, 5):
+        path = tmp_path / f"{scorings}.jsonl"
+        scores = (
+            Scores(round=n, iterations=10 * n, fid=100.0 - n, ms=1.0, samples=5)
+            for n in range(1, scorings + 1)
+        )
+        write(path, [("coordinator", body) for body in scores])
+        curves.append(read_virtual_curve(path, 1))
+    seen = over_seeds(curves, iterations, lambda point: point.fid)
+    assert [point.x for point in seen] == [10, 20, 30, 30]
+    assert seen[-1] == SeedRange(x=30, low=95, middle=97, high=98)
