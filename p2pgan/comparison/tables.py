@@ -69,7 +69,7 @@ def to_csv(comparison: GridResults) -> str:
     writer.writerow(["run", "algorithm", "nodes", "seed", *keys, "state", *columns, *named])
     for row in comparison.rows:
         cell = row.cell
-        varied = [cell.vary.get(key, "") for key in keys]
+        varied = [_listed(cell.vary.get(key, "")) for key in keys]
         metrics = [row.figures.get(path) for path in figures]
         values = ["" if value is None else _plain(value) for value in metrics]
         texts = [cell.run, cell.name, cell.nodes, cell.seed, *varied, row.state, *values]
@@ -414,6 +414,11 @@ def _runs(group: Group) -> str:
     whole = len(group.whole)
     text = str(whole) if whole == len(group.rows) else f"{whole} of {len(group.rows)}"
     return f"{text}, {group.diverged} diverged" if group.diverged else text
+
+
+def _listed(value: object) -> object:
+    """Returns a list as JSON, and any other value as it is."""
+    return msgspec.json.encode(value).decode() if isinstance(value, list | tuple) else value
 
 
 def _plain(value: float) -> str:

@@ -1,5 +1,7 @@
 """A comparison runs on either clock, and applies each setting as `simulate` does or refuses it."""
 
+import csv
+import json
 import math
 from collections.abc import Iterator
 from pathlib import Path
@@ -224,5 +226,8 @@ def test_scenarios_are_an_axis_that_can_be_resumed(tmp_path):
     grid = {"algorithms": ["gossip"], "nodes": 3, "clock": "virtual", "vary": vary, "out": tmp_path}
     found = p2pgan.compare(**grid, **SMALL)
     assert [bool(run.events("fault_injected")) for run in found.runs.values()] == [False, True]
+    with (tmp_path / "table.csv").open() as file:
+        cells = [json.loads(row["virtual.scenario"]) for row in csv.DictReader(file)]
+    assert cells == vary["virtual.scenario"]
     assert p2pgan.compare(**grid, **SMALL).scores == found.scores
     assert p2pgan.compare(out=tmp_path, progress=False).scores == found.scores

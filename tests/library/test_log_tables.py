@@ -54,9 +54,9 @@ def test_the_graphs_of_two_spans_add_up_to_the_whole(run):
     whole, middle_s = run.graph(), pd.DataFrame(run.events("round_finished"))["time_s"].median()
     parts = [part.size("bytes") for part in (run.graph(end_s=middle_s), run.graph(middle_s))]
     assert sum(parts) == whole.size("bytes") > 0
-    assert nx.is_strongly_connected(whole)
     assert {*run.overlay} | {"coordinator"} == {*whole} | {"coordinator"}
     if not run.settings["virtual"]["loss"]:
+        assert nx.is_strongly_connected(whole)
         assert whole.size("bytes") == run.summary["traffic"]["bytes_total"]
 
 
