@@ -198,9 +198,9 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
         cls, plan: Experiment, overlay: Overlay, place: NodePlace, known: KnownMembers | None
     ) -> "TapeHeader":
         text = nodelink.render(overlay).decode()
-        known = None
+        members = None
         if known is not None:
-            known = TapedMembers(
+            members = TapedMembers(
                 base=nodelink.render(known.base).decode(),
                 config=known.config,
                 members=known.members,
@@ -217,7 +217,7 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
             config=all_settings(without_places(plan.config)),
             data=plan.data_name,
             overlay=text,
-            known=known,
+            known=members,
             sealed=place.resumption.sealed.encode() if place.resumption is not None else None,
             gives_sums=plan.gives_sums(place.node) if plan.sums_bytes else None,
             is_fresh=place.is_fresh,
