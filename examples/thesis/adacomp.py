@@ -5,7 +5,7 @@ Source: thesis, section 3.3, table 3.1 and figures 3.5, 3.6 (--cnn) and 3.8.
     python examples/thesis/adacomp.py
 
 The default runs are short and do not converge. `--workers 200 --updates 250000` has the thesis's
-size, and `--only` runs a single row. docs/results/thesis.md has the commands and their results.
+size, and `--only` runs a single row. docs/results.md has the commands and their results.
 """
 
 import argparse

@@ -253,7 +253,7 @@ def _reading_words(comparison: GridResults) -> str:
         words += f" Real training images in place of generated ones: FID {fid}."
     if comparison.scorer:
         return words
-    return f"{words} What precision, recall, class KL and nearest mean: `docs/reference/scores.md`."
+    return f"{words} What precision, recall, class KL and nearest mean: `docs/methods/scores.md`."
 
 
 def _on_samples(comparison: GridResults) -> str:

@@ -95,7 +95,7 @@ def _length(vector_P: Tensor) -> float:
 # and `c_i` is added to its networks after every iteration of the next round. If `W` preserves sums,
 # the `c_i` add up to 0, so they do not move the nodes' mean. Permutations, pairs and a
 # coordinator's mean preserve sums. Uncoordinated pushes do not: the `c_i` drift, and the networks
-# with them (measured: `docs/methods/uneven-data.md`).
+# with them (measured: `docs/methods/algorithms.md`).
 #
 # Source: K-GT, algorithm 1 of Liu, Lin, Koloskova and Stich, *Decentralized gradient tracking with
 # local steps*, 2023; with a coordinator it is SCAFFOLD (Karimireddy et al., ICML 2020). Both

@@ -95,7 +95,7 @@ def least_of(most: int) -> int:
 
     `most` is the number of workers that are asked. The result is also the secret-sharing threshold.
     Bonawitz et al. 2017 show that it keeps a single worker's update hidden even from a coordinator
-    that lies to the workers (docs/methods/privacy.md).
+    that lies to the workers (docs/security.md).
     """
     return 2 * most // 3 + 1
 

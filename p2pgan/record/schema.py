@@ -510,7 +510,7 @@ class Scores(Body, frozen=True, kw_only=True):
     metrics: dict[str, float | None] | None = None
     """The metrics of a user's `Task`, by name."""
     uncertainty: Uncertainty | None = None
-    """[How far chance may have moved the FID](scores.md#uncertainty). `fid` and `ms` are means over
+    """[The FID's margin](../methods/scores.md#uncertainty). `fid` and `ms` are means over
     its `draws`, each of `samples` images. Left out for a loss."""
     initial_fid: float | None = None
     """The score of the network with which the run began."""

@@ -19,7 +19,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare_all, with_model
 
 SKEW_MAX: Final = 0.3
-"""The `class_skew` above which averaging fails (`docs/methods/uneven-data.md`)."""
+"""The `class_skew` above which averaging fails (`docs/methods/algorithms.md`)."""
 
 _AVERAGING: Final = ("average", "sum-weights", "push-sum", "pairwise", "federated")
 """The families of algorithms in which a discriminator learns from one node's images at a time."""
@@ -65,7 +65,7 @@ def failure_warning(plan: Experiment, asked: RunConfig, clock: Clock) -> str:
         for name in _REMEDIES
         if not conflicts(replace(asked, algorithm=name), clock, ALGORITHMS[name])
     ]
-    remedy = f"use {' or '.join(names)}" if names else "see `docs/methods/uneven-data.md`"
+    remedy = f"use {' or '.join(names)}" if names else "see `docs/methods/algorithms.md`"
     return (
         f"warning: this run will probably fail: its nodes hold very different classes, and "
         f"`{config.algorithm}` cannot average `{config.model}` over such nodes; {remedy}"

@@ -269,7 +269,7 @@ def test_the_middle_of_an_even_number_is_told(
         add("gossip", 3, seed, summary=summary(40.0))
     text = to_markdown(read(comparison))
     assert ("the median is the mean of the two in the middle" in text) == is_told
-    assert "`docs/reference/scores.md`" in text
+    assert "`docs/methods/scores.md`" in text
 
 
 def test_what_a_coordinator_sends_is_told(comparison: ComparisonDirectory, add: Add) -> None:

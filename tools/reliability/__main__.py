@@ -4,7 +4,7 @@
     python -m tools.reliability --row 2 --preset lan
     python -m tools.reliability --row 3 --minutes 10
 
-The numbers are those of `docs/results/faults.md`.
+The numbers are those of `docs/results.md`.
 """
 
 import sys

@@ -39,7 +39,7 @@ _RATIO_MAX: Final = 0.8
 
 TOO_MANY: Final = 0.05
 """The fraction of copies above which a generator counts as memorizing. See
-`docs/results/attacks.md` for the fractions of small and large training sets."""
+`docs/results.md` for the fractions of small and large training sets."""
 
 
 @dataclass(frozen=True)

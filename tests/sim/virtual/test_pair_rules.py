@@ -1,4 +1,4 @@
-"""Paired daemons pace their rounds and weigh their networks as `docs/methods/pairs.md` says.
+"""Paired daemons pace their rounds and weigh their networks as `docs/methods/gossip.md` says.
 
 The expected values follow from that page's rules, and are compared with what the nodes log.
 """
