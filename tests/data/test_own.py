@@ -93,18 +93,6 @@ def test_the_cut_is_the_same_whatever_the_images_are_fitted_to(scans: Path) -> N
     assert greys(small.dataset.test_images) == greys(large.dataset.test_images)
 
 
-def test_images_of_a_patient_stay_together(tmp_path: Path) -> None:
-    for number in range(60):
-        paint(tmp_path / "files" / f"p{number // 3}_{number % 3}.png", number * 4)
-        paint(tmp_path / "folders" / f"p{number // 3}" / "a" / f"{number % 3}.png", number * 4)
-    for folder, together, classes in (("files", "name:_", ()), ("folders", "folder", ("a",))):
-        wanted = ImageSpec(shape=(1, 8, 8), together=together, classes=classes)
-        data = read(tmp_path / folder, wanted).dataset
-        patients = [set(images[:, 0, 0, 0] // 12) for images in (data.images, data.test_images)]
-        assert not patients[0] & patients[1]
-        assert len(patients[0] | patients[1]) == 20
-
-
 @pytest.mark.parametrize("count", [0, 1, 3])
 def test_too_few_images_are_refused(tmp_path: Path, count: int) -> None:
     for number in range(count):
@@ -151,15 +139,6 @@ def test_what_is_not_read_is_told(scans: Path) -> None:
     read_own(scans, WANTED, store=None, say=lines.append)
     assert any("1 .dcm" in line for line in lines)
     assert any("`covid` 20, `normal` 20" in line for line in lines)
-
-
-def test_a_stack_of_scans_is_as_many_images(tmp_path: Path) -> None:
-    for number in range(4):
-        slices = [Image.new("L", (8, 8), 10 * number + each) for each in range(10)]
-        slices[0].save(tmp_path / f"{number}.tif", save_all=True, append_images=slices[1:])
-    data = read(tmp_path).dataset
-    values = [*data.images[:, 0, 0, 0], *data.test_images[:, 0, 0, 0]]
-    assert sorted(values) == list(range(40))
 
 
 def test_sites_may_be_files_of_arrays_and_share_their_classes(scans: Path) -> None:

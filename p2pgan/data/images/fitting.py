@@ -437,7 +437,7 @@ def _decode(
     """Decodes a file. A few damaged images are tolerated, but a faulty mask raises `DataError`."""
     path = tree.root.joinpath(*file.inside)
     try:
-        decoded = read_image(tree.rules, path, shape, source.archive and source.read(path))
+        decoded = read_image(tree.rules, path, shape, source.read(path) if source.archive else None)
     except dicom.PassedOverError as kind:
         return str(kind)
     except DataError as error:  # without its traceback, which holds the file's content
