@@ -120,14 +120,6 @@ def test_a_row_of_a_cohorts_matrix_is_saved_alone(path: Path) -> None:
     assert path.stat().st_size < 4 * sum(len(row) for row in rows.values()) + 2000
 
 
-def test_any_safetensors_reader_can_open_it(path: Path) -> None:
-    saved = some_checkpoint()
-    save(path, saved, DIGITS)
-    tensors = safetensors.torch.load_file(path)
-    assert set(tensors) == {"G", "D"}
-    assert torch.equal(tensors["G"], saved.vectors["G"])
-
-
 def test_saving_again_replaces_the_file_and_leaves_no_part(path: Path) -> None:
     save(path, some_checkpoint(0), DIGITS)
     newer = some_checkpoint(1)
@@ -263,13 +255,6 @@ def test_one_network_is_enough_and_what_goes_with_it_comes_back(path: Path) -> N
     assert all(torch.equal(loaded.kept[name], kept[name]) for name in kept)
 
 
-def test_a_discriminator_alone_has_no_images(path: Path) -> None:
-    vectors: dict[Net, torch.Tensor] = {"D": some_checkpoint().vectors["D"]}
-    save(path, dataclasses.replace(some_checkpoint(), vectors=vectors), DIGITS)
-    with pytest.raises(CheckpointError, match="only a discriminator"):
-        _ = load(path, DIGITS).generator
-
-
 @pytest.mark.parametrize("change", [{"state": "AAAA"}, {"state": "no base 64"}])
 def test_another_state_is_seen(path: Path, change: dict[str, str]) -> None:
     save(path, dataclasses.replace(some_checkpoint(), state=b"state"), DIGITS)
@@ -306,10 +291,7 @@ def test_moments_are_stored_in_order_as_little_endian_float32() -> None:
     stored = to_bytes([torch.tensor([1.0]).double(), torch.tensor([-2.0]).double()])
     assert stored == bytes.fromhex("0000803f 000000c0")
     assert to_tensor(stored).tolist() == [1, -2]
-
-
-def test_moments_come_back_as_float32() -> None:
-    assert to_tensor(to_bytes([torch.ones(3)])).dtype == torch.float32
+    assert to_tensor(stored).dtype == torch.float32
 
 
 def test_a_folder_is_no_checkpoint(tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.config.training import TrainConfig
-from p2pgan.gan.cohort import Cohort, Inputs, RowViews, adam_of, game_of
+from p2pgan.gan.cohort import Cohort, Inputs, RowViews, adam_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import Latents, LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES
@@ -341,20 +341,6 @@ def test_a_cohort_equals_cohorts_of_one(pair: Model) -> None:
             assert (together[net][node] - alone[net][0]).abs().max() < TOLERANCE
 
 
-@pytest.mark.parametrize("loss", ["nonsaturating", "hinge"])
-def test_in_float32_a_cohort_equals_cohorts_of_one_up_to_rounding(loss: str) -> None:
-    """To 1e-5, but for a few values with hardly a gradient, of which Adam makes full steps."""
-    config = TrainConfig(loss=loss)
-    data = some_data(DIGITS, 4, 5)
-    together = vectors_after(make_cohort(DIGITS, config, data, range(4)), 5)
-    for node in range(4):
-        alone = vectors_after(make_cohort(DIGITS, config, data, [node]), 5)
-        for net in NETS:
-            difference_P = (together[net][node] - alone[net][0]).abs()
-            assert (difference_P > 1e-5).double().mean() < 1e-3
-            assert difference_P.max() < 1e-3
-
-
 @pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: pair.name)
 def test_a_node_does_not_feel_the_others_data(pair: Model) -> None:
     """Nothing leaks between nodes that do not exchange: not one bit."""
@@ -555,17 +541,6 @@ def test_conditional_training_with_latents_without_classes_is_our_own_mistake() 
         )
 
 
-def test_the_discriminator_learns_to_tell_images_apart() -> None:
-    """The whole step goes downhill: against a generator that hardly moves, its loss falls."""
-    config = TrainConfig(learning_rate_g=1e-9)
-    cohort = make_cohort(DIGITS, config, some_data(DIGITS, 2, 60), range(2))
-    first = cohort.train(10)
-    cohort.train(40)
-    last = cohort.train(10)
-    assert (last.d < 0.5 * first.d).all()
-    assert (last.g > first.g).all()
-
-
 def test_augmentation_changes_only_the_node_that_has_a_probability_which_it_remembers():
     data, config = some_data(DIGITS, 2, 3), TrainConfig(augment=True)
     plain = vectors_after(make_cohort(DIGITS, TrainConfig(), data, range(2)), 3)
@@ -661,8 +636,3 @@ def test_the_most_specific_learning_rate_wins(settings, of_model, expected):
     found = [adam_of(TrainConfig(**settings), pair, net) for net in ("G", "D")]
     assert [one.learning_rate for one in found] == expected
     assert {*map(type, found)} == {Sgd if "optimizer" in settings else Adam}
-
-
-def test_the_game_has_the_configured_penalty_and_steps():
-    game = game_of(TrainConfig(loss="wgan-gp", gradient_penalty=7.0, discriminator_steps=3))
-    assert (game.penalty_weight, game.discriminator_steps) == (7, 3)

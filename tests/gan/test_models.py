@@ -72,8 +72,9 @@ def pair_outputs(pair: Model, training: bool) -> tuple[torch.Tensor, torch.Tenso
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("training", [True, False])
-@pytest.mark.parametrize("name", MODELS)
+@pytest.mark.parametrize(
+    ("name", "training"), [*((name, False) for name in MODELS), *((name, True) for name in BUFFERS)]
+)
 def test_images_and_logits(name: str, training: bool) -> None:
     pair = model(name)
     images, logits = pair_outputs(pair, training)

@@ -18,6 +18,7 @@ from p2pgan.gan.models import model
 from p2pgan.run._slots import size_table_of
 from p2pgan.run.results import _erasure
 from p2pgan.run.results.saved import Run
+from p2pgan.run.splits import stored_splits
 from tests.cli.saved_runs import save_run
 from tests.docs import terminal
 from tests.docs.terminal import done
@@ -90,6 +91,7 @@ def test_nothing_stored_makes_or_shows_a_site_that_has_withdrawn(tmp_path):
     printed = done(f"withdraw {path} south --yes")
     assert "names of its classes" in printed.partition("cannot erase")[2]
     assert "averaged weights" in printed
+    assert len(stored_splits(Run.open(path).directory)) == 1
     slots, north = slots_in(path)
     assert slots == north
     assert not any(load(file, Run.open(path).model).kept for file in path.rglob("*.safetensors"))

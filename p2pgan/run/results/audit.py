@@ -158,15 +158,6 @@ class Auditor(CopyCheck):
                 "real": scores[1],
             }
 
-    @property
-    def nearest(self) -> dict[str, tuple[Tensor, Tensor]]:
-        """The nearest training image of each generated (`samples`) and held-out (`tests`) image.
-
-        Each value holds the pixel distances, and the indices of those training images.
-        """
-        found = {name: self._matches[name] for name in ("samples", "tests")}
-        return {name: (one.distances_K, one.places_K) for name, one in found.items()}
-
     def closest(self, count: int) -> tuple[ImagesU8, ImagesU8]:
         """Returns the `count` samples that are most like copies, and their training images."""
         found = self._matches["samples"]

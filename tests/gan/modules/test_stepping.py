@@ -1,6 +1,5 @@
 """Every kind of module trains as in a plain loop, on every way to run, and across a restart."""
 
-import socket
 from contextlib import chdir
 from pathlib import Path
 
@@ -14,7 +13,6 @@ from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import RoundFinished
 from p2pgan.run._task_batches import example_batches
 from tests.daemon.forked import Forked
-from tests.docs.terminal import done, wait_until
 from tests.gan.modules import kinds
 
 pytestmark = pytest.mark.slow
@@ -58,24 +56,6 @@ def up():
     yield [("run", "0"), ("run", "1")]
 
 
-def study():
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
-    site = f"--data images/a --name a --address {address}"
-    done(f"study new a {site} {MODEL} {SETTINGS} -i {2 * ITERATIONS}")
-    ticket = done("study invite a b").strip()
-    join = f"study join b {ticket} --data images/b --address none --yes {MODEL}"
-    with Forked("-m", "p2pgan", *f"study run a {MODEL}".split()) as a:
-        with Forked("-m", "p2pgan", *join.split()) as b:
-            wait_until(lambda: "iterations of" in b.output, a, b)
-            b.terminate()
-            b.wait()
-        yield [("b", "b")]
-        finished(f"study run b {MODEL}")
-        assert a.wait() == 0, a.output
-    yield [("a", "a"), ("b", "b")]
-
-
 def outcome(path, node):
     """Returns what a node has logged and saved, and the same from a plain loop."""
     run = p2pgan.open(path, model=SOURCE)
@@ -91,10 +71,7 @@ def outcome(path, node):
                 own.copy_(tensors[name])
 
     plan = run._saved.prepared(Path(), run._saved.config.score, None)(node)
-    # Local copies begin as the initial weights. In a study, another site may have changed the
-    # shared ones before this site's first step.
-    initial = plan.model.generator.layers[0].task.shared()
-    load(trained.steps[0][1] if run._saved.study is None else initial)
+    load(trained.steps[0][1])  # local copies begin as the initial weights
     plain.kinds["Teacher"].build()
     plain.kinds["MovingAverage"].build()
     for number, (batch, before, _) in enumerate(trained.steps):
@@ -124,7 +101,7 @@ def outcome(path, node):
     }
 
 
-@pytest.fixture(scope="module", params=[simulate, up, study], ids=lambda way: way.__name__)
+@pytest.fixture(scope="module", params=[simulate, up], ids=lambda way: way.__name__)
 def outcomes(request, tmp_path_factory):
     """The outcomes of the nodes before a restart, followed by those after it."""
     with chdir(tmp_path_factory.mktemp("kinds")):

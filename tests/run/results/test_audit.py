@@ -88,9 +88,7 @@ def test_the_closest_samples_are_shown_above_the_images_that_they_copy():
     checked = auditor(np.concatenate([FRESH, TRAINING[7:10] ^ 1]))
     samples, real = checked.closest(3)
     np.testing.assert_array_equal(samples ^ 1, real)
-    distances, places = checked.nearest["samples"]
-    assert sorted(places[distances.argsort()[:3]].tolist()) == [7, 8, 9]
-    assert len(checked.nearest["tests"][0]) == 40
+    assert {*map(bytes, real)} == {*map(bytes, TRAINING[7:10])}
 
 
 @pytest.mark.slow

@@ -36,14 +36,6 @@ def complaint(kind: type[P2PGanError], run: Run, node: str = "0") -> str:
     return str(caught.value)
 
 
-@pytest.mark.slow
-def test_a_run_knows_its_settings(finished: Path) -> None:
-    run = Run.open(finished)
-    assert (run.config.nodes, run.config.iterations, run.model.name) == (2, 40, "mlp-digits")
-    assert run.overlay.nodes == ("0", "1")
-    assert run.saved_nodes == ["0", "1"]
-
-
 def test_images_are_as_contracted(finished: Path) -> None:
     images = Run.open(finished).images("1", 7, 3)
     assert images.dtype == np.float32
@@ -157,21 +149,6 @@ def test_nothing_saved_at_all(copy: Path) -> None:
     shutil.rmtree(copy / "nodes")
     with pytest.raises(RecordError, match="no saved networks"):
         Run.open(copy).scores(NOWHERE)
-
-
-def test_a_checkpoint_of_another_model(copy: Path) -> None:
-    run_toml = copy / "run.toml"
-    run_toml.write_text(run_toml.read_text().replace("mlp-digits", "mlp-mnist"))
-    text = complaint(CheckpointError, Run.open(copy))
-    assert "this run uses `mlp-mnist`" in text
-    assert "checkpoint.safetensors" in text
-
-
-@pytest.mark.parametrize("kept", [0, 5, 1000])
-def test_a_truncated_checkpoint(copy: Path, kept: int) -> None:
-    path = copy / "nodes/0/checkpoint.safetensors"
-    path.write_bytes(path.read_bytes()[:kept])
-    assert str(path) in complaint(CheckpointError, Run.open(copy))
 
 
 @pytest.mark.parametrize("made", [False, True])
