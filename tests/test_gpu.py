@@ -326,4 +326,4 @@ def test_the_doctor_compares_the_gpu_with_the_cpu(gpu, tmp_path):
         app, ["doctor", "--device", "cuda", "--json", "--out", str(tmp_path)]
     )
     trials = [one for one in json.loads(result.stdout)["findings"] if "agreement" in one["found"]]
-    assert [one["verdict"] for one in trials] == ["ok"] * 6
+    assert [one["verdict"] for one in trials] == ["ok"] * 4

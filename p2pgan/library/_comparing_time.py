@@ -58,7 +58,7 @@ def timed(run: PlannedRun, minutes: float) -> PlannedRun:
     The run corrects that estimate after each round.
     """
     run, config = run._replace(cell=replace(run.cell, minutes=minutes)), run.config
-    if model_kind(config.model).is_fitted:  # fitting takes seconds
+    if model_kind(config.model).traits.is_private:  # fitting takes seconds
         return run
     if config.privacy.is_on:
         with in_run(run.cell):

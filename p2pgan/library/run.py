@@ -3,6 +3,7 @@
 import math
 import shutil
 import sys
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -53,7 +54,7 @@ from p2pgan.run.results._finished import to_sample
 from p2pgan.run.results.best_node import taken
 from p2pgan.run.results.personal import personalise
 from p2pgan.run.scoring import spread_out
-from p2pgan.text.wording import count_text, number_text
+from p2pgan.text.wording import count_text, names_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 
@@ -274,7 +275,12 @@ class Run:
         if self._saved.model.step != "own":
             raise ConfigError(message="this run did not train a `Task`", at="task")
         kept = self._saved.checkpoint(self._node(node))
-        self._saved._warn_if_shared_only(kept)
+        if not kept.local and (names := layer_of(self._saved.model).task.local):
+            warnings.warn(
+                f"the checkpoint of `{kept.node}` holds only the shared tensors, so the task's "
+                f"{names_text(names)} is untrained",
+                stacklevel=2,
+            )
         return self._task(kept)
 
     def _task(self, kept: Checkpoint) -> Task:
@@ -351,7 +357,7 @@ class Run:
                 "no `everybody`, `label` or `truncation`, which a `Task` does not support",
                 options,
             )
-            task = self._task(self._saved._for_samples(self._node(node)))
+            task = self._task(self._saved.checkpoint(self._node(node)))
             samples = task_samples(task, count, plain("seed", seed), model.place)
             if samples.isnan().any():
                 raise diverged(str(self.path))

@@ -130,7 +130,7 @@ def _continued(old: Resumed, say: Say, start_s: float) -> tuple[Experiment, floa
     """Prepares a stored run, and returns it with its time limit, of which `say` is told."""
     config = old.config
     _check_generates(config)
-    if not old.minutes or model_kind(config.model).is_fitted:
+    if not old.minutes or model_kind(config.model).traits.is_private:
         return survey_run(config, say).experiment, None
     check_open_length(config)
     forecast = survey_run(config, say)

@@ -94,7 +94,7 @@ def test_the_page_of_a_leak_shows_no_samples_unless_real_images_are_asked_for(
     monkeypatch.setattr("p2pgan.library.audit._SAMPLES", 500)
     images = patterns(np.random.default_rng(0).standard_normal((150, 25)))[:, 0]
     np.savez("scans.npz", x_train=images[:12], x_test=images[12:])
-    quick = "--set score.samples=20 --set score.scorer=random"
+    quick = "--set score.samples=20 --set score.scorer=random --set site.min_patients=12"
     done(f"train scans.npz --out run --set privacy.epsilon=1000 {quick}")
     for page, option, pictures in (("safe.html", "", 0), ("real.html", "--show-real", 2)):
         assert "Do not release" in done(f"audit run --out {page} {option}")

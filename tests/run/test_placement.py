@@ -93,7 +93,7 @@ def test_a_gpu_whose_adam_takes_wrong_steps_is_left(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("pretrained")
-@pytest.mark.parametrize("model", ["cnn-mnist-small", "pixel-64", "parts-32-gray-x2"])
+@pytest.mark.parametrize("model", ["cnn-mnist-small", "joint-32-gray"])
 def test_other_rounding_passes_the_check_and_wrong_steps_do_not(model):
     rng = torch.Generator().manual_seed(0)
 

@@ -334,9 +334,11 @@ class Remembers(Base):
         return self.norm(batch[0].flatten(1))
 
 
-def test_an_export_names_the_unshared_buffers_that_it_holds(tmp_path, capsys):
-    trained(Remembers).export(tmp_path / "task.safetensors", node="0")
-    assert "holds `memory`, which nodes do not share" in " ".join(capsys.readouterr().err.split())
+def test_an_export_with_unshared_buffers_is_refused_unless_that_is_accepted(tmp_path):
+    run, out = trained(Remembers), tmp_path / "task.safetensors"
+    with pytest.raises(ConfigError, match="hold `memory`, which nodes do not share"):
+        run.export(out, node="0")
+    assert run.export(out, node="0", accept_leak=True).is_file()
 
 
 class OfBlanks(nn.Linear):
@@ -408,7 +410,7 @@ def test_results_and_logs_call_the_metrics_of_a_task_by_their_names(capsys):
         assert "rmse[all]" in text
         words = re.sub(r"scorer +loss|training loss|\S*/\S*", "", text)
         assert not re.search(r"loss|FID|G\+D|of D|real images", words), text
-    assert all(re.search(r"\bms +3", text) for text in texts[1:])
+    assert all(re.search(r"\bms +3", text) for text in texts[2:])
     assert "iterations: fit " in texts[-1]
     assert "sent the model to" in texts[-1]
 

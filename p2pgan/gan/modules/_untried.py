@@ -16,8 +16,7 @@ from torch import Tensor, nn
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Linear
-from p2pgan.gan.model import Model
-from p2pgan.gan.model import Model as Built
+from p2pgan.gan.model import Completion, Model
 from p2pgan.gan.modules import trial
 from p2pgan.gan.modules._preparing import called
 from p2pgan.gan.modules._randomness import all_seeded
@@ -63,7 +62,7 @@ class _Untried:
 
     def registered(
         self, network: Network, shape: tuple[int, ...], outline: tuple[str, ...]
-    ) -> Built:
+    ) -> Model:
         """Registers a model that can load weights, but needs real examples before it trains."""
         place = self.code.place
         objective = Objective(outputs=(), classifies=classifies(self.learner), place=place)
@@ -77,11 +76,11 @@ class _Untried:
             outline=outline,
             place=place,
         )
-        model = replace(model, completion=models.Completion(self.from_data, self.from_outline))
+        model = replace(model, completion=Completion(self.from_data, self.from_outline))
         models.OWN_MODELS.add(self.name, model)
         return model
 
-    def from_data(self, inputs: Tensor | None) -> Built:
+    def from_data(self, inputs: Tensor | None) -> Model:
         """Tries the learner on real inputs: as floats, and then as integers if they are whole."""
         if inputs is None:
             raise self.error
@@ -99,7 +98,7 @@ class _Untried:
                 has_tokens = any(type(one) is nn.Embedding for one in self.learner.module.modules())
                 raise other if has_tokens else error from None
 
-    def _tried(self, inputs: Tensor, form: InputForm) -> Built:
+    def _tried(self, inputs: Tensor, form: InputForm) -> Model:
         context = copy_context()
         context.run(EXAMPLES.set, inputs)
         with torch.inference_mode(False), torch.enable_grad(), all_seeded(0):
@@ -108,7 +107,7 @@ class _Untried:
         models.OWN_MODELS.add(self.name, model)
         return model
 
-    def from_outline(self, outline: Sequence[str]) -> Built:
+    def from_outline(self, outline: Sequence[str]) -> Model:
         """Builds the model without a trial, for the inputs that a checkpoint's outline names."""
         if not (match := re.fullmatch(r"network: takes \(([\d, ]+)\)( integers)?", outline[0])):
             raise self.error

@@ -18,6 +18,7 @@ from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.images.cache import remembered
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.inspect.sharing import Sharing
 from p2pgan.record._withdrawn import withdrawn
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
@@ -77,7 +78,7 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
             node, data, all_parts(whole) if run.study else _of_node(run, plan, whole, node)
         )
         return Subject(data=data, sites=[site], classes=classes)
-    names = site_names(config, plan.nodes)
+    names = site_names(config, plan.nodes) | Sharing(run.directory, is_named=False).names
     if not plan.tests:  # the nodes have shards of one data set, and no names but their ids
         names = {one: f"node {one}" for one in names}
     owners = {names[one]: partial(_images_at, plan, one) for one in plan.shards}

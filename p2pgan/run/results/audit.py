@@ -28,10 +28,13 @@ from p2pgan.gan.scoring._alterations import ALTERATIONS, altered
 from p2pgan.gan.scoring._copies import (
     FALSE_ALARM,
     FoundCopies,
+    chance_of,
     chance_of_preference,
     feature_ratios,
 )
 from p2pgan.gan.scoring._search import (
+    DUPLICATE_MAX,
+    Matches,
     are_blank,
     in_parts,
 )
@@ -326,6 +329,30 @@ class MaskAuditor(Auditor):
 
     def copies(self) -> dict[str, FoundCopies]:
         return {"pixels": self._in_pixels()}
+
+    def _in_pixels(self) -> FoundCopies:
+        found = super()._in_pixels()
+        return replace(found, exact=max(found.exact, self._copied))
+
+    def _has_clear_copies(self, threshold: float) -> bool:
+        return bool(self._copied) or super()._has_clear_copies(threshold)
+
+    @cached_property
+    def _copied(self) -> int:
+        """The patients whose mask a sample duplicates, or 0 if chance explains their number.
+
+        Most masks are simple, so one duplicate proves nothing. Real masks show how often one equals
+        another patient's.
+        """
+
+        def duplicated(found: Matches) -> Tensor:
+            places_K = found.places_K[found.ratios_K < DUPLICATE_MAX]
+            return places_K[~self._search.are_blank_M[places_K]]
+
+        copied = len(self._patients[duplicated(self._matches["samples"])].unique())
+        by_chance = sum(len(duplicated(self._matches[name])) for name in ("training", "tests"))
+        chance = chance_of(len(self.samples), 1 + by_chance, len(self._real))[copied]
+        return copied if chance < FALSE_ALARM / self._sites else 0
 
     def attacks_on_samples(self) -> Iterator[tuple[str, Attack, Attack]]:
         _, found, planted = next(super().attacks_on_samples())

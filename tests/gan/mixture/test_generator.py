@@ -250,8 +250,9 @@ def test_a_class_that_the_noise_hides_is_named_and_left_out(tmp_path, monkeypatc
     write_sites(tmp_path, {"a": (0, 1, 2)}, count=150)
     for file in sorted(tmp_path.glob("a/digit-2/*"))[2:]:
         file.unlink()
+    settings = "--set privacy.epsilon=3 --set site.min_patients=1 --set score.samples=20"
     commands = {
-        "train a --set privacy.epsilon=3 --set score.samples=20 --out run": "may be left out",
+        f"train a {settings} --out run": "may be left out",
         "sample run --count 10 --out samples": "makes no images of `digit-2`",
         "export run --out g.safetensors": "makes no images of `digit-2`",
     }

@@ -90,7 +90,7 @@ def test_a_gan_of_volumes_trains_and_a_positive_generator_is_told_the_range():
     judge = nn.Sequential(nn.Flatten(), nn.Linear(64, 1))
     run = p2pgan.simulate(model=(maker, judge), data=torch.zeros(99, 1, 4, 4, 4), **QUICK)
     assert run.sample(3).shape == (3, 1, 4, 4, 4)
-    with pytest.warns(UserWarning, match="range"):
+    with pytest.raises(ConfigError, match="range"):
         admit("model", (nn.Sequential(nn.Linear(8, 64), nn.ReLU()), judge))
 
 

@@ -112,6 +112,7 @@ def test_near_exact_samples_prove_a_leak_as_duplicates_or_at_three_patients(
         ratios_K=torch.tensor([*ratios, 0.6]), places_K=torch.tensor([*places, 7])
     )
     auditor = SimpleNamespace(_matches={"samples": found}, _patients=torch.arange(8) // 2)
+    auditor._are_telling = lambda are_asked: are_asked
     assert Auditor._has_clear_copies(auditor, 0.5) == is_clear
 
 

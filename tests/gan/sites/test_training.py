@@ -147,9 +147,11 @@ def test_a_state_without_momentum_resumes_at_rest(plan):
         average(cohort)
     saved = unpacked(cohort.task.remember(0), "cpu")
     assert saved.pop("momentum")["start"] is not None
+    del saved["format"]
     cohort.task.recall(0, packed(saved))
     recalled = unpacked(cohort.task.remember(0), "cpu")
     assert recalled.pop("momentum")["start"] is None
+    del recalled["format"]
     assert packed(recalled) == packed(saved)
 
 
@@ -191,6 +193,7 @@ def test_a_site_that_is_restored_after_a_round_trains_the_same(sites, period):
 
 
 @pytest.mark.slow
+@pytest.mark.full_size
 def test_a_site_that_has_left_is_replayed_and_so_not_forgotten(sites, monkeypatch):
     monkeypatch.setattr(joint_step, "WARM_UP", 1000)  # its step is cheaper
     monkeypatch.setattr(joint_step, "_PATIENCE_MIN", 2)
@@ -297,6 +300,7 @@ def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.full_size
 @pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
 def test_an_export_makes_the_images_of_both_sites(warm, tmp_path, ending):
     path = tmp_path / f"generator{ending}"
