@@ -57,8 +57,8 @@ def test_no_restart_changes_the_record(tmp_path, model):
     scans, directory = write_scans(tmp_path / "scans"), RunDirectory(tmp_path / "run")
     usual = {"model": model, "batch_size": 4, "iterations": 10}
     first = recorded(plan_of(scans, **usual), "0", directory)
-    assert (first.unit, first.epsilon) == ("image", pytest.approx(5, rel=0.02))
-    changes = [{"site.together": "patient"}, {"site.together": "file"}, {"privacy.delta": 1e-3}]
+    assert (first.unit, first.epsilon) == ("patient", pytest.approx(5, rel=0.02))
+    changes = [{"site.together": "none"}, {"site.together": "file"}, {"privacy.delta": 1e-3}]
     if model.startswith("mixture"):
         changes += [{"privacy.epsilon": 50}, {"privacy.epsilon": 1}]
     for change in changes:

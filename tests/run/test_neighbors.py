@@ -19,6 +19,8 @@ from p2pgan.run.defaults import with_settings
 from p2pgan.run.prepare import prepare
 
 SETTINGS = {"size": 8, "site.color": "gray", "classes": ["common", "rare"], "privacy.epsilon": 9}
+LIMIT = 4
+"""A limit on patients that these small sites reach."""
 SLICES = 3
 
 
@@ -120,7 +122,8 @@ def test_one_more_unit_changes_one_training_unit_and_no_setting(tmp_path, form, 
         for has_more in (False, True):
             place = write_site(tmp_path / f"{seed}{has_more}", form, unit, seed, has_more=has_more)
             given = SETTINGS | {"data": str(place), "nodes": 1, "score.scorer": "random"}
-            given["site.together"] = "auto" if unit == "image" else unit
+            given["site.together"] = "none" if unit == "image" else unit
+            given["site.min_patients"] = LIMIT
             config = with_settings(RunConfig(), given)
             config = with_settings(config, best_settings(config, given, "all nodes", tmp_path))
             plans.append(prepare(config, tmp_path))
@@ -214,7 +217,7 @@ def test_without_its_clipped_gradients_dp_sgd_knows_nothing_of_the_images(
 
     monkeypatch.setattr(PrivacyTerms, "shares", without_real)
     settings = {"algorithm": algorithm, "model": "mlp-digits", "privacy": {"noise": 1}}
-    settings |= {"iterations": 4, "batch_size": 4}
+    settings |= {"iterations": 4, "batch_size": 4, "site": {"min_patients": LIMIT}}
     if algorithm not in ("standalone", "centralised"):
         settings["exchange_every"] = 2
     found = []
