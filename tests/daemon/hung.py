@@ -17,7 +17,7 @@ run_child = children.run_child
 
 def run_hung(post: children.ChildPlan) -> None:
     """As `run_child`, but one node hangs once it trains."""
-    if post.plan.node == HUNG:
+    if post.launch.node == HUNG:
         log = post.stderr.with_name("events.jsonl")
         threading.Thread(target=_hang, args=(log,), daemon=True).start()
     run_child(post)

@@ -5,6 +5,7 @@ import socket
 import stat
 import subprocess
 import sys
+import tempfile
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -135,11 +136,12 @@ def test_an_answer_may_be_longer_than_a_socket_takes_at_once(open_desk):
 
 
 @pytest.fixture
-def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A machine without a runtime folder, whose temporary files lie here."""
-    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path / "none"))
-    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    return tmp_path
+def temporary(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """A machine without a runtime folder. Its temporary files have a path that a socket fits in."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        monkeypatch.setenv("XDG_RUNTIME_DIR", f"{folder}/none")
+        monkeypatch.setattr("tempfile.tempdir", folder)
+        yield Path(folder)
 
 
 @pytest.fixture
@@ -162,9 +164,9 @@ def dead_pid() -> int:
     return ended.pid
 
 
-def test_the_runtime_folder_comes_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
-    assert folder_of(control_socket.new_address()) == tmp_path / "p2pgan"
+def test_the_runtime_folder_comes_first(temporary: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(temporary))
+    assert folder_of(control_socket.new_address()) == temporary / "p2pgan"
 
 
 def test_else_the_folder_is_among_the_temporary_files(temporary: Path) -> None:

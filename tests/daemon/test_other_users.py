@@ -4,7 +4,9 @@ import os
 import random
 
 import pytest
+from typer.testing import CliRunner
 
+from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon import doctor, joining
 from p2pgan.daemon.startup import key_folder
@@ -13,7 +15,7 @@ from p2pgan.errors import RecordError, TransportError
 from p2pgan.files import made_whole, write_atomic
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.private_folder import keep_private
-from tests.daemon.forked import Forked, node_start
+from tests.daemon.forked import node_start
 from tests.daemon.plans import pair
 from tests.sites import write_sites
 
@@ -101,12 +103,13 @@ def test_only_their_own_user_can_join_daemons_on_own_images(tmp_path, monkeypatc
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", ["train", "simulate --data", "up --data"])
-def test_every_way_to_train_leaves_a_private_folder(tmp_path, command):
+def test_every_way_to_train_leaves_a_private_folder(tmp_path, monkeypatch, command):
+    monkeypatch.chdir(tmp_path)
     write_sites(tmp_path / "sites", {"a": (0, 1), "b": (0, 1)})
     first, *option = command.split()
     sites = [word for site in "ab" for word in (*option, f"sites/{site}")]
     words = [first, *sites, "-i", "2", "--out", "run", *QUICK.split()]
-    with Forked("-m", "p2pgan", *words, cwd=tmp_path) as done:
-        assert done.wait() == 0, done.output
+    done = CliRunner().invoke(app, words)
+    assert done.exit_code == 0, done.output
     assert [*tmp_path.glob("run/**/*.png")]
     assert open_to_others(tmp_path / "run") == []

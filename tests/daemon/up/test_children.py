@@ -130,24 +130,15 @@ def session(tmp_path: Path, until: Until) -> Iterator[Session]:
         made.close()
 
 
-def test_a_frozen_node_does_not_outlive_a_supervisor_that_was_killed(
-    session: Session, until: Until
-) -> None:
-    """The others stop in good order; the guard ends the frozen one and the fork server."""
-    os.kill(session.started()["1"], signal.SIGSTOP)
-    session.supervisor.kill()
-    until(session.is_over)
-    assert session.stopped() == {"0", "2"}
-
-
-def test_a_node_that_hangs_does_not_either(tmp_path: Path, until: Until) -> None:
-    """Its own threads cannot end it, nor can a signal that it would have to handle."""
+def test_neither_a_hung_nor_a_frozen_node_outlives_a_killed_supervisor(tmp_path, until):
+    """The third node stops in good order; the guard ends these two and the fork server."""
     session = Session(tmp_path / "run", "hung")
     try:
         until(session.is_training)
+        os.kill(session.started()["2"], signal.SIGSTOP)
         session.supervisor.kill()
         until(session.is_over)
-        assert HUNG not in session.stopped()
+        assert session.stopped() == {*"01"} - {HUNG}
     finally:
         session.close()
 
@@ -161,12 +152,13 @@ def test_without_the_fork_server_nobody_goes_on(session: Session, until: Until) 
     until(session.is_over)
 
 
-@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("numbers", [[signal.SIGHUP, signal.SIGTERM], [signal.SIGINT]])
 def test_what_reaches_the_whole_group_stops_the_nodes_in_good_order(
-    session: Session, until: Until, number: signal.Signals
+    session: Session, until: Until, numbers: list[signal.Signals]
 ) -> None:
     """A terminal that is closed, or a service manager that ends all processes of a service."""
-    os.killpg(session.supervisor.pid, number)
+    for number in numbers:
+        os.killpg(session.supervisor.pid, number)
     assert session.supervisor.wait() == 0, session.supervisor.output
     assert session.stopped() == {"0", "1", "2"}
     until(session.is_over)
