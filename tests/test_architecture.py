@@ -285,7 +285,10 @@ def randomness_is_handed_in(source: Source) -> Breaches:
 
 def functions_take_few_parameters(source: Source) -> Breaches:
     """Commands and their counterparts in Python apart: their parameters are options."""
-    entries = ("cli/", "library/simulation.py", "library/comparison.py", "library/node.py")
+    entries = (
+        "cli/",
+        *(f"library/{name}.py" for name in ("simulation", "comparison", "node", "run")),
+    )
     for function in source.functions():
         a = function.args
         names = {p.arg for p in (*a.posonlyargs, *a.args, *a.kwonlyargs)} - {"self", "cls"}

@@ -235,11 +235,13 @@ class SiteSettings(TypedDict, total=False):
     """How your own images are read: `data`, `folder:PATH`, or a subfolder of `sites:PATH`."""
 
     together: str
-    """Which images belong together, such as one patient's, and are never split between the training
-    and test sets. `patient`: by the patient id in tables, file names or scans. `auto`: the same, if
-    there are such ids and privacy is off. `folder`: by the subfolders of each class, or else by the
-    top folders. `name:SEPARATOR`: by the file name up to the separator, as in `name:_`. `file`: the
-    pages, frames or slices of each file. `none`: each image stands alone.
+    """Which images belong together, such as one patient's. They count as one for
+    `site.min_patients` and for differential privacy, and are never split between the training and
+    test sets. `patient`: by the ids in tables, scans and the names of files and folders, also those
+    of videos and slides. `auto`: the same if there are such ids, and it asks about doubtful names.
+    `folder`: by the subfolders of each class, or else by the top folders. `name:SEPARATOR`: by the
+    file name up to the separator, as in `name:_`. `file`: the pages, frames or slices of each file.
+    `none`: each image stands alone.
     """
     labels: str | None
     """A table that gives each image's class and patient (`--labels`). `None`: the tables among
@@ -263,6 +265,10 @@ class SiteSettings(TypedDict, total=False):
     missing_masks: Literal["refuse", "skip", "empty"]
     """What a run with `masks` does about an image that has no mask. `refuse`: it stops. `skip`: it
     leaves the image out. `empty`: it takes the image to show no label."""
+    burned_in_text: Literal["ask", "skip", "keep"]
+    """What becomes of images that may show a patient's name, such as screen captures and
+    ultrasound. `ask`: a few are left out, and many stop the run. `skip`: all are left out. `keep`:
+    you have checked that they show none, and they are trained on."""
     skip: list[str] | tuple[str, ...]
     """Files and folders to leave out, such as `previews` or `*_edges.png`. A pattern with a `/` is
     a path from the top of the folder, and any other matches a name at any depth."""
@@ -296,8 +302,7 @@ class SiteSettings(TypedDict, total=False):
     """Fraction of the images that is held out for scoring."""
     min_patients: int
     """The fewest patients, or images if there are no patient ids, that a site or one of its classes
-    needs. It holds for every generator that sites train without differential privacy, and for other
-    runs if you set it."""
+    needs. It holds for every generator of your own images, and for other runs if you set it."""
     small_groups: Literal["auto", "omit", "pool"]
     """What a site does below `site.min_patients`. `omit`: it leaves out a small class, and stops if
     nothing is left. `auto`: the same, in runs for which the limit holds unasked. `pool`: a `joint-`
@@ -436,8 +441,8 @@ class RobustSettings(TypedDict, total=False):
 
 
 class PrivacySettings(TypedDict, total=False):
-    """Differential privacy for each image, or for each set of images (such as a patient's) that
-    `site.together` defines. Each node chooses its own values. Private GAN training needs the extra
+    """Differential privacy for each patient (`site.together`), or for each image if no ids are
+    known. Each node chooses its own values. Private GAN training needs the extra
     `p2pgan[privacy]`."""
 
     noise: float
@@ -540,6 +545,11 @@ class VirtualSettings(TypedDict, total=False):
     """Times per hour that a node's disk becomes full, so that it cannot save."""
     full_disk_s: float
     """Mean seconds for which a disk stays full (exponentially distributed)."""
+    scenario: list[str] | tuple[str, ...]
+    """Planned faults, beside the random ones. Each entry is a time and one of these: `cut A B` (a
+    link); `split A …` (these nodes from the rest); `heal [A …]` (the cut or split of these nodes,
+    or all); `stop A …` (a crash); `sleep A …` (offline, keeping the state); `return A …`; `speed
+    FACTOR A …` (times their first speed). An example: `["30 split 0 1", "90 heal"]`."""
     calm_s: float
     """Seconds without faults at the end of `duration_s`, which show whether damage lasts."""
 

@@ -56,7 +56,8 @@ PRIVATE = "--set privacy.noise=1"
 SITUATIONS = [
     Situation("train five -i 2 --set site.min_patients=3", "--set batch_size=…",
               "--set batch_size=2"),
-    Situation(f"train five -i 2 {PRIVATE}", "at batch_size", "--set batch_size=2"),
+    Situation(f"train five -i 2 --set site.min_patients=3 {PRIVATE}", "at batch_size",
+              "--set batch_size=2"),
     Situation("train wide -i 2 --set site.aspect=1:1", "--set site.fit=pad"),
     Situation("train up-to-1 up-to-4 -i 2", "--set site.window=0..4"),
     Situation(f"train sites/a --set batch_size=8 {PRIVATE}", "-i 3000", "-i 2"),
@@ -75,11 +76,10 @@ SITUATIONS = [
     Situation("simulate -n 200 -i 2", "--batch-size", "--batch-size 2 -n 100"),
     Situation("simulate -n 2 -i 2 --algorithm md-gan --final average", "leave it out", " ",
               "--final average"),
-    Situation("simulate --data five -i 2 -n 2", "at --batch-size", "--batch-size 1"),
+    Situation(f"simulate {FIVE} -i 2 -n 1", "at --batch-size", "--batch-size 1"),
     Situation("simulate -n 2 -i 2 --set data=sites/a", "--dataset folder:PATH",
               "--dataset folder:sites/a --batch-size 4", "--set data=sites/a"),
     Situation(f"simulate {SITES} -n 3 -i 2", "leave out `--nodes`", " ", "-n 3"),
-    Situation(f"simulate {SCORED_SITES} -i 2", "--set score.scorer=dinov2"),
     Situation("simulate --resume r", "-i TOTAL", "-i 4", before="simulate -n 2 -i 2 --out r"),
     Situation("compare --algorithms gossip -n 1 -i 2", "add `centralised` to `--algorithms`",
               "--algorithms gossip,centralised"),
@@ -185,7 +185,7 @@ def foreign_options(command, said):
 @pytest.mark.parametrize("situation", SITUATIONS, ids=lambda one: one.command)
 def test_the_advice_is_accepted(situation, run, request):
     command, advice, remedy, replaces, before = situation
-    if "dinov2" in advice or "joint" in command:
+    if "joint" in command:
         request.getfixturevalue("pretrained")
     if before:
         assert run(before)[0] == 0

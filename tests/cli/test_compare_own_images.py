@@ -145,8 +145,11 @@ def test_only_a_diverged_run_is_called_so():
         ("--minutes 1 -i 5", "both processor time and iterations"),
         ("--minutes 1 --vary iterations=5,9", "both processor time and iterations"),
         ("--minutes 1 --algorithms gossip --set privacy.noise=1", "`--iterations`"),
-        ("--algorithms gossip,md-gan --model pixel-8-gray -i 2", "in the run `md-gan-n3-s0`"),
-        ("--algorithms md-gan --vary model=mlp-digits,pixel-8-gray -i 2", "in the run `md-gan"),
+        ("--algorithms gossip,md-gan --model mixture-8-gray-x3", "in the run `md-gan-n3-s0`"),
+        (
+            "--algorithms md-gan --vary model=mlp-digits,mixture-8-gray-x3 -i 2",
+            "in the run `md-gan",
+        ),
         ("--data nowhere", "no such file or folder"),
         ("--nodes 2 -i 2", "number of site folders is 3"),
         ("--draw-only", "leave out --data"),

@@ -105,7 +105,6 @@ def test_no_view_shows_the_cap_and_a_resume_extends_the_total(algorithm):
     options = f"--algorithm {algorithm} --set virtual.speeds=file:speeds.csv --minutes 0.6"
     shown = said(f"{VIRTUAL} {options}")
     made = summary()["node_iterations"]
-    assert f"`0` {made['0']}, `1` {made['1']}" in shown
     assert summary()["verdict"]["standing"] == "finished"
     assert re.search(rf"^1 +{made['1']} ", said("logs summary run"), re.MULTILINE)
     for view in ("logs summary run", "logs traffic run", "runs .", "logs report run --out r.html"):

@@ -70,6 +70,7 @@ def test_a_small_site_is_named_below_the_table_of_the_others(tmp_path):
     write_sites(tmp_path, {"large": (0, 1, 2)}, 100)
     write_sites(tmp_path, {"small": (3,)}, 20)
     data = ["--data", tmp_path / "large", "--data", tmp_path / "small"]
-    text = said("simulate", *data, *SHORT, "--out", tmp_path / "run")
+    said("simulate", *data, *SHORT, "--out", tmp_path / "run")
+    text = said("logs", "summary", tmp_path / "run")
     assert "covered by real images large" in text
-    assert "too few test images to say how well the generator covers `small`" in text
+    assert "too few test images to say how well `small` are covered" in text

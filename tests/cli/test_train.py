@@ -48,7 +48,7 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
         "`dark` 24",
         "model: joint-32 for",
         "Mbit/s",
-        "p2pgan export run",
+        "next: p2pgan sample run",
     ):
         assert said in result.output
     assert "iid" not in result.output
@@ -101,6 +101,7 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
         type("Clock", (), {"monotonic": lambda: now[0]}),
     )
     monkeypatch.setattr(training, "time", clock)
+    monkeypatch.setattr("p2pgan.library.time_limit.time", clock)
     monkeypatch.setattr(_time_limit, "time", clock)
     monkeypatch.setattr(training.Simulation, "busy_s", property(lambda self: 10.0 * self.round))
 
@@ -116,7 +117,8 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
     longer = p2pgan.train(resume="run", minutes=1, progress=False)
     assert longer.summary["iterations"] - before in (5, 6, 7)
     assert not longer.interrupted
-    shortest = p2pgan.train(resume="run", minutes=1e-6, progress=False)
+    with pytest.warns(UserWarning, match="too short"):
+        shortest = p2pgan.train(resume="run", minutes=1e-6, progress=False)
     assert shortest.summary["iterations"] - longer.summary["iterations"] <= 2
 
 

@@ -11,9 +11,9 @@ import typer
 from typer.testing import CliRunner, Result
 
 from p2pgan.cli import logs, results
-from p2pgan.cli import virtual as cli
 from p2pgan.cli.simulate import simulate
 from p2pgan.errors import P2PGanError
+from p2pgan.library.progress import STOPPING_ALL, virtual_progress
 from p2pgan.sim.virtual import run as sim
 
 TINY = ["--clock", "virtual", "-n", "3", "-i", "40", "--exchange-every", "10", "--device", "cpu"]
@@ -109,7 +109,7 @@ def test_an_interrupted_run_is_shown_and_is_status_130(
     result = CliRunner().invoke(app, [*MADE_UP, "--out", out])
     assert result.exit_code == 130
     assert "interrupted" in result.stdout
-    assert cli.STOPPING in result.stderr
+    assert STOPPING_ALL in result.stderr
     assert json.loads((tmp_path / "here/summary.json").read_text())["interrupted"] is True
 
 
@@ -195,9 +195,9 @@ def test_wrong_input_is_one_line_and_writes_nothing(
 
 def test_a_bar_goes_to_terminals_only(capsys: pytest.CaptureFixture[str]) -> None:
     values: dict[str, Any] = {"virtual_s": 1.0, "horizon_s": 4.0, "living": 2, "nodes": 3}
-    with cli.progress() as (on_progress, on_interrupt):
+    with virtual_progress() as (on_progress, on_interrupt):
         on_progress(sim.Progress(**values, iterations=5, events=6, fid=None))
         on_progress(sim.Progress(**values, iterations=5, events=6, fid=7.25))
         assert capsys.readouterr().err == ""
         on_interrupt()
-    assert capsys.readouterr().err.splitlines() == [cli.STOPPING]
+    assert capsys.readouterr().err.splitlines() == [STOPPING_ALL]

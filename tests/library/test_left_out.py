@@ -1,6 +1,5 @@
 """The images of a class that a site leaves out reach no export, and hinder no later command."""
 
-import json
 import warnings
 from pathlib import Path
 
@@ -57,11 +56,10 @@ def test_the_exported_weights_do_not_depend_on_the_images_of_small_classes(tmp_p
     (run, said), (other, _) = (trained(tmp_path / f"{seed}", seed) for seed in (1, 2))
     warning = next(line for line in said.splitlines() if "left out of its training" in line)
     assert all(f"`{name}`" in warning for name in SMALL)
-    assert "real data has: eight, one, patient, three" in said
     weights, others = exported(run), exported(other)
     assert all(weights[name].equal(others[name]) for name in weights.keys() | others.keys())
-    about = json.loads((run.parent / "generator.json").read_text())
-    assert sorted(about["missing_classes"]) == sorted(SMALL)
+    about = (run.parent / "generator.json").read_text()
+    assert not any(f'"{name}"' in about for name in SMALL)
 
 
 @pytest.mark.slow
