@@ -78,7 +78,7 @@ def test_it_is_steered_stopped_and_resumed(either_way, tmp_path, capsys):
             node.wait(0)
     made = node.status()["iterations"]
     node.run.export(tmp_path / "g.safetensors")
-    assert "99 % of test images" in capsys.readouterr().err
+    assert "closer to a training image" in capsys.readouterr().err
     with pytest.raises(p2pgan.ConfigError, match="has ended"):
         node.pause()
     with p2pgan.Node(0, resume=True, **given) as again:
