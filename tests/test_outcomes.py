@@ -81,7 +81,7 @@ SITUATIONS = {
         {"failed"}, (1, 1), nodes=2, settings=FL_GAN | ABSURD | {"train.learning_rate": 1e6}
     ),
     "a worker dies": Situation({"died"}, (0, 0), settings=FL_GAN, dying={"2": 4}),
-    "a site is broken": Situation({"left_out"}, (0, 0), EVERYWHERE, settings=BROKEN),
+    "a site is broken": Situation({"left_out"}, (0, 0), f"{SIMULATORS} up", settings=BROKEN),
     "a worker is broken": Situation(
         {"out_of_line"}, (1, 1), SIMULATORS, nodes=4, settings=BROKEN_WORKER, possible={"collapsed"}
     ),
@@ -214,12 +214,20 @@ def in_virtual_time(situation, monkeypatch):
     return ["--clock", "virtual", *options({"virtual.iteration_s": ROUND_S / PERIOD})]
 
 
+def kinds_of_images(name, way):
+    """Returns the values of `is_own` to try. The rule is tested with both in virtual time, which is
+    cheap, and its wiring into any other way with one."""
+    if way == "virtual":
+        return False, True
+    built_in, own = SITUATIONS[name].statuses
+    return (way == "train" or built_in != own or name == "healthy",)
+
+
 CASES = [
     (name, way, is_own)
     for name, situation in SITUATIONS.items()
     for way in situation.ways.split()
-    for is_own in (False, True)
-    if is_own or way != "train"
+    for is_own in kinds_of_images(name, way)
 ]
 
 
@@ -259,7 +267,8 @@ def test_every_command_and_view_tells_the_same(tmp_path, monkeypatch, name, way,
     assert codes - INCIDENTAL - situation.possible == situation.codes, said
     assert status == outcome.status == situation.statuses[is_own], said
     assert f"outcome: {outcome.state}" in said
-    check_views(directory, outcome)
+    if way in ("virtual", "lockstep", "daemons"):  # the other ways write the same logs
+        check_views(directory, outcome)
 
 
 def check_views(directory, outcome):

@@ -23,7 +23,7 @@ from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.gossip.strategies import Held
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.virtual.faults import outages, resolved
+from p2pgan.sim.virtual.faults import outages, planned_outages, resolved
 from p2pgan.sim.virtual.hardware import speeds
 from p2pgan.sim.virtual.links import Links
 from p2pgan.sim.virtual.run import VirtualRun
@@ -195,9 +195,10 @@ def _physics(design: StandIn) -> Physics:
     machines = speeds(config, nodes, stream(seed, EVERYONE, "machines"))
     mean = sum(machines.values()) / len(machines)
     iteration_s = {node: config.iteration_s * mean / speed for node, speed in machines.items()}
+    random = outages(config, nodes, config.duration_s, iteration_s, seed)
     return Physics(
         links=Links(config, design.overlay, seed=seed, round_s=ROUND_S),
-        outages=outages(config, nodes, config.duration_s, iteration_s, seed),
+        outages=[*random, *planned_outages(config.scenario, design.overlay)],
         iteration_s=iteration_s,
         chunk_bytes=design.config.daemon.chunk_bytes,
         rng=stream(seed, EVERYONE, "network"),

@@ -146,8 +146,8 @@ def slow_down(monkeypatch):
 
     def plan(iteration_s, times, from_s):
         def give_slowly(worker, job):
-            if worker._timeline.now > from_s and worker._iteration_s == pytest.approx(iteration_s):
-                worker._iteration_s *= times
+            if worker._timeline.now > from_s and worker.iteration_s == pytest.approx(iteration_s):
+                worker.iteration_s *= times
             give(worker, job)
 
         monkeypatch.setattr(VirtualWorker, "give", give_slowly)

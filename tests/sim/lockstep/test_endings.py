@@ -65,7 +65,7 @@ def test_a_closed_terminal_saves_the_run(tmp_path, monkeypatch):
     result = CliRunner().invoke(app, words)
     signal.signal(signal.SIGHUP, before)
     assert result.exit_code == 130
-    assert "--resume" in result.stderr
+    assert "--resume" in result.stdout
     assert (tmp_path / "run" / "state.zip").exists()
 
 

@@ -142,14 +142,14 @@ def test_books_stay_at_home_while_pairs_are_judged(
     assert len(judges[max(judges)]) == 7
 
 
-def test_scores_after_the_step_are_the_last_but_no_point_of_the_curve(simulated: Simulate) -> None:
+def test_scores_after_the_step_are_the_last_and_end_the_curve(simulated: Simulate) -> None:
     final = simulated(final="agree")
     marks = [body.after for _, body in bodies(final, Scores)]
     assert marks == [None] * 6 + ["agree"] * 3
     logged = summarise(final.directory)
     assert logged.scores["fid"]["mean"] == final.summary["scores"]["fid"]["mean"]
     before = final.summary["final"]["before"]["scores"]["fid"]["mean"]
-    assert logged.curves.scores[-1].fid.mean == before != logged.scores["fid"]["mean"]
+    assert logged.curves.scores[-1].fid.mean == logged.scores["fid"]["mean"] != before
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind"])

@@ -5,8 +5,9 @@ from collections.abc import Callable
 import pytest
 
 from p2pgan.errors import CheckFailed
+from tests.sim.virtual import planted
 from tests.sim.virtual.planted import PLANTS, WATCHED_PLANTS, Plant
-from tests.sim.virtual.trials import TRIAL_NODES, clean_trial
+from tests.sim.virtual.trials import TRIAL_NODES, Recorded, clean_trial
 from tools.trials import trial
 
 pytestmark = pytest.mark.slow
@@ -16,15 +17,22 @@ SEEDS_MAX = 200
 
 FIRST = {
     "forgotten_timer": 2,
-    "unbounded_queue": 110,
     "torn_checkpoint": 2,
     "mass_lost": 4,
-    "former_life_heard": 61,
     "suspects_for_ever": 5,
     "tables_never_compared": 1,
     "never_mended": 1,
 }
 """A seed that is known to find the mistake, where 0 does not; the search starts there."""
+
+
+AIMED = {
+    "unbounded_queue": {"iteration_s": 0.002, "duration_s": 5.5, "scenario": ("0.1 sleep 1",)},
+    "former_life_heard": {"crash": 0.2, "restart_s": 0.3, "reordering": 0.5, "duplication": 0.3},
+}
+"""Faults that expose a mistake which only one random trial in a hundred finds."""
+
+UNAIMED = [plant for plant in PLANTS + WATCHED_PLANTS if plant.__name__ not in AIMED]
 
 
 def seeds_needed(seeds: range, *, watched: bool) -> tuple[int, CheckFailed]:
@@ -37,7 +45,7 @@ def seeds_needed(seeds: range, *, watched: bool) -> tuple[int, CheckFailed]:
     raise AssertionError(f"{len(seeds)} seeds have not found it")
 
 
-@pytest.mark.parametrize("plant", PLANTS + WATCHED_PLANTS, ids=lambda plant: plant.__name__)
+@pytest.mark.parametrize("plant", UNAIMED, ids=lambda plant: plant.__name__)
 def test_a_planted_mistake_is_found(
     plant: Plant, monkeypatch: pytest.MonkeyPatch, record_property: Callable[[str, object], None]
 ) -> None:
@@ -50,3 +58,18 @@ def test_a_planted_mistake_is_found(
     assert f"--seed {seed} " in error.hint
     assert error.story
     clean_trial(seed, watched=watched)  # without it no check fails
+
+
+@pytest.mark.parametrize("name", AIMED)
+def test_a_rare_mistake_is_found_under_faults_that_aim_at_it(name, monkeypatch, tmp_path) -> None:
+    def play(seed: int, folder: str) -> None:
+        Recorded(tmp_path / folder, seed=seed, virtual=AIMED[name]).play()
+
+    def search() -> None:
+        for seed in range(10):
+            play(seed, str(seed))
+
+    play(0, "clean")
+    getattr(planted, name)(monkeypatch)
+    with pytest.raises(CheckFailed):
+        search()

@@ -453,8 +453,8 @@ def test_lies_reach_others_in_virtual_time_and_clipping_withstands_them(virtual:
     attack = AttackConfig(kind="scaled", strength=100.0, members=("3",))
     settings = {"made_up": MADE_UP, "nodes": 8, "iterations": 400, "attack": attack}
     settings["gate"] = GateConfig(norm=0)  # else no such vector would come to be mixed
-    trusting = virtual("trusting", **settings)
-    wary = virtual("wary", robust=RobustConfig(generator="clipped-gossip"), **settings)
+    trusting = virtual("trusting", robust=RobustConfig(guard=False), **settings)
+    wary = virtual("wary", robust=RobustConfig(generator="clipped-gossip", guard=False), **settings)
     faults = [(record.node, record.body) for record in of(wary, FaultInjected)]
     assert faults == [("3", FaultInjected(fault="attack", detail="scaled of G and D"))]
     assert wary.summary["hostile"] == ["3"]

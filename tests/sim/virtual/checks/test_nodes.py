@@ -89,7 +89,7 @@ def test_a_training_that_never_ends_is_found(tmp_path: Path) -> None:
 def test_a_pause_is_no_fault_of_the_node(tmp_path: Path) -> None:
     recorded = Recorded(tmp_path)
     outage = Outage(kind="pause", nodes=frozenset("1"), from_s=25.0, to_s=90.0)
-    recorded.world._plan(outage)
+    recorded.world.plan(outage)
     recorded.until(90.0)
     slept = [one for one in recorded.moments if one.node == "1" and 26 < one.now < 90]
     assert not any(isinstance(one.event, ev.TrainingDone) for one in slept)
