@@ -36,7 +36,7 @@ _IN_PAIRS: Final = (
 PARTS: Final = {
     "pairs": (
         (
-            "protocol/gossip/_fresh_pairs.py protocol/gossip/_pace.py protocol/gossip/_progress.py "
+            "protocol/gossip/_fresh_pairs.py protocol/gossip/_pace.py "
             "protocol/gossip/_claims.py protocol/gossip/_shared_work.py "
             "protocol/gossip/_transfers.py"
         ),
@@ -44,7 +44,7 @@ PARTS: Final = {
     ),
     "last-mean": (
         (
-            "protocol/gossip/_last_mean.py protocol/gossip/_shares.py protocol/gossip/_missing.py "
+            "protocol/gossip/_last_mean.py protocol/gossip/_shares.py "
             "protocol/gossip/_confirmation.py protocol/gossip/_ending.py"
         ),
         _IN_PAIRS,
@@ -64,7 +64,7 @@ PARTS: Final = {
     "mixing": (
         (
             "mixing/averaging.py mixing/mixers.py mixing/weights.py mixing/robust.py "
-            "mixing/_pairing.py mixing/_newest.py"
+            "mixing/_pairing.py"
         ),
         "mixing",
     ),
