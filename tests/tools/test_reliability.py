@@ -1,30 +1,12 @@
-"""The measurements of reliability: figures, and one real run that is disturbed."""
+"""A run of real daemons is disturbed."""
 
 from pathlib import Path
 
 import pytest
 
 from p2pgan.record.schema import RoundFinished
-from tools.reliability.__main__ import ROWS
 from tools.reliability.chaos import DESCRIPTORS, addresses, chaos, put_beside
-from tools.reliability.limits import WORD
-from tools.reliability.runs import FEW, Outcome, least_squares, spread
-
-
-def test_a_slope_is_that_of_the_line_through_the_points() -> None:
-    assert least_squares({0.0: 1.0, 1.0: 3.0, 2.0: 5.0}) == pytest.approx(2.0)
-    assert least_squares({5.0: 7.0}) == 0.0
-
-
-def test_many_times_are_told_by_their_median_and_the_worst() -> None:
-    assert spread([1.0, 9.0, 2.0]) == "median 2.0 s, worst 9.0 s of 3"
-    assert spread([]) == "never"
-
-
-def test_a_row_is_a_line_of_a_table() -> None:
-    line = ROWS["3"].line("3", Outcome(measured="none", is_met=True))
-    assert line.startswith("| 3 | false deaths")
-    assert line.endswith("| 0 | none | yes |")
+from tools.reliability.runs import FEW
 
 
 @pytest.mark.slow
@@ -42,5 +24,5 @@ def test_a_run_is_disturbed_and_leaves_nothing(tmp_path: Path) -> None:
         assert run.tracebacks() == []
         pids = [run.pid(node) for node in run.nodes]
     stderr = run.family.directory.node_events("0").with_name("stderr.log")
-    assert stderr.read_text().count(WORD) == 1
+    assert stderr.read_text().count("too few for all neighbors") == 1
     assert not any(Path(f"/proc/{pid}").exists() for pid in pids)

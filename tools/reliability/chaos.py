@@ -1,29 +1,25 @@
-"""Real daemons that are killed, frozen and started again on purpose, and what their logs tell.
+"""Real daemons that are killed and started again on purpose, and what their logs tell.
 
 It ends only processes that it has started, and leaves none behind. What is to be wrong with a node
 from its start on lies in files beside its log; see `run_disturbed`.
 """
 
-import json
 import os
 import resource
 import signal
 import time
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-import zmq
-
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon import control, trainer
+from p2pgan.daemon import control
 from p2pgan.daemon.up import children
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.overlay import files as overlay_files
-from p2pgan.record.reader import Follower
 from p2pgan.record.schema import NodeStarted, Record
 from p2pgan.types import COORDINATOR
 
@@ -33,11 +29,6 @@ LOOK_S: Final = 0.05
 DEADLINE_S: Final = 120.0
 """The default timeout of every wait."""
 
-STUCK: Final = "stuck"
-"""A file of this name beside a node's log makes its training hang."""
-
-ROUTES: Final = "routes.json"
-"""A file of this name says where a node connects in place of which addresses."""
 
 DESCRIPTORS: Final = "descriptors"
 """A file of this name says how many files and sockets a node may have open."""
@@ -82,19 +73,6 @@ class Chaos:
             self.status(node)
         return begun_s
 
-    def freeze(self, node: str) -> float:
-        """Stops a process where it is, until `thaw`; the wall time."""
-        return self.signal(node, signal.SIGSTOP)
-
-    def thaw(self, node: str) -> float:
-        """Lets a frozen process go on; the wall time."""
-        return self.signal(node, signal.SIGCONT)
-
-    def hang(self, node: str) -> float:
-        """Lets a node's training hang while the node still answers; the wall time."""
-        self.family.directory.node_events(node).with_name(STUCK).touch()
-        return time.time()
-
     def start_again(self, node: str, *, resume: bool = True) -> float:
         """Starts a node that has ended, at its own address; the wall time."""
         self.family.start_child(self._children[node], resume=resume)
@@ -115,10 +93,6 @@ class Chaos:
         return status
 
     # -- asking ------------------------------------------------------------------------------------
-
-    def follow(self, node: str) -> None:
-        """Also follows the log of a node that was started by hand."""
-        self._followers[node] = Follower(self.family.directory.node_events(node))
 
     def address(self, node: str) -> str:
         """Where a node of the overlay listens."""
@@ -218,20 +192,6 @@ class Chaos:
         pages = int(Path(f"/proc/{self.pid(node)}/statm").read_text().split()[1])
         return pages * os.sysconf("SC_PAGE_SIZE")
 
-    def descriptors(self, node: str) -> int:
-        """Open files and sockets of a node's process (Linux)."""
-        return len(list(Path(f"/proc/{self.pid(node)}/fd").iterdir()))
-
-    def cpu_share(self, node: str, seconds: float = 5.0) -> float:
-        """Cores that a node's process keeps busy, over some seconds from now (Linux)."""
-        before = self._cpu_s(node)
-        self.watch(seconds)
-        return (self._cpu_s(node) - before) / seconds
-
-    def _cpu_s(self, node: str) -> float:
-        fields = Path(f"/proc/{self.pid(node)}/stat").read_text().rpartition(")")[2].split()
-        return sum(map(int, fields[11:13])) / os.sysconf("SC_CLK_TCK")
-
     def tracebacks(self) -> list[str]:
         """Nodes whose stderr holds one."""
         files = {
@@ -288,32 +248,7 @@ def put_beside(family: NodeProcesses, node: str, name: str, text: str) -> None:
 def run_disturbed(post: children.ChildPlan) -> None:
     """A node as under `up`, with what the files beside its log say is wrong with it."""
     folder = post.stderr.parent
-    _hang_at(folder / STUCK)
-    if (routes := folder / ROUTES).exists():
-        _go_by(json.loads(routes.read_text(encoding="utf-8")))
     if (limit := folder / DESCRIPTORS).exists():
         most = int(limit.read_text(encoding="utf-8"))
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     run_plain(post)
-
-
-def _hang_at(mark: Path) -> None:
-    """Has the training hang for ever once there is a file."""
-    resize = trainer.Trainer._resize
-
-    def stuck(self: trainer.Trainer, count: int, took_s: float) -> None:
-        while mark.exists():
-            time.sleep(LOOK_S)
-        resize(self, count, took_s)
-
-    trainer.Trainer._resize = stuck  # type: ignore[method-assign]
-
-
-def _go_by(routes: Mapping[str, str]) -> None:
-    """Redirects every connection of this process, however it has learned of the address."""
-    connect = zmq.Socket.connect
-
-    def connect_by(self: zmq.Socket, address: str) -> object:
-        return connect(self, routes.get(address, address))
-
-    zmq.Socket.connect = connect_by

@@ -1,11 +1,10 @@
 """What all measurements share: the runs that they disturb, and how they tell what they found."""
 
 import tempfile
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from statistics import linear_regression, median
 from typing import Any, Final
 
 import msgspec
@@ -33,9 +32,6 @@ CONFIG: Final = RunConfig(
 )
 
 FEW: Final = msgspec.structs.replace(CONFIG, nodes=4, overlay="ring")
-
-QUIET: Final = msgspec.structs.replace(CONFIG, exchange_every=400)
-"""For long runs: a few exchanges a second, so that logs stay small."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -102,20 +98,3 @@ class Row:
         """As Markdown."""
         met = "yes" if outcome.is_met else "no"
         return f"| {name} | {self.what} | {self.bar} | {outcome.measured} | {met} |"
-
-
-def spread(values: Sequence[float], unit: str = " s") -> str:
-    """Median and largest of several measurements."""
-    if not values:
-        return "never"
-    return f"median {median(values):.1f}{unit}, worst {max(values):.1f}{unit} of {len(values)}"
-
-
-def neighbors(run: Chaos, node: str) -> list[str]:
-    """Neighbors of a node in the overlay that the run began with."""
-    return sorted(run.family.experiment.overlay.neighbors(node))
-
-
-def least_squares(points: Mapping[float, float]) -> float:
-    """Slope of the line through points, 0 if there are fewer than two."""
-    return linear_regression([*points], [*points.values()]).slope if len(points) > 1 else 0.0

@@ -2,7 +2,6 @@
 
     python -m tools.studies.copies mnist brain.npz eurosat.npz
     python -m tools.studies.copies brain.npz --audits 10
-    python -m tools.studies.copies eurosat.npz --cost 5000
 
 Each data set is a built-in one, or a `.npz` file of `images`. It is cut at random into training
 images, held-out images that set the threshold as in `score --copies`, and honest images. Copies of
@@ -12,8 +11,6 @@ and is matched with its own image or a duplicate of that.
 
 import argparse
 import itertools
-import resource
-import time
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
@@ -125,20 +122,6 @@ def audits(name: str, options: argparse.Namespace) -> None:
     print(f"{Path(name).name}: " + "; ".join(f"{k}: {dict(v)}" for k, v in outcomes.items()))
 
 
-def cost(name: str, options: argparse.Namespace) -> None:
-    """Prints the processor time and the further memory of a search among so many images."""
-    rng, images = np.random.default_rng(options.seed), images_of(name)
-    training = images[rng.integers(len(images), size=options.cost)]
-    samples = altered(images[:250], ["warp"], rng)[rng.integers(250, size=options.samples)]
-    before, start_s = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss, time.process_time()
-    Search(in_parts(training)).matches(in_parts(samples))
-    more_mb = (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before) / 1000
-    print(
-        f"{len(samples)} samples, {len(training)} images of {training.nbytes / 1e6:.0f} MB: "
-        f"{time.process_time() - start_s:.1f} s, {more_mb:.0f} MB more"
-    )
-
-
 def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("datasets", nargs="+")
@@ -147,12 +130,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser.add_argument("--copies", type=int, default=50, help="for each change")
     parser.add_argument("--pictures", type=Path, help="a folder for found and missed pairs")
     parser.add_argument("--audits", type=int, help="audit so many generators of each kind instead")
-    parser.add_argument("--cost", type=int, help="time a search among so many images instead")
-    parser.add_argument("--samples", type=int, default=5000, help="of `--cost`")
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args(arguments)
     for name in options.datasets:
-        (cost if options.cost else audits if options.audits else measure)(name, options)
+        (audits if options.audits else measure)(name, options)
 
 
 if __name__ == "__main__":

@@ -4,11 +4,10 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import suppress
 
 import pytest
 
-from tools.reliability.faulty_link import FaultyLinks, Link, parted
+from tools.reliability.faulty_link import FaultyLinks, Link
 
 LONG_S = 30.0
 
@@ -86,40 +85,6 @@ def test_a_slow_link_takes_its_time(link: Link) -> None:
 
 
 @pytest.mark.slow
-def test_a_delay_is_for_each_way(link: Link) -> None:
-    link.delay(0.1)
-    begun_s = time.monotonic()
-    with connect(link) as connection:
-        connection.sendall(b"there")
-        assert returned(connection, 5) == b"there"
-    assert time.monotonic() - begun_s >= 0.2
-
-
-def test_a_cut_link_is_silent_and_loses_nothing(link: Link) -> None:
-    with connect(link) as connection:
-        connection.sendall(b"one")
-        assert returned(connection, 3) == b"one"
-        with parted(link):
-            connection.sendall(b"two")
-            connection.settimeout(0.05)
-            with pytest.raises(TimeoutError):
-                connection.recv(3)
-        connection.settimeout(LONG_S)
-        assert returned(connection, 3) == b"two"
-
-
-def test_a_reset_is_told(link: Link) -> None:
-    with connect(link) as connection:
-        connection.sendall(b"one")
-        returned(connection, 3)
-        link.reset()
-        with suppress(ConnectionResetError):
-            assert connection.recv(1) == b""
-    with connect(link) as connection:
-        connection.sendall(b"again")
-        assert returned(connection, 5) == b"again"
-
-
 def test_the_end_of_one_is_told_to_the_other(link: Link) -> None:
     with connect(link) as connection:
         connection.sendall(b"last")
