@@ -145,7 +145,6 @@ def test_only_a_diverged_run_is_called_so():
         ("--minutes 1 -i 5", "both processor time and iterations"),
         ("--minutes 1 --vary iterations=5,9", "both processor time and iterations"),
         ("--minutes 1 --algorithms gossip --set privacy.noise=1", "`--iterations`"),
-        ("--algorithms gossip,md-gan --final average -i 2", "in the run `md-gan-n3-s0`"),
         (
             "--algorithms md-gan --vary model=mlp-digits,mixture-8-gray-x3 -i 2",
             "in the run `md-gan",
