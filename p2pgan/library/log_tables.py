@@ -1,21 +1,18 @@
 """Turns a run's log into rows of plain values for pandas, and into a graph for networkx."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.vectors.accounts import REPEATED
-from p2pgan.overlay.maps import traffic_graph
+from p2pgan.overlay.maps import TrafficGraph, traffic_graph
 from p2pgan.record import schema
 from p2pgan.record.rundir import Log, records_of
 from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR
-
-if TYPE_CHECKING:
-    from networkx import DiGraph
 
 Row = dict[str, Any]
 
@@ -99,7 +96,7 @@ def _transfer(sender: str, receiver: str, body: schema.VectorBody) -> Row:
     }
 
 
-def exchanges(log: Log, start_s: float, end_s: float) -> "DiGraph":
+def exchanges(log: Log, start_s: float, end_s: float) -> TrafficGraph:
     """Returns who received how much from whom, from `start_s` until before `end_s`."""
     flows = [
         (row["sender"], row["receiver"], 1, row["bytes"] or 0)

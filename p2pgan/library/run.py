@@ -45,6 +45,7 @@ from p2pgan.library.evaluation import Evaluation, check_samples, quality_documen
 from p2pgan.library.generators import label_of
 from p2pgan.library.paths import PathLike, absolute, data_dir
 from p2pgan.library.releasing import check_export, sampler_for_release, write_export
+from p2pgan.overlay.maps import Topology, TrafficGraph
 from p2pgan.pixels import Floats
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import RunOutcome, Scores
@@ -60,7 +61,6 @@ from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
-    from networkx import DiGraph, Graph
 
 PLOTTED_SAMPLES: Final = 18
 """Images per node, to fill the width of the curves."""
@@ -181,7 +181,7 @@ class Run:
         """
         return log_tables.transfers(self._saved.directory)
 
-    def graph(self, start_s: float = 0.0, end_s: float = math.inf) -> "DiGraph":
+    def graph(self, start_s: float = 0.0, end_s: float = math.inf) -> TrafficGraph:
         """Returns the exchanges that arrived from `start_s` until before `end_s`, for networkx.
 
         An edge leads from sender to receiver, and has the number of `transfers` and their `bytes`.
@@ -192,7 +192,7 @@ class Run:
         return log_tables.exchanges(self._saved.directory, start_s, end_s)
 
     @property
-    def overlay(self) -> "Graph":
+    def overlay(self) -> Topology:
         """A copy of the graph that says which nodes may talk, with its attributes, for networkx."""
         return self._saved.overlay.graph.copy()
 

@@ -4,13 +4,19 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
-from typing import Any
+from typing import Any, TypeAlias
 
 import networkx as nx
 
 from p2pgan.errors import OverlayError
 from p2pgan.overlay._properties import link_values, property_of
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph
+
+Topology: TypeAlias = nx.Graph
+"""The graph of an overlay, as networkx has it."""
+
+TrafficGraph: TypeAlias = nx.DiGraph
+"""A graph whose edges lead from senders to receivers."""
 
 _HOP_S = 1e-9
 """Among equally quick routes, this prefers the one with fewest hops."""
@@ -66,7 +72,7 @@ def routes_from_hub(overlay: Overlay) -> dict[str, dict[str, float]]:
     return {}
 
 
-def traffic_graph(nodes: Iterable[str], flows: Iterable[tuple[str, str, int, int]]) -> nx.DiGraph:
+def traffic_graph(nodes: Iterable[str], flows: Iterable[tuple[str, str, int, int]]) -> TrafficGraph:
     """Sums up flows, each a sender, a receiver, a number of `transfers` and their `bytes`."""
     graph = nx.DiGraph()
     graph.add_nodes_from(nodes)

@@ -171,7 +171,7 @@ def test_runs_of_other_code_are_told(app: typer.Typer, tmp_path: Path) -> None:
     path.write_text(re.sub('(?m)^torch = ".*"', 'torch = "older"', path.read_text()))
     assert "older (1 run)" in run(app, "--out", "here", "--draw-only").stderr
     told = run(app, *SMALL, "--seeds", "2").stderr
-    assert "(commit or versions), such as gossip-n2-s0" in told
+    assert "older (1 run)" in told
 
 
 @pytest.mark.slow

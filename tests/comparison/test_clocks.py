@@ -10,8 +10,10 @@ import networkx as nx
 import pytest
 import tomli_w
 from msgspec import inspect
+from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.cli.app import app
 from p2pgan.cli.compare import _overlays
 from p2pgan.comparison.curves import read_virtual_curve
 from p2pgan.comparison.directory import ComparisonDirectory
@@ -111,6 +113,21 @@ def test_no_command_drops_a_setting_that_another_clock_applies(clock):
             with pytest.raises(ConfigError, match=key):
                 sources.unread(config, clock)
     assert checked
+
+
+@pytest.mark.parametrize(
+    ("command", "setting"),
+    [
+        ("simulate", "membership.preset=wan"),
+        ("compare", "membership.preset=wan"),
+        ("up", "virtual.loss=0.3"),
+    ],
+)
+def test_a_command_refuses_a_setting_of_another_clock(tmp_path, command, setting):
+    words = [command, "-n", "2", "-i", "2", "--set", setting, "--out", str(tmp_path / "run")]
+    error = CliRunner().invoke(app, words).exception
+    assert isinstance(error, ConfigError)
+    assert f"cannot apply `{setting.partition('=')[0]}`" in str(error)
 
 
 @pytest.mark.parametrize(
