@@ -14,7 +14,6 @@ from p2pgan.record.recognition import Classes, Recognitions, recognition_statist
 from p2pgan.record.rundir import Log, records_of
 from p2pgan.record.schema import (
     UNRECORDED,
-    Body,
     Consensus,
     FaultInjected,
     Quality,
@@ -183,7 +182,7 @@ def read_virtual_curve(log: Log, nodes: int) -> Curve:
     return _curve(points, last, faults_s)
 
 
-def _bytes_sent(body: Body) -> int:
+def _bytes_sent(body: object) -> int:
     """Returns the bytes of networks, images and feedback that a record reports as sent."""
     if isinstance(body, Traffic):
         return sum(body.sent[kind].payload_bytes for kind in UNRECORDED if kind in body.sent)

@@ -6,12 +6,12 @@ from typing import Any
 import msgspec
 
 from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.files import natural
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.vectors.accounts import REPEATED
 from p2pgan.overlay.maps import TrafficGraph, traffic_graph
 from p2pgan.record import schema
 from p2pgan.record.rundir import Log, records_of
-from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR
 
 Row = dict[str, Any]
@@ -32,7 +32,7 @@ def _timed(log: Log) -> Iterator[tuple[float, schema.Record]]:
         yield clock.since_s(record), record
 
 
-def _fields_of(body: schema.Body) -> Row:
+def _fields_of(body: msgspec.Struct) -> Row:
     """Returns all fields of a record, with dictionaries in place of nested records."""
     fields = msgspec.structs.asdict(body)
     return {name: msgspec.to_builtins(value) for name, value in fields.items()}

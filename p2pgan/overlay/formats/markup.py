@@ -241,7 +241,7 @@ def _fits_xml(name: str, value: object) -> bool:
     return isinstance(value, str | int | float) and not _NOT_XML.search(f"{name}{value}")
 
 
-def _timed_or_placed(name: str, value: object) -> object:
+def _timed_or_placed(name: str, value: Any) -> object:
     """Returns a position or values over time in the form that networkx writes; else `None`."""
     match name, value:
         case "viz", {"position": {"x": x, "y": y, "z": z}} if _are_numbers([x, y, z], 3):
