@@ -69,6 +69,10 @@ class Stream:
             return held
         return np.delete(np.arange(self.size), held)[self.part[0] :: self.part[1]]
 
+    def batch_at(self, indices: np.ndarray) -> Any:
+        """Returns the examples of an indexed data set at these positions, as one batch."""
+        return next(iter(DataLoader(Subset(self.source, _Indices(indices)), len(indices))))
+
     def some(self, batch: int, count: int, *, is_held_out: bool) -> Iterator[Any]:
         """Returns the first batches, which hold about `count` examples."""
         size = getattr(self.source, "batch_size", None) or batch

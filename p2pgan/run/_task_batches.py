@@ -39,7 +39,7 @@ def example_batches(
                 tensors = (one for one in tree_leaves(batch) if isinstance(one, Tensor))
                 yield Batch(batch, next((len(one) for one in tensors if one.dim()), 1))
             return
-        chosen, read = own._indices(is_held_out=is_held_out), own._batch
+        chosen, read = own._indices(is_held_out=is_held_out), own.batch_at
     elif is_held_out or node not in plan.shards:
         chosen = plan.tests.get(node, np.arange(len(data.test_images)))
         read = partial(_read, plan.model, data.test_images, data.held_out_targets)

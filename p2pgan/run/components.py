@@ -254,8 +254,8 @@ def _of_training(run: Choices) -> Iterator[Feature]:
     for key in run.changed("train.learning_rate_g", "train.learning_rate_d"):
         title = "a generator or discriminator learning rate"
         yield Feature(title, (key,), "discriminator", hint="set `train.learning_rate`")
-    of_networks = ("exchange_epochs", "exchange.moments", "train.ema", "train.tracking")
-    of_networks += ("train.proximal", "codec.format", "score.final_samples")
+    of_networks = ["exchange_epochs", "exchange.moments", "train.ema", "train.tracking"]
+    of_networks += ["train.proximal", "codec.format", "score.final_samples"]
     for key in run.changed(*of_networks) + run.sparse:
         yield Feature("this setting", (key,), "real_networks")
 

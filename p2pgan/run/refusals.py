@@ -74,8 +74,8 @@ def _of_pairs(run: Choices) -> Conflicts:
     if run.family != "average":
         return
     pairs = ("exchange.draw",)
-    of_pushes = ("exchange.fanout", "exchange.probability", "exchange.threshold")
-    of_pushes += ("exchange.staleness", "exchange.fixed_points", "train.tracking")
+    of_pushes = ["exchange.fanout", "exchange.probability", "exchange.threshold"]
+    of_pushes += ["exchange.staleness", "exchange.fixed_points", "train.tracking"]
     for key in run.changed(*of_pushes) + (["model"] if run.task == "mixture" else []):
         why = "a paired node averages with one partner after every round"
         yield Conflict(key, why, "`auto`", "set `exchange.draw=auto`", pairs)
