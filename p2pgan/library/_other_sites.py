@@ -32,7 +32,7 @@ from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.images.sources import Survey
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
-from p2pgan.gan.models import BUILT_IN, fitting_site_model, model
+from p2pgan.gan.models import BUILT_IN, fitting_site_model, model, task_of
 from p2pgan.gan.scoring import resnet
 from p2pgan.library._agreed_start import AgreedStart
 from p2pgan.library._arrival import Arrival
@@ -40,6 +40,7 @@ from p2pgan.library._group import terms_of
 from p2pgan.library.node_options import NodeOptions
 from p2pgan.library.paths import data_dir
 from p2pgan.mixing._counts import rounded_up
+from p2pgan.overlay._group import listed_in
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.links._handover import Taker
 from p2pgan.protocol.links._meeting import NO_IMAGES, READING, Meeting, Proposal
@@ -102,7 +103,7 @@ def other_sites(
         yield Others([], {})
         return
     address = options.address or overlay.address(node)
-    keys = keyring_for(config, options, overlay, arrival.node, say, arrival.old_keys)
+    keys = _keyring_for(config, options, overlay, arrival.node, say, arrival.old_keys)
     own = surveys_of(config, data_dir()) if compares else []
     is_unfit = compares and not own and node != COORDINATOR
     needs_room = waits and not (options.resume or arrival.replaces_run)
@@ -116,7 +117,7 @@ def other_sites(
         start=(start and start.offer) or UNSET,
         is_resumed=options.resume or UNSET,
     )
-    unites = is_new and not (compares or arrival.continues) and names_own_classes(config)
+    unites = is_new and not (compares or arrival.continues) and _names_own_classes(config)
     first = READING if compares or unites else NO_IMAGES
     meeting = Meeting(node, overlay.nodes, first, (), terms_of(config), proposal)
     allow_descriptors()
@@ -259,7 +260,39 @@ def _has_open_aspect(config: RunConfig) -> bool:
     return config.site.aspect is None
 
 
-def names_own_classes(config: RunConfig) -> bool:
+def with_agreed_classes(
+    config: RunConfig, options: NodeOptions, waiting: Attendance | None
+) -> RunConfig:
+    """Returns `config` with the class names of the nodes that are already running or `waiting`.
+
+    This applies only if the node trains on its own labeled images and `classes` is unset.
+    """
+    if config.data is None or config.classes or options.id is None:
+        return config
+    if not (with_model(config).uses_labels or _may_read_labels(config)):
+        return config
+    classes = waiting.earlier_classes() if waiting is not None else ()
+    if not classes:
+        overlay = listed_in(config.overlay)
+        keys = overlay and _keyring_for(config, options, overlay, options.id)
+        classes = joining.classes_of_neighbors(config.overlay, options.id, keys)
+    if not classes and _names_own_classes(
+        config
+    ):  # the name of a class that is left out stays here
+        classes = _trained_own_classes(config)
+    values: dict[str, Any] = {"classes": [*classes]}
+    if classes and config.privacy.is_on:
+        values["privacy.from_images"] = [*dict.fromkeys([*config.privacy.from_images, "classes"])]
+    return with_settings(config, values)
+
+
+def _may_read_labels(config: RunConfig) -> bool:
+    """Whether a user's task or learner trains on files, which may have classes."""
+    is_users = is_own(config.model or "") and task_of(config.model) in ("own", "single")
+    return is_users and held_images(config) is None
+
+
+def _names_own_classes(config: RunConfig) -> bool:
     """Returns whether a node would take the run's class names from its own images."""
     if config.classes or config.start_from or classes_of(config.overlay):
         return False
@@ -268,7 +301,7 @@ def names_own_classes(config: RunConfig) -> bool:
     return is_built_in and has_files and config.train.conditional
 
 
-def trained_own_classes(config: RunConfig) -> tuple[str, ...]:
+def _trained_own_classes(config: RunConfig) -> tuple[str, ...]:
     """Returns the classes of a node's images, without those that have too few patients."""
     names = {name for survey in surveys_of(config, data_dir()) for name in survey.labels}
     return _trained_classes(config, sorted(names)) if 0 < len(names) <= CLASSES_MAX else ()
@@ -279,7 +312,7 @@ def _classes_alone(config: RunConfig, given: Collection[str], say: Say) -> tuple
     own = surveys_of(config, data_dir())
     run = Situation(config=config, given=given, way="daemon", data_dir=data_dir(), sites=own)
     with reading_progress(say):
-        return trained_own_classes(resolve(run, resnet.fetched).config)
+        return _trained_own_classes(resolve(run, resnet.fetched).config)
 
 
 def _classes_to_tell(alone: RunConfig, own: Survey) -> tuple[str, ...]:
@@ -368,7 +401,7 @@ def _overlay_to_meet(config: RunConfig) -> Overlay | None:
     return None
 
 
-def keyring_for(
+def _keyring_for(
     config: RunConfig,
     options: NodeOptions,
     overlay: Overlay,

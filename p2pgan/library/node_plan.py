@@ -20,7 +20,7 @@ from p2pgan.daemon._meeting import Attendance
 from p2pgan.daemon._progress import plan_line
 from p2pgan.daemon.directory import claim, find_run, join_directory, resumed_config
 from p2pgan.daemon.http import HealthServer
-from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
+from p2pgan.daemon.joining import overlay_file
 from p2pgan.daemon.network._identity import check_member
 from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.daemon.startup import NodePlan, check_addresses
@@ -30,17 +30,15 @@ from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
-from p2pgan.gan.models import model, task_of
+from p2pgan.gan.models import model
 from p2pgan.library._arrival import Arrival
 from p2pgan.library._edition_at_site import EditionAtSite
 from p2pgan.library._group import with_group
 from p2pgan.library._other_sites import (
     Others,
     check_classes,
-    keyring_for,
-    names_own_classes,
     other_sites,
-    trained_own_classes,
+    with_agreed_classes,
 )
 from p2pgan.library._protection import TUNED_PROTECTIONS, check_agreed, check_not_weaker
 from p2pgan.library._servers import behind_router, newcomer_defaults, server_defaults
@@ -57,7 +55,6 @@ from p2pgan.overlay.graph import composed
 from p2pgan.overlay.resolve import file_of, is_family
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._known_failures import failure_warning
-from p2pgan.run._reading import held_images
 from p2pgan.run._scoring_time import fewer_scorings
 from p2pgan.run._situation import has_own_images
 from p2pgan.run.defaults import with_settings
@@ -239,7 +236,7 @@ class _ListedNode:
             arrival.edition.check_protection(config, self.chosen)
         if sites:
             check_classes(config, given)
-        self.config = config if sites else _with_agreed_classes(config, self.options, waiting)
+        self.config = config if sites else with_agreed_classes(config, self.options, waiting)
         return best
 
     def _prepare(self, plain: RunConfig) -> tuple[Experiment, str]:
@@ -412,36 +409,6 @@ def _with_known_data(config: RunConfig, directory: RunDirectory, node: str | Non
     return config
 
 
-def _with_agreed_classes(
-    config: RunConfig, options: NodeOptions, waiting: Attendance | None
-) -> RunConfig:
-    """Returns `config` with the class names of the nodes that are already running or `waiting`.
-
-    This applies only if the node trains on its own labeled images and `classes` is unset.
-    """
-    if config.data is None or config.classes or options.id is None:
-        return config
-    if not (with_model(config).uses_labels or _may_read_labels(config)):
-        return config
-    classes = waiting.earlier_classes() if waiting is not None else ()
-    if not classes:
-        overlay = listed_in(config.overlay)
-        keys = overlay and keyring_for(config, options, overlay, options.id)
-        classes = classes_of_neighbors(config.overlay, options.id, keys)
-    if not classes and names_own_classes(config):  # the name of a class that is left out stays here
-        classes = trained_own_classes(config)
-    values: dict[str, Any] = {"classes": [*classes]}
-    if classes and config.privacy.is_on:
-        values["privacy.from_images"] = [*dict.fromkeys([*config.privacy.from_images, "classes"])]
-    return with_settings(config, values)
-
-
-def _may_read_labels(config: RunConfig) -> bool:
-    """Whether a user's task or learner trains on files, which may have classes."""
-    is_users = is_own(config.model or "") and task_of(config.model) in ("own", "single")
-    return is_users and held_images(config) is None
-
-
 def _tell_left_out(plan: Experiment, node: str, say: Say) -> None:
     """Warns if a node trains on only its shard of a `folder:` data set.
 
@@ -482,7 +449,7 @@ def _joining(
             at="--join",
             hint="leave them out; the run that you join determines both",
         )
-    usual_address = options.address or joining.place_beside(member)
+    given, usual_address = flat(sources.given()), options.address or joining.place_beside(member)
     _warn_of_own_settings(sources.given(), say)
     options = options.named(sources.config())
     charter = joining.ask(member, keys=_keys_to_join(sources.config(), options))
@@ -490,8 +457,8 @@ def _joining(
     if options.id and directories.has_only_begun(directory, options.id):
         options = options._replace(resume=False)
     common = joining.settings_of(charter)
-    _warn_of_overrides(_changes_to(told_form(flat(common)), flat(sources.given())), say)
-    _check_same_code(flat(sources.given()), flat(common))
+    _warn_of_overrides(_changes_to(told_form(flat(common)), given), say)
+    _check_same_code(given, flat(common))
     layers = [(common, f"the run at {member}")]
     if options.resume:
         options = options.resumed(directory)
@@ -504,7 +471,7 @@ def _joining(
     config = options.local(sources.config(*layers))
     config = _with_known_data(config, directory, new.node)
     if not options.resume:
-        config = with_settings(config, newcomer_defaults(config, flat(sources.given()), member))
+        config = with_settings(config, newcomer_defaults(config, given, member))
     receivers = {row.node for row in charter.members} - {new.node}
     tell_terms(config, new.node, receivers, say, resumes=options.resume)
     if line := sources.unread(config, "daemons"):
@@ -518,12 +485,12 @@ def _joining(
         raise error.changed(hint=hint) from None
     except DataError as error:
         if "`classes`" in (error.hint or ""):  # a newcomer cannot change the run's classes
-            check_classes(config, flat(sources.given()))
+            check_classes(config, given)
         raise
     if new.is_worker:
         plan = with_worker(plan, new.node, new.since)
     if not options.resume:
-        plan = _in_time(plan, new.node, flat(sources.given()))
+        plan = _in_time(plan, new.node, given)
     join_directory(plan, directory, charter.run, new.node, resume=options.resume)
     if config.data is not None:
         _remember(directory.path, new.node, config.data, say)
