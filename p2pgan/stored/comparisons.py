@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from p2pgan.config.toml import flat, keys, read_settings
+from p2pgan.config.toml import flat, keys, read_settings, read_tables
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.stored import settings
 
@@ -33,16 +33,16 @@ def current(tables: Mapping[str, Any], path: Path) -> dict[str, Any]:
         converted["base"] = settings.current(base, str(path))
         converted["variants"] = {name: settings.current(variants[name]) for name in variants}
         if version == 1:
-            converted["cells"] = [_cell(cell, base, path) for cell in tables.get("cells", ())]
+            converted["cells"] = [_cell(cell, path) for cell in tables.get("cells", ())]
     return converted
 
 
-def _cell(cell: Mapping[str, Any], base: Mapping[str, Any], path: Path) -> dict[str, Any]:
+def _cell(cell: Mapping[str, Any], path: Path) -> dict[str, Any]:
     """Returns a run's entry with the defaults that it was trained with, as far as they exist."""
     defaults = {key: value for key, value in cell.get("defaults", {}).items() if key in keys()}
-    if "md.logarithm" not in flat(base):  # 0.1.0 had no such setting
-        with suppress(ConfigError):  # the run was not begun
-            own = flat(read_settings(path.parent / "runs" / cell["run"] / "run.toml"))
-            if own.get("md.logarithm") == "natural":
-                defaults["md.logarithm"] = "natural"
+    with suppress(ConfigError):  # the run was not begun
+        run_toml = path.parent / "runs" / cell["run"] / "run.toml"
+        written = flat(read_tables(run_toml))
+        converted = flat(read_settings(run_toml)).items()
+        defaults |= {key: value for key, value in converted if written.get(key) != value}
     return {**cell, "defaults": defaults}

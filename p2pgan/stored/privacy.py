@@ -81,7 +81,8 @@ def unrecorded(config: RunConfig, directory: RunDirectory, spent: float, unit: U
     """
     revision = _revision(directory.path)
     unit = _logged_unit(directory.event_files(), unit) if revision >= 3 else "image"
-    return _limited(config, spent, unit, revision)
+    unlimited = replace(config, site=replace(config.site, min_patients=1))  # as it was trained
+    return _limited(unlimited, spent, unit, revision)
 
 
 def logged_epsilon(config: RunConfig, directory: RunDirectory) -> float | None:

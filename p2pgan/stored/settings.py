@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.errors import ConfigError
 
 FORMAT: Final = 10
@@ -55,19 +56,36 @@ def current(tables: Mapping[str, Any], at: str = "run.toml") -> dict[str, Any]:
     if revision <= 4 and str(settings.get("model")).startswith("classifier-"):
         settings["model"] += "-signed"  # it saw pixels in [-1, 1]
     privacy = settings.get("privacy")
-    is_on = isinstance(privacy, Mapping) and (privacy.get("noise") or privacy.get("epsilon"))
-    if revision <= 2 and isinstance(privacy, Mapping) and not is_on:
+    if revision <= 2 and isinstance(privacy, Mapping) and not _is_private(settings):
         settings["privacy"] = {key: one for key, one in privacy.items() if key != "budget"}
-    if revision < FORMAT:  # it keeps the images that it has trained on, and its ledger's unit
-        _fill_in(settings, "site", burned_in_text="keep")
-        if is_on and settings.get("site", {}).get("together") == "auto":
-            settings["site"] = {**settings["site"], "together": "none"}
+    if revision < FORMAT:
+        settings = _with_its_images(settings)
     nodes = settings.get("nodes")
     if isinstance(nodes, int) and nodes > _TABLE_NODES_MAX:
         _fill_in(settings, "membership", views="table")
     if settings.get("algorithm") == "md-gan":
         _fill_in(settings, "md", logarithm="natural")
     return settings
+
+
+def _with_its_images(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns settings of 0.7.0 or earlier that keep a run's images, and its ledger's unit.
+
+    A private run had no limit on patients. A mixture has released its statistics, so it gets none.
+    """
+    if not isinstance(site := settings.get("site"), Mapping):
+        return {**settings}
+    site = {"burned_in_text": "keep", **site}
+    if _is_private(settings) and site.get("together") == "auto":
+        site["together"] = "none"
+    if _is_private(settings) and model_kind(str(settings.get("model"))).traits.is_private:
+        site["min_patients"] = 1
+    return {**settings, "site": site}
+
+
+def _is_private(settings: Mapping[str, Any]) -> bool:
+    privacy = settings.get("privacy")
+    return isinstance(privacy, Mapping) and bool(privacy.get("noise") or privacy.get("epsilon"))
 
 
 def _fill_in(settings: dict[str, Any], table: str, **values: Any) -> None:

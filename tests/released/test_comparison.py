@@ -47,5 +47,7 @@ def test_a_new_run_gets_the_settings_of_the_stored_ones(settings):
         flat(read_settings(Path(f"grid/runs/{name}-n3-s0/run.toml")))
         for name in ("gossip", "gossip-ind")
     )
-    assert {key for key in old if old[key] != new[key]} == {"algorithm", "device"}
+    changed = {key for key in old if old[key] != new[key]}
+    assert changed == {"algorithm", "device", "site.burned_in_text"}
+    assert new["site.burned_in_text"] == "ask"  # a new run has today's protection
     assert (old["device"], new["device"]) == ("cpu", "auto")
