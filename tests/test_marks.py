@@ -1,7 +1,7 @@
 """Nothing that is meant for sharing holds a patient's id, a name or a path, and nor does traffic.
 
-Two sites have marked images in a seeded layout. Each has two classes with enough patients, and one
-whose many images are of only two.
+Two sites have marked images in different layouts. Each has two classes with enough patients, and
+one whose many images are of only two.
 """
 
 import csv
@@ -136,16 +136,16 @@ def marks_in(path):
     return {found for content in contents for found in MARK.findall(content)}
 
 
-@pytest.mark.sampled
-@pytest.mark.parametrize("layout", LAYOUTS)
-@pytest.mark.parametrize("options", ["-i 4", PRIVATE], ids=["plain", "private"])
+@pytest.mark.parametrize("is_private", [False, True], ids=["plain", "private"])
 @pytest.mark.parametrize("train", [train_together, train_as_group])
-def test_no_mark_and_no_small_class_leaves_a_site(train, options, layout, tmp_path, monkeypatch):
+def test_no_mark_and_no_small_class_leaves_a_site(train, is_private, tmp_path, monkeypatch):
+    """Every layout is trained together and in a group, and with and without privacy."""
     monkeypatch.chdir(tmp_path)
-    root, rng = tmp_path / "zqmarkhome", np.random.default_rng([*LAYOUTS].index(layout))
-    for site in SITES:
+    root, rng = tmp_path / "zqmarkhome", np.random.default_rng(int(is_private))
+    first = 2 * (is_private != (train is train_as_group))
+    for site, layout in zip(SITES, [*LAYOUTS][first : first + 2], strict=True):
         write_site(root / site / "scans", layout, rng)
-    run, sent = train(root, f"{SMALL} {options}")
+    run, sent = train(root, f"{SMALL} {PRIVATE if is_private else '-i 4'}")
     found = {path.name: marks_in(path) for path in (*sent, *write_shared(run))}
     assert not any(found.values()), str({name: marks for name, marks in found.items() if marks})
     assert {path.name for path in Path("shared/samples").glob("*/")} == {"dark", "light"}

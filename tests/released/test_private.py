@@ -45,16 +45,16 @@ def claimed(name):
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:changed since the last start")
-def test_a_simulation_resumes_and_exports_its_epsilon_with_the_limits_of_its_revision():
+def test_a_simulation_exports_its_epsilon_with_the_limits_of_its_revision():
     before = claimed("mixture")
     assert before["epsilon"] == pytest.approx(4.9622, abs=1e-4)
     assert any("TIFF" in line for line in before["not_covered"])
     assert before["unit"] == "image"  # the images have moved, so nothing shows that each has an id
-    run = p2pgan.simulate(resume="mixture", dataset="sites:scans|", iterations=2, progress=False)
-    run.export("g.safetensors")
+    with pytest.raises(p2pgan.CheckpointError, match=r"the earlier version .* held out"):
+        p2pgan.simulate(resume="mixture", dataset="sites:scans|", iterations=2, progress=False)
+    p2pgan.open("mixture").export("g.safetensors")
     after = json.loads(Path("g.json").read_text())["privacy"]
-    assert (after["epsilon"], after["unit"]) == (pytest.approx(before["epsilon"]), "patient")
-    assert after == json.loads(Path("mixture/guarantee.json").read_text())
+    assert after == before
 
 
 def test_a_daemon_sends_its_stored_statistics_again_and_spends_nothing():
