@@ -412,6 +412,8 @@ class CohortWork(ScoredWork):
             guard.merged()
 
     def describe(self) -> bytes:
+        if not isinstance(self._plan, Experiment):  # a stand-in has no images to protect
+            return self._plan.sums(self._node)
         return shared_sums(self._plan, self._node, self._place.checkpoint.parent)
 
     def score(self) -> NodeScores:
