@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from p2pgan import open as open_run
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.inspect.report.page import report
@@ -16,13 +17,14 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.wording import bytes_text, duration_text, figure_text
 from tests.docs.terminal import p2pgan
 
-SEEDS = int(os.environ.get("P2PGAN_VIEW_SEEDS", "6"))
+SEEDS = int(os.environ.get("VIEW_SEEDS", "6"))
 
 FAULTS = {
     "simulate": ["", "--set final=none"],
     "simulate --clock virtual": [
         "--set virtual.loss=0.2",
         "--set virtual.crash=0.01",
+        """--set 'virtual.scenario=["0.05 split 0", "0.15 heal", "0.2 stop 1", "0.25 return 1"]'""",
         "--set virtual.sessions=lognormal:0.2,0.5,0.1",
     ],
 }
@@ -33,7 +35,7 @@ def command_of(seed):
     clock = [*FAULTS][seed % 2]
     algorithm = rng.choice(["gossip", "gossip", "gosgd", "fl-gan", "md-gan"])
     return (
-        f"{clock} --algorithm {algorithm} -n {rng.randint(2, 5)} -i 40 --exchange-every 5 "
+        f"{clock} --algorithm {algorithm} -n {rng.randint(2, 4)} -i 30 --exchange-every 5 "
         f"--seed {seed} --no-pictures --set score.samples=32 --set score.times=3 "
         f"--set engine.threads=1 {rng.choice(FAULTS[clock])}"
     )
@@ -44,9 +46,12 @@ def assert_views_agree(run, ending):
     for _ in watched.look():
         pass
     seen, outcome = glance(watched, None), summary.outcome
-    page = html.unescape(re.sub(r"<[^>]*>", " ", report(run, datetime.now(UTC), {})))
+    source = report(run, datetime.now(UTC), {})
+    page, opened = html.unescape(re.sub(r"<[^>]*>", " ", source)), open_run(run.path)
     texts = ending, p2pgan(f"logs summary {run}").stdout, " ".join(page.split())
     assert (seen.outcome, seen.iterations) == (outcome, summary.iterations)
+    assert (opened.outcome, opened.summary["iterations"]) == (outcome, summary.iterations)
+    assert watched.advice() == summary.advice
     assert seen.spent_s == summary.spent_s
     assert seen.traffic.startswith(bytes_text(summary.payload_bytes))
     figures = [bytes_text(summary.payload_bytes), duration_text(summary.spent_s)]
@@ -54,13 +59,17 @@ def assert_views_agree(run, ending):
     if seen.fid is not None:
         assert summary.curves.scores[-1].fid.mean == seen.fid == summary.scores["fid"]["mean"]
         assert watched.state(None)["curves"]["fid"][-1][1] == pytest.approx(seen.fid)
+        assert opened.summary["scores"]["fid"]["mean"] == pytest.approx(seen.fid)
+        assert f"FID, in the end {figure_text(seen.fid)}" in source
         figures.append(figure_text(seen.fid))
     assert [(one, text[:9]) for one in figures for text in texts if one not in text] == []
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_all_views_of_a_simulation_with_faults_agree(seed, tmp_path):
+def test_all_views_of_a_simulation_with_faults_agree(seed, tmp_path, monkeypatch):
+    monkeypatch.setattr("p2pgan.inspect.report.figures.figure_of", lambda _: None)
+    monkeypatch.setattr("p2pgan.inspect.report.figures.rendered", lambda *_: b"")
     result = p2pgan(f"{command_of(seed)} --out {tmp_path / 'run'}")
     assert 5 <= len(result.stdout.splitlines()) <= 8, result.output
     assert_views_agree(RunDirectory(tmp_path / "run"), result.stdout)

@@ -27,11 +27,10 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 import p2pgan
-from p2pgan.dashboard.access import Access
+from p2pgan.dashboard.access import HEADERS, Access
 from p2pgan.dashboard.answers import Json
 from p2pgan.dashboard.cards.glance import Glance
 from p2pgan.dashboard.catalog import Catalog
-from p2pgan.dashboard.middleware import HEADERS
 from p2pgan.dashboard.server import Dashboard, listen
 from p2pgan.dashboard.state.watched import drawing_of
 from p2pgan.record.verdict import Ranked
@@ -181,15 +180,10 @@ class MadeUp:
         return {"classes": list("0123456789"), "shards": shards, "is_uneven": False}
 
     def node(self, name: str) -> dict[str, Any]:
-        samples = {"iterations": 400, "count": 1, "columns": 1}
-        samples["url"] = f"/api/runs/{self.name}/nodes/{name}/samples/400.png"  # type: ignore[assignment]
         peer = {"id": "1", "sent": 5, "received": 4, "mixed": 4, "discarded": 0, "dropped": 0}
         state = self.state(self.end_s)
         story = [{**state["news"][0], "node": name, "text": "started"}]
-        return {"id": name, "story": story, "curves": state["curves"]} | {
-            "samples": [samples],
-            "peers": [peer],
-        }
+        return {"id": name, "story": story, "curves": state["curves"], "peers": [peer]}
 
     async def stream(self, sent: int) -> AsyncIterator[str]:
         """What is said after the frame of a number; or made-up traffic without an end."""
@@ -295,7 +289,6 @@ def app(*runs: MadeUp) -> ASGIApp:
             Route(f"{below}/nodes/{{id}}", node),
             Route(f"{below}/nodes/{{id}}/film", film),
             Route(f"{below}/nodes/{{id}}/sheet.png", samples),
-            Route(f"{below}/nodes/{{id}}/samples/{{iterations}}.png", samples),
         ],
     )
 

@@ -69,8 +69,7 @@ def summary(
     from p2pgan.inspect.terminal.overview import summary_text
     from p2pgan.protocol.vectors.gate import MEANINGS
     from p2pgan.record._earlier import earlier_runs
-    from p2pgan.record._recency import is_summed_up
-    from p2pgan.record.rundir import RunDirectory
+    from p2pgan.record.rundir import RunDirectory, is_summed_up
     from p2pgan.run.results._finished import to_sample
 
     summed = summarise(log := _opened(run, is_raw=as_json))
@@ -131,7 +130,7 @@ def tail(
     Example: p2pgan logs tail runs/demo --kind vector_dropped --last 50
     """
     from p2pgan.inspect._named import as_in
-    from p2pgan.inspect.terminal._other_models import is_of_built_in_gan
+    from p2pgan.inspect.algorithms import is_of_built_in_gan
     from p2pgan.inspect.terminal.sentences import Narrator
     from p2pgan.inspect.terminal.tail import Filter, Since, last_records
     from p2pgan.inspect.terminal.tail import follow as following

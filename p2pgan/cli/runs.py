@@ -94,7 +94,7 @@ def _has_only_logs(run: "RunDirectory") -> bool:
     """Returns whether a run has logs of daemons, and no summary that is as recent as they are."""
     if not set(run.event_files()) - {run.events}:
         return False
-    from p2pgan.record._recency import is_summed_up
+    from p2pgan.record.rundir import is_summed_up
 
     return not is_summed_up(run)
 

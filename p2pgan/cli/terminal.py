@@ -3,7 +3,7 @@
 import json
 import sys
 from collections.abc import Iterable, Sequence
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -119,7 +119,6 @@ class RecordPrinter:
 
     def show(self, records: Iterable["Record"], clock: "RecordClock") -> None:
         """Prints records, using `clock` to format their times."""
-        from p2pgan.inspect.terminal._other_models import line_about_model
         from p2pgan.inspect.terminal.sentences import line_in_words, weigh
         from p2pgan.inspect.terminal.tail import line_of
         from p2pgan.record.schema import encode
@@ -131,5 +130,5 @@ class RecordPrinter:
         elif self._plain:
             print_lines((line_of(record, clock), weigh(record)) for record in records)
         else:
-            line = line_in_words if self._is_gan else line_about_model
+            line = partial(line_in_words, is_gan=self._is_gan)
             print_lines((line(record, clock), weigh(record)) for record in records)

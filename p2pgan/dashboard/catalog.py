@@ -40,17 +40,13 @@ class Catalog(Mapping[str, WatchedRun]):
 
     Args:
         paths: runs, single logs, archives, comparisons, or folders of runs and comparisons.
-        opened: additional runs that are already open, by name.
 
     Raises:
         RecordError: if a path is none of these.
     """
 
-    def __init__(
-        self, paths: Iterable[Path], opened: Mapping[str, WatchedRun] | None = None
-    ) -> None:
+    def __init__(self, paths: Iterable[Path]) -> None:
         self._roots = [(path, None if _is_folder(path) else open_log(path)) for path in paths]
-        self._given = dict(opened or {})
         self._open: dict[str, tuple[Stamp, WatchedRun]] = {}
         self._names: dict[tuple[int, Path], str] = {}
         self.logs: dict[str, Log] = {}
@@ -64,8 +60,6 @@ class Catalog(Mapping[str, WatchedRun]):
         return len(self.logs)
 
     def __getitem__(self, name: str) -> WatchedRun:
-        if name in self._given:
-            return self._given[name]
         log = self.logs[name]
         edition, kept = edition_of(log), self._open.pop(name, None)
         if isinstance(log, RunDirectory) and not edition:
@@ -82,8 +76,7 @@ class Catalog(Mapping[str, WatchedRun]):
         Raises:
             RecordError: if a folder has too many entries to be searched for runs.
         """
-        logs, comparisons = {name: run.log for name, run in self._given.items()}, {}
-        taken = {*logs, *self._names.values()}
+        logs, comparisons, taken = {}, {}, {*self._names.values()}
         for number, (root, log) in enumerate(self._roots):
             for parts, path, found in search(root) if log is None else [((), root, log)]:
                 if (number, path) not in self._names:

@@ -29,8 +29,7 @@ from p2pgan.dashboard.state.watched import WatchedRun, is_live
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.inspect._diagnosis.findings import nodes_text
 from p2pgan.inspect._stored_outcome import outcome_of
-from p2pgan.record._recency import is_summed_up
-from p2pgan.record.rundir import Log, RunDirectory, event_files
+from p2pgan.record.rundir import Log, RunDirectory, event_files, is_summed_up
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import RunVerdict
 from p2pgan.text.wording import count_text

@@ -5,7 +5,7 @@ import ipaddress
 import socket
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -22,20 +22,17 @@ from starlette.staticfiles import StaticFiles
 
 from p2pgan.config._sites import node_of as node_of_site
 from p2pgan.config.toml import flat
-from p2pgan.dashboard.access import Access
+from p2pgan.dashboard.access import OPEN, Access, Guard, Proxy, prefix_of
 from p2pgan.dashboard.answers import Json, number
 from p2pgan.dashboard.cards import saving
-from p2pgan.dashboard.cards.class_mix import get_mix
 from p2pgan.dashboard.cards.glance import get_diagnosis, get_glance
-from p2pgan.dashboard.cards.nodes import link_of, matrix_of, node_of
+from p2pgan.dashboard.cards.nodes import get_mix, link_of, matrix_of, node_of
 from p2pgan.dashboard.cards.samples import get_film, get_real, get_sheet, thumbnail_of
 from p2pgan.dashboard.catalog import Catalog, edition_of
-from p2pgan.dashboard.middleware import OPEN, Guard, Proxy, prefix_of
 from p2pgan.dashboard.run_list import Overview
 from p2pgan.dashboard.state.watched import FRAME_S, Playback, WatchedRun
 from p2pgan.errors import P2PGanError, TransportError
 from p2pgan.inspect.vectors.exchanges import What
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import encode
 
 T = TypeVar("T")
@@ -60,10 +57,8 @@ class Dashboard:
     Server-sent event streams end once `is_stopping()` returns true.
     """
 
-    def __init__(
-        self, runs: Mapping[str, WatchedRun], is_stopping: Callable[[], bool] = lambda: False
-    ) -> None:
-        self._runs = runs if isinstance(runs, Catalog) else Catalog((), runs)
+    def __init__(self, runs: Catalog, is_stopping: Callable[[], bool] = lambda: False) -> None:
+        self._runs = runs
         self._overview, self._is_stopping = Overview(self._runs), is_stopping
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._searching = asyncio.Lock()
@@ -73,9 +68,9 @@ class Dashboard:
         run = "/api/runs/{run}"
         node = run + "/nodes/{node}"
         routes = [
-            Route(OPEN, self._health),
-            Route("/", self._page),
-            Route("/static/theme.css", self._theme),
+            Route(OPEN, lambda _: PlainTextResponse("ok\n")),
+            Route("/", lambda _: FileResponse(PAGE / "index.html")),
+            Route("/static/theme.css", lambda _: FileResponse(THEME)),
             Mount("/static", StaticFiles(directory=PAGE, check_dir=False)),
             Route("/api/runs", self._list),
             Route(saving.PATH, saving.answer, methods=["POST"]),
@@ -94,20 +89,10 @@ class Dashboard:
             Route(f"{node}/film", partial(self._card, get_film)),
             Route(f"{node}/sheet.png", partial(self._card, get_sheet)),
             Route(node, self._node),
-            Route(node + "/samples/{iterations:int}.png", self._samples),
         ]
         return Guard(
             Starlette(routes=routes, exception_handlers={P2PGanError: _broken}), token, names
         )
-
-    async def _health(self, _: Request) -> Response:
-        return PlainTextResponse("ok\n")
-
-    async def _page(self, _: Request) -> Response:
-        return FileResponse(PAGE / "index.html")
-
-    async def _theme(self, _: Request) -> Response:
-        return FileResponse(THEME)
 
     async def _list(self, _: Request) -> Response:
         rows = await self._searched(self._overview.rows)
@@ -171,13 +156,6 @@ class Dashboard:
         log = self._runs.logs.get(request.path_params["run"])
         if log is None or (picture := thumbnail_of(log)) is None:
             raise HTTPException(404, "no such run, or it has saved no samples")
-        return FileResponse(picture, media_type="image/png")
-
-    async def _samples(self, request: Request) -> Response:
-        run, node = await self._run(request), request.path_params["node"]
-        picture = run.picture(node, request.path_params["iterations"])
-        if picture is None:
-            raise HTTPException(404, "the node has saved no such picture")
         return FileResponse(picture, media_type="image/png")
 
     async def _events(self, request: Request) -> Response:
@@ -313,15 +291,6 @@ def serve(
     server = uvicorn.Server(config)
     ready(f"{proxy.url if proxy else page}/?token={access.token}")
     server.run(sockets=[listening])
-
-
-def watched(paths: Iterable[Path]) -> dict[str, WatchedRun]:
-    """Opens the run directories or log files at `paths`, and returns them under unique names."""
-    paths = list(paths)
-    for path in paths:
-        if not path.is_file():
-            RunDirectory.open(path)
-    return dict(Catalog(paths))
 
 
 def _own_names(host: str) -> frozenset[str]:

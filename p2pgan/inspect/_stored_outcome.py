@@ -12,10 +12,9 @@ from p2pgan.inspect.algorithms import traits_of
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record._closing import with_names
 from p2pgan.record._outcome import Facts, assess
-from p2pgan.record._recency import is_summed_up
 from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.history import RunHistory
-from p2pgan.record.rundir import Log, RunDirectory, event_files, skimmed
+from p2pgan.record.rundir import Log, RunDirectory, event_files, is_summed_up, skimmed
 from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.stored.summaries import add_summary, outcome_in, tells_outcome
 from p2pgan.types import COORDINATOR

@@ -1,4 +1,4 @@
-"""Describes each algorithm for readers of a log, without loading PyTorch."""
+"""What a reader of a log must know of the run's algorithm, model and overlay, without PyTorch."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -7,13 +7,16 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 from msgspec.json import decode
 
-from p2pgan.inspect._named import relabeled
+from p2pgan.config.daemon import TABLE_NODES_MAX
+from p2pgan.config.scorers import OF_SINGLE, scorer_of
+from p2pgan.inspect._named import beginning_of, relabeled
 from p2pgan.overlay.files import from_node_link, read, to_node_link
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import star_around
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.types import NETS, Net
+from p2pgan.user_code import is_own
 
 APART: Final[Sequence[tuple[Net, ...]]] = [("G",), ("D",)]
 
@@ -57,6 +60,12 @@ LOG_TRAITS: Final[Mapping[str, LogTraits]] = {
 def traits_of(algorithm: object) -> LogTraits:
     """Returns how to interpret the log of the named algorithm. Unknown ones count as gossip."""
     return LOG_TRAITS.get(str(algorithm), LogTraits())
+
+
+def is_of_built_in_gan(log: Log) -> bool:
+    """Returns whether a log is of a built-in GAN, as is assumed if it does not begin by saying."""
+    settings = beginning_of(log).config
+    return not (scorer_of(settings) in OF_SINGLE or is_own(str(settings.get("model"))))
 
 
 def as_used(overlay: Overlay, algorithm: object) -> Overlay:
@@ -105,3 +114,9 @@ class _Graph(Struct):
 
 class _Overlay(Struct):
     graph: _Graph
+
+
+def has_partial_views(settings: Mapping[str, object], nodes: int) -> bool:
+    membership = settings.get("membership")
+    views = membership.get("views", "auto") if isinstance(membership, dict) else "auto"
+    return views == "partial" or (views == "auto" and nodes > TABLE_NODES_MAX)

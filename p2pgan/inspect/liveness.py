@@ -8,18 +8,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final, Literal
 
-from p2pgan.record.schema import (
-    FaultInjected,
-    NodeDegraded,
-    NodeStarted,
-    NodeStopped,
-    PeerDegraded,
-    PeerJoined,
-    PeerLost,
-    PeerRecovered,
-    PeerSuspected,
-    Record,
-)
+from p2pgan.record import schema
+from p2pgan.record.schema import Record
 
 Status = Literal["waiting", "up", "degraded", "suspect", "dead", "stopped"]
 
@@ -68,29 +58,29 @@ class Liveness:
             self._write_on(node)
             changed = (node,)
         match body:
-            case NodeStarted():
+            case schema.NodeStarted():
                 self.doubts.pop(node, None)
                 self._speaks.add(node)
                 return self._is(node, "up")
-            case NodeStopped():
+            case schema.NodeStopped():
                 return self._is(node, "dead" if body.reason == "crash" else "stopped")
-            case NodeDegraded():
+            case schema.NodeDegraded():
                 return self._is(node, "degraded" if body.is_degraded else "up")
-            case FaultInjected(fault="crash") if node and self._own[node] != "stopped":
+            case schema.FaultInjected(fault="crash") if node and self._own[node] != "stopped":
                 return self._is(node, "up" if (body.detail or "").startswith("ends") else "dead")
-            case PeerSuspected():
+            case schema.PeerSuspected():
                 return self._doubt(node, body.peer, "suspect")
-            case PeerLost(reason="silent"):
+            case schema.PeerLost(reason="silent"):
                 return self._doubt(node, body.peer, "dead")
-            case PeerLost(reason="disconnected"):
+            case schema.PeerLost(reason="disconnected"):
                 if "dead" not in self.doubts.get(body.peer, {}).values():
                     self._writes_on.discard(body.peer)  # an old doubt must not hide a death
                 return self._doubt(node, body.peer, "suspect")
-            case PeerLost(reason="left") if body.peer not in self._speaks:
+            case schema.PeerLost(reason="left") if body.peer not in self._speaks:
                 return self._is(body.peer, "stopped")
-            case PeerRecovered() | PeerJoined():
+            case schema.PeerRecovered() | schema.PeerJoined():
                 return self._trust(node, body.peer)
-            case PeerDegraded() if self._own[body.peer] in ("up", "degraded"):
+            case schema.PeerDegraded() if self._own[body.peer] in ("up", "degraded"):
                 return self._is(body.peer, "degraded" if body.is_degraded else "up")
         return changed
 

@@ -13,10 +13,9 @@ from p2pgan.config._metrics import own_title
 from p2pgan.config.scorers import metrics_of, scorer_of
 from p2pgan.errors import P2PGanError
 from p2pgan.files import natural
-from p2pgan.inspect._diagnosis.diagnosis import diagnose
+from p2pgan.inspect._diagnosis.diagnosis import TOO_LARGE_REMEDY, diagnose
 from p2pgan.inspect._diagnosis.evidence import Evidence
 from p2pgan.inspect._diagnosis.findings import Diagnosis, Finding, warning
-from p2pgan.inspect._diagnosis.flow import TOO_LARGE_REMEDY
 from p2pgan.inspect._diagnosis.timings import Timings
 from p2pgan.inspect._named import ids_in
 from p2pgan.inspect._stored_outcome import outcome_of
@@ -412,7 +411,7 @@ class RunState:
         first, last = self.walls or (datetime.now(UTC),) * 2
         is_live = not result and (datetime.now(UTC) - last).total_seconds() < SILENT_AFTER_S
         verdict = history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid"))
-        nodes, edges, loose = self._nodes(), tally.edges(), tally.loose()
+        nodes, edges, loose = self.nodes(), tally.edges(), tally.loose()
         scores = [*map(Score.of, history.counted().values())]
         # An FL-GAN worker also counts the rounds that it missed.
         hub = [n for n in nodes if n.node == COORDINATOR and (n.rounds or n.stopped is not None)]
@@ -472,7 +471,8 @@ class RunState:
         unrecorded = [times for (_, why), times in self.tally.refused.items() if why == "norm"]
         return self.tally.reasons["norm"] + sum(unrecorded)
 
-    def _nodes(self) -> list[NodeSummary]:
+    def nodes(self) -> list[NodeSummary]:
+        """Returns each node's progress, scores and traffic."""
         gone, nodes = self.history.gone, []
         latest = self.history.latest.without(gone)
         for row in self.tally.node_traffic():

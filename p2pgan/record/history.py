@@ -21,7 +21,6 @@ from p2pgan.record._comparable import (
     mean_uncertainty,
     stand_apart,
 )
-from p2pgan.record._course import mean_course
 from p2pgan.record._young import is_young
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
@@ -34,7 +33,7 @@ from p2pgan.record.scores import (
     moment_of,
     spread,
 )
-from p2pgan.record.verdict import Ranked, RunStatus, RunVerdict
+from p2pgan.record.verdict import Ranked, RunStatus, RunVerdict, mean_course
 from p2pgan.text.wording import figure_text
 from p2pgan.types import COORDINATOR
 

@@ -16,15 +16,8 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Any, Final, cast
 
-from p2pgan.record.schema import (
-    UNRECORDED,
-    NodeStarted,
-    Record,
-    VectorDropped,
-    VectorReceived,
-    VectorSent,
-    kind_of,
-)
+from p2pgan.record import schema
+from p2pgan.record.schema import UNRECORDED, Record, kind_of
 
 Gulps = Iterator[Iterable[Record]]
 """A log in batches of some hundred records."""
@@ -32,10 +25,10 @@ Gulps = Iterator[Iterable[Record]]
 REMEMBERED: Final = 100_000
 """The most exchange ids to remember. Beyond it, the sender's latest counter decides."""
 
-_SENT: Final = kind_of(VectorSent)
-_STARTED: Final = kind_of(NodeStarted)
+_SENT: Final = kind_of(schema.VectorSent)
+_STARTED: Final = kind_of(schema.NodeStarted)
 _TELLING: Final = frozenset(
-    {_SENT, _STARTED, kind_of(VectorReceived), kind_of(VectorDropped)},
+    {_SENT, _STARTED, kind_of(schema.VectorReceived), kind_of(schema.VectorDropped)},
 )
 """The kinds that affect the order."""
 

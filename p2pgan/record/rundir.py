@@ -23,7 +23,7 @@ RUN/pictures/                           samples and curves
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Final, Self
 
 import msgspec
 
@@ -340,3 +340,27 @@ def _make_free(base: Path, name: str) -> Path:
             number += 1
         else:
             return path
+
+
+LAST_WORDS_S: Final = 10.0
+"""Records may follow the summary for this long; later ones mean that the run was resumed."""
+
+
+def is_summed_up(log: Log) -> bool:
+    """Returns whether a run has ended by writing `summary.json`, and has not been resumed since."""
+    if not isinstance(log, RunDirectory) or not log.summary.is_file():
+        return False
+    return last_written_s(log) <= log.summary.stat().st_mtime + LAST_WORDS_S
+
+
+def last_written_s(log: Log) -> float:
+    """Returns when a run last wrote to its log or, while it has none, to its folder."""
+    return max(map(_written_s, event_files(log) or [Path(str(log))]))
+
+
+def _written_s(log: Path) -> float:
+    """Returns a log file's modification time, or its folder's if the file is just being rotated."""
+    try:
+        return log.stat().st_mtime
+    except FileNotFoundError:
+        return log.parent.stat().st_mtime

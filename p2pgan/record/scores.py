@@ -7,24 +7,21 @@ from typing import Any, Final, NamedTuple, Self
 
 import msgspec
 
-from p2pgan.record.schema import (
-    CheckpointRestored,
-    CheckpointSaved,
-    Evaluated,
-    FaultInjected,
-    NodeStarted,
-    NodeStopped,
-    Record,
-    Scores,
-    kind_of,
-)
+from p2pgan.record import schema
+from p2pgan.record.schema import Record, kind_of
 
 # The scores of generators that still exist.
 #
 # A node that dies loses the training since its checkpoint, and the scores of that training.
 
-_BODIES: Final = (CheckpointRestored, CheckpointSaved, FaultInjected, NodeStarted, NodeStopped)
-KINDS: Final = frozenset(kind_of(body) for body in (*_BODIES, Scores, Evaluated))
+_BODIES: Final = (
+    schema.CheckpointRestored,
+    schema.CheckpointSaved,
+    schema.FaultInjected,
+    schema.NodeStarted,
+    schema.NodeStopped,
+)
+KINDS: Final = frozenset(kind_of(body) for body in (*_BODIES, schema.Scores, schema.Evaluated))
 """The record kinds that `LatestScores` needs."""
 
 
@@ -32,11 +29,11 @@ class LatestScores:
     """Tracks each node's latest scores, forgetting those of training that a crash has undone."""
 
     def __init__(self) -> None:
-        self.current: dict[str, Scores] = {}
+        self.current: dict[str, schema.Scores] = {}
         """The latest scores of each node, except scores of training that a crash has lost."""
-        self._last: dict[str, Scores] = {}
+        self._last: dict[str, schema.Scores] = {}
         """The same as `current`, but including crashed nodes."""
-        self._saved: dict[str, list[Scores]] = {}
+        self._saved: dict[str, list[schema.Scores]] = {}
         """The latest scores at each of the two checkpoints that a node keeps, the newest first."""
         self._saved_iterations: dict[str, int] = {}
         self._restored: dict[str, int] = {}
@@ -48,22 +45,22 @@ class LatestScores:
             return
         node, body = record.node, record.body
         match body:
-            case Scores():
+            case schema.Scores():
                 self.current[node] = self._last[node] = body
-            case CheckpointSaved():
+            case schema.CheckpointSaved():
                 self._saved_iterations[node] = body.iterations
                 if node in self.current:
                     self._saved[node] = [self.current[node], *self._saved.get(node, [])[:1]]
-            case CheckpointRestored():
+            case schema.CheckpointRestored():
                 self._restored[node] = self._saved_iterations[node] = body.iterations
-            case NodeStarted():
+            case schema.NodeStarted():
                 self._start(node)
-            case NodeStopped():
+            case schema.NodeStopped():
                 self._stopped.add(node)
-            case FaultInjected(fault="crash") if node not in self._stopped:
+            case schema.FaultInjected(fault="crash") if node not in self._stopped:
                 self.current.pop(node, None)
 
-    def without(self, dead: Collection[str]) -> dict[str, Scores]:
+    def without(self, dead: Collection[str]) -> dict[str, schema.Scores]:
         """Returns each node's latest scores, or its checkpoint's scores if it is in `dead`.
 
         A dead node without such scores is left out. One that had diverged keeps its non-finite
@@ -77,11 +74,11 @@ class LatestScores:
         }
         return {node: scores for node, scores in valid.items() if scores is not None}
 
-    def of_checkpoint(self, node: str) -> Scores | None:
+    def of_checkpoint(self, node: str) -> schema.Scores | None:
         """Returns a node's latest scores that are no newer than its checkpoint."""
         return self._up_to(node, self._saved_iterations.get(node, math.inf))
 
-    def _up_to(self, node: str, iterations: float) -> Scores | None:
+    def _up_to(self, node: str, iterations: float) -> schema.Scores | None:
         known = [self._last.get(node), *self._saved.get(node, [])]
         return next((one for one in known if one and one.iterations <= iterations), None)
 
@@ -145,7 +142,7 @@ class Score(msgspec.Struct, frozen=True, gc=False):
     of_all: OfAll | None = None
 
     @classmethod
-    def of(cls, body: Scores) -> Self:
+    def of(cls, body: schema.Scores) -> Self:
         of_all = None
         if body.nodes_all:
             of_all = OfAll(body.fid_all, body.nodes_all, body.images_all or 0)
@@ -174,7 +171,7 @@ class ScoreCurve:
         """Aggregated points, whose individual scores are no longer kept."""
         self._last: dict[str, tuple[float, Score]] = {}
 
-    def add(self, when: float, node: str, body: Scores) -> None:
+    def add(self, when: float, node: str, body: schema.Scores) -> None:
         """Adds a node's scores at `when`, which is an iteration or a simulated time."""
         score = Score.of(body)
         if node not in self._last or when >= self._last[node][0]:

@@ -10,17 +10,9 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from p2pgan.record import schema
 from p2pgan.record.rundir import Log, RunDirectory, records_of
-from p2pgan.record.schema import (
-    UNRECORDED,
-    NodeStarted,
-    NodeStopped,
-    Record,
-    RoundFinished,
-    RunStarted,
-    Tally,
-    VectorSent,
-)
+from p2pgan.record.schema import UNRECORDED, Record, Tally
 from p2pgan.record.schema import Traffic as TrafficBody
 from p2pgan.types import COORDINATOR
 
@@ -128,7 +120,7 @@ class MeasuredTraffic:
     def add(self, record: Record) -> None:
         node, body = record.node, record.body
         match body:
-            case RunStarted():
+            case schema.RunStarted():
                 self.config = self.config or body.config
             case TrafficBody():
                 count_sent(self._told.setdefault(node, {}), body)
@@ -136,14 +128,14 @@ class MeasuredTraffic:
                     for _, is_sent, tally in counted_in(body):
                         ends = (node, COORDINATOR) if is_sent else (COORDINATOR, node)
                         self.spokes[ends] += tally.messages
-            case VectorSent():
+            case schema.VectorSent():
                 count_vector(self._vectors.setdefault(node, {}), node, body)
-            case RoundFinished():
+            case schema.RoundFinished():
                 self._came_to(node, body.round, body.iterations)
-            case NodeStarted():
+            case schema.NodeStarted():
                 self._started_again |= {node} & self._running
                 self._running.add(node)
-            case NodeStopped():
+            case schema.NodeStopped():
                 self._running.discard(node)
                 self._came_to(node, body.rounds, body.iterations)
 
@@ -223,7 +215,7 @@ def count_sent(counts: dict[str, Tally], body: TrafficBody) -> None:
         _count(counts, kind, tally)
 
 
-def count_vector(counts: dict[str, Tally], sender: str, body: VectorSent) -> None:
+def count_vector(counts: dict[str, Tally], sender: str, body: schema.VectorSent) -> None:
     """Adds one transfer of network weights by `sender` to `counts`, keyed by message kind."""
     _count(counts, _kind_of(sender, body), Tally(messages=1, payload_bytes=body.bytes))
 
@@ -281,7 +273,7 @@ def vectors_of(kinds: Mapping[str, Tally]) -> Tally:
     return total[""]
 
 
-def _kind_of(sender: str, body: VectorSent) -> str:
+def _kind_of(sender: str, body: schema.VectorSent) -> str:
     """Returns the message kind under which a transfer of network weights is counted.
 
     This is the record's `purpose` if it has one. Otherwise it is `model` from a coordinator,

@@ -7,9 +7,9 @@ from typing import Any, Final, Literal
 import msgspec
 import numpy as np
 
+from p2pgan.config._model_kind import model_kind
 from p2pgan.config._uncertainty import has_risen, is_lower
 from p2pgan.config.scorers import OF_SINGLE, scorer_of
-from p2pgan.record._skew import class_skew, minds_skew
 from p2pgan.record.schema import RunOutcome, Shard
 from p2pgan.record.scores import Spread
 
@@ -275,3 +275,47 @@ def are_uneven(shards: Iterable[Shard]) -> bool:
     counts_NC = np.array([shard.classes for shard in shards if shard.classes], dtype=float).clip(0)
     is_sized = max(sizes, default=0) > UNEVEN_SIZE * min(sizes, default=0)
     return is_sized or class_skew(counts_NC) > UNEVEN_SHARE
+
+
+def mean_course(curves: Iterable[Sequence[tuple[int, float]]]) -> list[float]:
+    """Returns the mean of these curves of (iteration, FID) at up to `STEPS` equal intervals.
+
+    The series runs from the first score to the last. A resumed run has scored its beginning more
+    often than its end, and a slow node scores less often than a fast one. Each curve is therefore
+    interpolated first, so that a third of the series is a third of every node's training.
+    """
+    finite = [[point for point in curve if math.isfinite(point[1])] for curve in curves]
+    if not (finite := [curve for curve in finite if curve]):
+        return []
+    shares = [_shares_of_training([iterations for iterations, _ in curve]) for curve in finite]
+    begin = min(one[0] for one in shares)
+    count = min(STEPS, max(*map(len, finite), round(1 / max(begin, 1 / STEPS))))
+    grid = np.linspace(begin, 1, count)
+    series = [np.interp(grid, at, in_steps(one)) for at, one in zip(shares, finite, strict=True)]
+    return [float(fid) for fid in np.mean(series, axis=0)]
+
+
+def _shares_of_training(iterations: Sequence[int]) -> list[float]:
+    """Returns how far a node had trained at each FID that `in_steps` makes of its scores."""
+    total = iterations[-1]
+    return in_steps([(made, made / total if total else 1.0) for made in iterations])
+
+
+def minds_skew(model: str | None) -> bool:
+    """Returns whether a model is a plain network, which does not keep unlike sites apart."""
+    return model_kind(model).family in ("dense", "convolutional")
+
+
+def class_skew(counts_NC: np.ndarray) -> float:
+    """Returns the share of all images that must change their class to make the nodes alike.
+
+    `counts_NC` has each node's images by class. The result is the total variation between each
+    node's class mix and the overall mix. As in Cohen's kappa, it is scaled so that a random split
+    gives 0, however small the shards. One class at each of ten nodes gives 0.9.
+    """
+    if not (total := counts_NC.sum()):
+        return 0.0
+    even_NC = np.outer(counts_NC.sum(1), counts_NC.sum(0)) / total
+    chance_NC = np.sqrt(2 / np.pi * even_NC)  # about the mean deviation of a Poisson count
+    seen, chance = (one.sum() / (2 * total) for one in (abs(counts_NC - even_NC), chance_NC))
+    return float((seen - chance) / max(1 - chance, 0.5))  # tiny shards leave no room to measure

@@ -12,7 +12,7 @@ from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import is_single
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.record._skew import class_skew, minds_skew
+from p2pgan.record.verdict import class_skew, minds_skew
 from p2pgan.run.compatibility import conflicts
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment

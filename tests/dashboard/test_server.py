@@ -16,10 +16,10 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from p2pgan.dashboard.server import Dashboard, is_loopback, listen, serve, watched
-from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.dashboard.catalog import Catalog
+from p2pgan.dashboard.server import Dashboard, is_loopback, listen, serve
 from p2pgan.data.sheets import png_sheet
-from p2pgan.errors import RecordError, TransportError
+from p2pgan.errors import TransportError
 from p2pgan.record.schema import (
     NodeStarted,
     RunStarted,
@@ -43,7 +43,7 @@ class Asked:
         (run.directory.path / "a.png").write_bytes(b"\x89PNG")
         run.finish()
         os.utime(run.directory.summary)
-        self.app = Dashboard({"demo": WatchedRun("demo", run.directory)}).app("t")
+        self.app = Dashboard(Catalog([run.directory.path])).app("t")
 
     def __call__(self, path: str, **headers: str) -> httpx.Response:
         async def asked() -> httpx.Response:
@@ -115,8 +115,6 @@ def test_a_node_its_picture_and_the_matrix(ask: Asked) -> None:
         (f"{RUN}/events?speed=0", 400),
         (f"{RUN}/events?speed=1e9", 400),
         (f"{RUN}/nodes/z", 404),
-        (f"{RUN}/nodes/a/samples/21.png", 404),
-        (f"{RUN}/nodes/a/samples/run.toml", 404),
         ("/static/../server.py", 404),
         ("/static/%2e%2e/server.py", 404),
         ("/static//etc/passwd", 404),
@@ -174,12 +172,7 @@ def test_every_run_has_a_name_of_its_own(run: Any, tmp_path: Path) -> None:
     other = tmp_path / "elsewhere" / "demo"
     shutil.copytree(run.directory.path, other)
     paths = [run.directory.path, other, other / "events.jsonl", other / ".." / "demo"]
-    assert list(watched(paths)) == ["demo", "demo-2", "demo-3", "demo-4"]
-
-
-def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(RecordError, match="run directory"):
-        watched([tmp_path])
+    assert list(Catalog(paths)) == ["demo", "demo-2", "demo-3", "demo-4"]
 
 
 @pytest.mark.parametrize(
@@ -261,12 +254,6 @@ def test_a_sheet_has_the_asked_images_and_columns(run: Any, ask: Asked) -> None:
     assert shape("?images=3&columns=1") == pytest.approx(1 / 3, rel=0.1)
     assert ask(f"{RUN}/nodes/a/sheet.png?record=3").status_code == 404
     assert ask(f"{RUN}/nodes/a/sheet.png?columns=0").status_code == 400
-
-
-def test_saved_samples_are_served_by_node_and_iterations(ask: Asked) -> None:
-    assert ask(f"{RUN}/nodes/a/samples/20.png").content == b"\x89PNG"
-    for other in ("b/samples/20.png", "a/samples/4.png"):
-        assert ask(f"{RUN}/nodes/{other}").status_code == 404
 
 
 def test_the_thumbnail_is_the_latest_picture(run: Any, ask: Asked) -> None:

@@ -4,6 +4,9 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from p2pgan.inspect.report.collected import ReportData
+from p2pgan.inspect.report.figures import Figures
+from p2pgan.inspect.summary import RunState
 from p2pgan.record.schema import (
     SCHEMA,
     AnyBody,
@@ -63,3 +66,8 @@ def mixed(
 def finished(node: str, round_: int) -> Record:
     """A round of a node is over."""
     return record(node, RoundFinished(round=round_, iterations=10 * round_))
+
+
+def figures_of(log):
+    state = RunState.read(log, data := ReportData())
+    return Figures(state, state.summary(), data)

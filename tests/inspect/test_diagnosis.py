@@ -20,7 +20,7 @@ from p2pgan.inspect.vectors.mixing import mixing_of
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.sim.virtual.faults import Outage
 from tests.docs.terminal import done
-from tests.inspect.report.test_figures import figures_of
+from tests.inspect.moves import figures_of
 from tools.reliability.diagnoses import CAUSES, MEGABITS, Scene, mistake, play
 
 pytestmark = pytest.mark.slow

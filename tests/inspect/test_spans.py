@@ -2,7 +2,7 @@
 
 import random
 
-from p2pgan.inspect._diagnosis.spans import common, without
+from p2pgan.inspect._diagnosis.timings import common, without
 
 
 def moments(spans):

@@ -1,9 +1,13 @@
-"""The node panel, the details of a link, and the exchange matrix."""
+"""The node panel, the details of a link, the exchange matrix and the class mix."""
 
+from itertools import compress
 from typing import Any, Final
 
 import numpy as np
+from starlette.requests import Request
+from starlette.responses import Response
 
+from p2pgan.dashboard.answers import Json
 from p2pgan.dashboard.state.frames import (
     TOTALS,
     counted,
@@ -24,6 +28,9 @@ from p2pgan.dashboard.state.timeline import (
 )
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX, What
+from p2pgan.record.verdict import (
+    are_uneven,
+)
 from p2pgan.text.wording import bytes_text, count_text, duration_text
 
 STORY_MAX: Final = 500
@@ -33,7 +40,7 @@ POINTS_MAX: Final = 300
 
 
 def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | None:
-    """Returns one node's events, curves, samples and peers, for the dashboard's node panel.
+    """Returns one node's events, curves and peers, for the dashboard's node panel.
 
     It covers the first `at_s` seconds of the run, or all of it if `at_s` is `None`. The result is
     `None` if there is no such node.
@@ -48,15 +55,6 @@ def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | 
         "id": node,
         "story": story[-STORY_MAX:],
         "curves": _curves(timeline, index, end),
-        "samples": [
-            {
-                "iterations": saved.iterations,
-                "url": run.picture_url(node, saved.iterations),
-                "count": saved.count,
-                "columns": saved.columns,
-            }
-            for saved in timeline.samples_of(node, end)
-        ],
         "peers": _peers(timeline, index, end),
     }
 
@@ -156,3 +154,29 @@ def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:
         values = np.divide(values, times, out=np.full(len(values), np.nan), where=times > 0)
     values = values + messages_by_pair(timeline, what)
     return {"what": what, "ids": ids, "values": values.reshape(count, count).tolist()}
+
+
+def mix_of(timeline: Timeline) -> dict[str, Any]:
+    """Returns how many training images of each class each node holds, with the class names.
+
+    Nodes with images of their own may have different classes, which are matched by name.
+    """
+    classes, held = timeline.history.shards()
+    counts = (one.classes for one in held.values() if one.classes)
+    is_held = [*map(any, zip(*counts, strict=True))]  # the card can be saved, so it names no others
+    classes = [*compress(classes, is_held)]
+    shards = [
+        {
+            "id": node,
+            "images": one.images,
+            "is_private": bool(one.is_private),
+            "counts": one.classes and [*compress(one.classes, is_held)],
+        }
+        for node in timeline.nodes
+        if (one := held.get(node)) is not None
+    ]
+    return {"classes": classes, "shards": shards, "is_uneven": are_uneven(held.values())}
+
+
+async def get_mix(run: WatchedRun, _: Request) -> Response:
+    return Json(mix_of(run.timeline))

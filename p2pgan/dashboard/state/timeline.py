@@ -18,33 +18,14 @@ import numpy.typing as npt
 from p2pgan.config.scorers import metrics_of, networks_of, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.dashboard.state.rows import BEFORE, Rows
-from p2pgan.inspect._views import has_partial_views
-from p2pgan.inspect.algorithms import LogTraits, traits_of
+from p2pgan.inspect.algorithms import LogTraits, has_partial_views, traits_of
 from p2pgan.inspect.liveness import STATUSES, Liveness, Status
 from p2pgan.inspect.vectors.accounts import Accounts, Drop
 from p2pgan.inspect.vectors.exchanges import AnyVector
 from p2pgan.overlay.graph import Overlay
+from p2pgan.record import schema
 from p2pgan.record.history import PAUSE_S, RunHistory, figure_in
-from p2pgan.record.schema import (
-    UNRECORDED,
-    CheckpointSaved,
-    Consensus,
-    NodeStarted,
-    NodeStopped,
-    PeerJoined,
-    PeerLost,
-    Record,
-    RoundFinished,
-    RunStarted,
-    SamplesSaved,
-    Scores,
-    Traffic,
-    VectorDropped,
-    VectorJudged,
-    VectorMixed,
-    VectorReceived,
-    VectorSent,
-)
+from p2pgan.record.schema import UNRECORDED, Record
 from p2pgan.record.scores import KINDS as OF_SCORES
 from p2pgan.record.traffic import COUNTED, counted_in
 from p2pgan.record.verdict import VERDICTS, RunVerdict
@@ -105,7 +86,7 @@ class Timeline:
         self.traits = LogTraits()
         self.scorer = ""
         """The scorer's name; empty if the log has none."""
-        self.starts: list[tuple[int, RunStarted]] = []
+        self.starts: list[tuple[int, schema.RunStarted]] = []
         """The first records of the logs, with their numbers."""
         self.is_virtual = self.is_lockstep = False
         self.wall = self._first_wall = datetime.fromtimestamp(0, UTC)
@@ -329,24 +310,24 @@ class Timeline:
 
     # -- vectors -----------------------------------------------------------------------------------
 
-    def _sent(self, node: str, body: VectorSent) -> None:
+    def _sent(self, node: str, body: schema.VectorSent) -> None:
         self._accounts.sent(node, body)
         self._add_vector(node, body.peer, SENT, body)
 
-    def _received(self, node: str, body: VectorReceived) -> None:
+    def _received(self, node: str, body: schema.VectorReceived) -> None:
         if self._accounts.received(node, body):
             self._add_vector(body.peer, node, FOUND, body)
         self._add_vector(body.peer, node, RECEIVED, body)
 
-    def _mixed(self, node: str, body: VectorMixed) -> None:
+    def _mixed(self, node: str, body: schema.VectorMixed) -> None:
         self._accounts.used(node, body)
         self._add_vector(body.peer, node, MIXED, body)
 
-    def _judged(self, node: str, body: VectorJudged) -> None:
+    def _judged(self, node: str, body: schema.VectorJudged) -> None:
         self._accounts.used(node, body)
         self._add_vector(body.peer, node, JUDGED, body)
 
-    def _dropped(self, node: str, body: VectorDropped) -> None:
+    def _dropped(self, node: str, body: schema.VectorDropped) -> None:
         """Adds a dropped weight transfer to the tables once, even if both nodes logged it."""
         if body.purpose in UNRECORDED:
             return
@@ -370,14 +351,14 @@ class Timeline:
             staleness = _whole(body.staleness_rounds)
         self.vectors.add((self.count, *ends, step, nets, _whole(body.bytes or 0), staleness))
 
-    def _traffic(self, node: str, body: Traffic) -> None:
+    def _traffic(self, node: str, body: schema.Traffic) -> None:
         for kind, is_sent, tally in counted_in(body):
             what = COUNTED.index(kind), is_sent, tally.messages, tally.payload_bytes
             self.messages.add((self.count, self._index[node], *what))
 
     # -- the rest ----------------------------------------------------------------------------------
 
-    def _round_finished(self, node: str, body: RoundFinished) -> None:
+    def _round_finished(self, node: str, body: schema.RoundFinished) -> None:
         losses = _number(body.loss_d), _number(body.loss_g)
         round_, done, at_s = _whole(body.round), _whole(body.iterations), self.end_s
         if self.is_lockstep and self.traits.is_federated:
@@ -403,7 +384,7 @@ class Timeline:
         if node in self._diverged and node not in self.hostile:
             self.chronicle.tell_divergence(node, self.count, self.end_s)
 
-    def _node_started(self, node: str, _: NodeStarted) -> None:
+    def _node_started(self, node: str, _: schema.NodeStarted) -> None:
         self._note_restart(node)
         self.started.add(node)
         self._first_rounds.pop(node, None)
@@ -415,11 +396,11 @@ class Timeline:
             is_pause = silent_s > PAUSE_S and not (self.is_virtual or self.is_lockstep)
             self.restarts.add((self.count, self._index[node], silent_s * is_pause))
 
-    def _node_stopped(self, node: str, body: NodeStopped) -> None:
+    def _node_stopped(self, node: str, body: schema.NodeStopped) -> None:
         if body.reason != "crash":
             self.stops.add((self.count, self._index[node], body.reason == "finished"))
 
-    def _networks_saved(self, node: str, body: CheckpointSaved | Scores) -> None:
+    def _networks_saved(self, node: str, body: schema.CheckpointSaved | schema.Scores) -> None:
         """Notes that sample images can now be generated from a checkpoint of this node's generator.
 
         It is also called for score records, because a node saves its best networks when it is
@@ -434,7 +415,7 @@ class Timeline:
         what = self.count + 1, _whole(iterations), is_sampled
         self.pictures.add((self.count, self._index[node], *what))
 
-    def _scored(self, node: str, before: Scores | None) -> None:
+    def _scored(self, node: str, before: schema.Scores | None) -> None:
         """Adds a row to `scores` if a node's current scores are no longer `before`.
 
         They change when the node is scored, and when a crash or restart undoes some of its
@@ -448,13 +429,13 @@ class Timeline:
         scored = _NAN if body is None else _whole(body.iterations)
         self.scores.add((self.count, self._index[node], _number(fid), _number(ms), scored))
 
-    def _consensus(self, _: str, body: Consensus) -> None:
+    def _consensus(self, _: str, body: schema.Consensus) -> None:
         iterations = _whole(body.iterations or 0)
         self.consensus.add((self.count, _number(body.g), _number(body.d), iterations))
         for node, distance in (body.distances or {}).items():
             self.distances.add((self.count, self._index[node], _number(distance)))
 
-    def _samples_saved(self, node: str, body: SamplesSaved) -> None:
+    def _samples_saved(self, node: str, body: schema.SamplesSaved) -> None:
         self._picture(node, body.iterations, is_sampled=True)
         self.samples.setdefault(node, {})[body.iterations] = SavedSamples(
             record=self.count,
@@ -469,10 +450,10 @@ class Timeline:
         if is_matrix and COORDINATOR != node == next(iter(self.samples)):
             self._samples_saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
 
-    def _peer_joined(self, node: str, body: PeerJoined) -> None:
+    def _peer_joined(self, node: str, body: schema.PeerJoined) -> None:
         self._link(self._index[node], self._index[body.peer])
 
-    def _peer_lost(self, node: str, body: PeerLost) -> None:
+    def _peer_lost(self, node: str, body: schema.PeerLost) -> None:
         """Removes the edge to a lost peer, in runs where nodes replace their neighbors over time.
 
         Edges to nodes that left cleanly stay, or a finished run would be drawn without any edges.
@@ -484,7 +465,7 @@ class Timeline:
             if link is not None:
                 self.unlinks.add((self.count, link))
 
-    def _run_started(self, node: str, body: RunStarted) -> None:
+    def _run_started(self, node: str, body: schema.RunStarted) -> None:
         if not self.starts:
             self._first_wall, self.is_virtual = self.wall, body.time == "virtual"
             self.is_lockstep = not (node or self.is_virtual)

@@ -7,7 +7,6 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import quote
 
 import numpy as np
 import numpy.typing as npt
@@ -40,8 +39,7 @@ from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
 from p2pgan.record._closing import with_names
-from p2pgan.record._recency import is_summed_up, last_written_s
-from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, retold
+from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, is_summed_up, last_written_s, retold
 from p2pgan.record.schema import Record, RunOutcome
 from p2pgan.stored.settings import current
 from p2pgan.types import COORDINATOR
@@ -359,10 +357,6 @@ class WatchedRun:
             "news": self.news(first, end),
         }
 
-    def picture_url(self, node: str, iterations: int) -> str:
-        """Returns the URL of a picture that a node has saved."""
-        return f"/api/runs/{quote(self.name)}/nodes/{quote(node)}/samples/{iterations}.png"
-
     def picture(self, node: str, iterations: int) -> Path | None:
         """Returns the PNG file of saved samples; `None` if it is missing or outside the run."""
         saved = self.timeline.samples.get(node, {}).get(iterations)
@@ -383,7 +377,7 @@ def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:
 
 
 def _overlay_of(log: Log) -> Overlay | None:
-    if not isinstance(log, RunDirectory) or not log.overlay_json.is_file():
+    if not isinstance(log, RunDirectory):
         return None
     try:
         overlay = read(log.overlay_json)

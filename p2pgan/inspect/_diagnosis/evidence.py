@@ -10,11 +10,19 @@ from typing import Final
 import msgspec
 
 from p2pgan.files import natural
-from p2pgan.inspect._diagnosis.spans import Span, common, length_s, united, without
-from p2pgan.inspect._diagnosis.timings import STALL_ROUNDS, STALL_S, Contact, Timings
+from p2pgan.inspect._diagnosis.timings import (
+    STALL_ROUNDS,
+    STALL_S,
+    Contact,
+    Span,
+    Timings,
+    common,
+    length_s,
+    united,
+    without,
+)
 from p2pgan.inspect._named import ids_in
-from p2pgan.inspect._views import has_partial_views
-from p2pgan.inspect.algorithms import traits_of
+from p2pgan.inspect.algorithms import has_partial_views, traits_of
 from p2pgan.inspect.vectors.exchanges import VectorTally
 from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.rundir import Log, RunDirectory

@@ -18,7 +18,7 @@ from p2pgan.inspect._diagnosis.findings import (
     seconds_text,
 )
 from p2pgan.inspect._diagnosis.nodes import absent_s
-from p2pgan.inspect._diagnosis.spans import Span, common, length_s
+from p2pgan.inspect._diagnosis.timings import Span, common, length_s
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, duration_text, figure_text
 from p2pgan.types import COORDINATOR

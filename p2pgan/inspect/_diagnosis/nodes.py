@@ -15,7 +15,7 @@ from p2pgan.inspect._diagnosis.findings import (
     quoted,
     seconds_text,
 )
-from p2pgan.inspect._diagnosis.spans import length_s, without
+from p2pgan.inspect._diagnosis.timings import length_s, without
 from p2pgan.text.wording import count_text, duration_text
 from p2pgan.types import COORDINATOR
 

@@ -7,10 +7,11 @@ from typing import Any
 import msgspec
 
 from p2pgan.config.scorers import LOSS, worded
-from p2pgan.inspect._diagnosis.evidence import pair_of
-from p2pgan.inspect.algorithms import overlay_with
+from p2pgan.config.virtual import ITERATION_MAX_S, SPLIT_SHARE
+from p2pgan.inspect._diagnosis.evidence import Evidence, Pair, pair_of
+from p2pgan.inspect._diagnosis.links import measured_links
+from p2pgan.inspect.algorithms import overlay_with, traits_of
 from p2pgan.inspect.clock import RecordClock
-from p2pgan.inspect.exports._measured import link_attributes, machine_attributes
 from p2pgan.inspect.sharing import Sharing
 from p2pgan.inspect.summary import RunState
 from p2pgan.inspect.vectors.exchanges import Edge
@@ -18,22 +19,10 @@ from p2pgan.overlay._properties import IDEAL_LINK
 from p2pgan.overlay.files import from_node_link
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import positions
+from p2pgan.record import schema
 from p2pgan.record.rundir import Log
-from p2pgan.record.schema import (
-    Evaluated,
-    FaultInjected,
-    NodeStarted,
-    Record,
-    RoundFinished,
-    RunStarted,
-    Scores,
-    VectorDropped,
-    VectorReceived,
-    VectorSent,
-)
-
-Pair = tuple[str, str]
-"""Two nodes joined by an edge, in the order of their ids as text."""
+from p2pgan.record.schema import Record
+from p2pgan.types import COORDINATOR
 
 Spell = tuple[float, float]
 """Start and end in seconds of the run."""
@@ -128,10 +117,9 @@ class _Story:
         self.run = ""
         self._scorer = ""
         self._clock = RecordClock()
-        self._own: dict[str, Scores] = {}
+        self._own: dict[str, schema.Scores] = {}
         """Each node's latest scores before a last step, which makes all nodes alike."""
         self._there: dict[str, list[Spell]] = {}
-        self._rounds: dict[str, dict[str, int]] = {}
         self._scores: defaultdict[str, list[tuple[float, dict[str, float | None]]]]
         self._scores = defaultdict(list)
         self._half_ways: dict[str, tuple[Pair, float]] = {}
@@ -143,19 +131,17 @@ class _Story:
         self._clock.see(record)
         now_s = self._clock.since_s(record)
         node, body = record.node, record.body
-        if node and not isinstance(body, RunStarted | FaultInjected):
-            self._be_there(node, now_s, begins=isinstance(body, NodeStarted))
+        if node and not isinstance(body, schema.RunStarted | schema.FaultInjected):
+            self._be_there(node, now_s, begins=isinstance(body, schema.NodeStarted))
         match body:
-            case VectorSent() | VectorReceived():
+            case schema.VectorSent() | schema.VectorReceived():
                 self._end_of_way(body.exchange, pair_of(node, body.peer), now_s)
-            case VectorDropped() if body.exchange in self._half_ways:
+            case schema.VectorDropped() if body.exchange in self._half_ways:
                 self._end_of_way(body.exchange, pair_of(node, body.peer), now_s)
-            case RoundFinished():
-                self._rounds[node] = {"rounds": body.round, "iterations": body.iterations}
-            case Scores():
+            case schema.Scores():
                 if body.after is None:
                     self._own[node] = body
-                self._scorer = LOSS if isinstance(body, Evaluated) else ""
+                self._scorer = LOSS if isinstance(body, schema.Evaluated) else ""
                 self._scores[node].append((now_s, {"fid": body.fid, "ms": body.ms}))
 
     def _be_there(self, node: str, now_s: float, *, begins: bool) -> None:
@@ -174,14 +160,16 @@ class _Story:
     def node_totals(self, state: RunState) -> dict[str, dict[str, Any]]:
         """Returns the final counts and scores of each node."""
         totals = {}
-        for row in state.tally.node_traffic():
-            fields: dict[str, Any] = msgspec.structs.asdict(row)
+        for node in state.nodes():
+            fields: dict[str, Any] = msgspec.structs.asdict(row := node.traffic)
             del fields["node"]
-            fields |= self._rounds.get(row.node, {})
+            fields |= {"rounds": node.rounds, "iterations": node.iterations} if node.rounds else {}
             if scores := state.history.latest.current.get(row.node):
                 scores = self._own.get(row.node, scores) if scores.after else scores
                 fields |= {"fid": scores.fid, "ms": scores.ms}
-            totals[row.node] = _known(worded(fields, self._scorer))
+            totals[row.node] = {
+                k: v for k, v in worded(fields, self._scorer).items() if v is not None
+            }
         return totals
 
     def node_times(self, node: str) -> dict[str, Any]:
@@ -242,9 +230,46 @@ def _united(spells: Iterable[Spell]) -> list[Spell]:
     return united
 
 
-def _known(fields: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if value is not None}
-
-
 def _ends(row: Mapping[str, Any]) -> Pair:
     return pair_of(row["source"], row["target"])
+
+
+def machine_attributes(run: Evidence) -> dict[str, dict[str, float]]:
+    """Returns each measured node's `iteration_s`.
+
+    It includes the node's scoring, for which a simulation allows no time of its own.
+    """
+    share = SPLIT_SHARE if _is_split(run) else 1.0
+    times_s = {
+        name: node.iteration_s / share + node.score_s / node.trained
+        for name, node in run.trainers.items()
+        if node.iteration_s > 0
+    }
+    return {
+        name: {"iteration_s": _rounded(min(time_s, ITERATION_MAX_S))}
+        for name, time_s in times_s.items()
+    }
+
+
+def _is_split(run: Evidence) -> bool:
+    return not traits_of(run.history.settings.get("algorithm")).workers_generate
+
+
+def link_attributes(run: Evidence) -> dict[Pair, dict[str, float]]:
+    """Returns those of each link's `latency_s`, `bandwidth_mbps` and `loss` that the log tells."""
+    attributes = {}
+    for link in measured_links(run):
+        values = {"loss": link.loss} if link.is_dead or any(link.arrived) else {}
+        if link.transfer_s and link.size_bytes > 0:
+            values |= {"latency_s": link.latency_s, "bandwidth_mbps": link.mbps}
+        attributes[link.ends] = {name: _rounded(value) for name, value in values.items()}
+    if _is_split(run):  # batches are not timed, so a worker's best link stands for its spoke
+        for worker in run.trainers:
+            own = [values for ends, values in attributes.items() if worker in ends]
+            best = max(own, key=lambda values: values.get("bandwidth_mbps", 0), default={})
+            attributes[pair_of(worker, COORDINATOR)] = best
+    return attributes
+
+
+def _rounded(value: float) -> float:
+    return float(f"{value:.4g}")

@@ -10,17 +10,10 @@ from typing import Final, NamedTuple
 from p2pgan.config.scorers import LOSS, worded
 from p2pgan.inspect.liveness import Liveness
 from p2pgan.inspect.pictures import saved_sheet
+from p2pgan.record import schema
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import Log, RunDirectory, check_node_id
-from p2pgan.record.schema import (
-    Consensus,
-    Evaluated,
-    NodeStarted,
-    Record,
-    RoundFinished,
-    SamplesSaved,
-    Scores,
-)
+from p2pgan.record.schema import Record
 from p2pgan.record.scores import spread
 from p2pgan.types import COORDINATOR
 
@@ -73,19 +66,21 @@ class Series:
             self._standing.add(record)
             self.history.add(record)
             match body := record.body:
-                case NodeStarted():
+                case schema.NodeStarted():
                     self._reached.setdefault(record.node, 0)
-                case RoundFinished():
+                case schema.RoundFinished():
                     self._reached[record.node] = body.iterations
                     losses = {"loss/discriminator": body.loss_d, "loss/generator": body.loss_g}
                     if body.metrics:
                         losses = {f"step/{_plain(k)}": v for k, v in body.metrics.items()}
                     yield from self._of_node(record, body.iterations, losses)
-                case Scores():
+                case schema.Scores():
                     yield from self._of_node(record, body.iterations, _scores(body))
-                case Consensus():
+                case schema.Consensus():
                     yield from self._consensus(body, record.wall.timestamp())
-                case SamplesSaved() if self._folder and (png := saved_sheet(self._folder, body)):
+                case schema.SamplesSaved() if self._folder and (
+                    png := saved_sheet(self._folder, body)
+                ):
                     wall_s = record.wall.timestamp()
                     yield MetricPoint(_of(record.node), "samples", body.iterations, wall_s, png)
 
@@ -119,7 +114,7 @@ class Series:
                 if not math.isnan(value):
                     yield MetricPoint(of, name, step, wall_s, value)
 
-    def _consensus(self, body: Consensus, wall_s: float) -> Iterator[MetricPoint]:
+    def _consensus(self, body: schema.Consensus, wall_s: float) -> Iterator[MetricPoint]:
         step = body.iterations or max(self._reached.values(), default=0)
         for name, value in (("generator", body.g), ("discriminator", body.d)):
             if value is not None:
@@ -137,14 +132,14 @@ def _plain(name: str) -> str:
     return re.sub(r"[^A-Za-z0-9_]", "_", name)
 
 
-def _scores(body: Scores) -> dict[str, float | None]:
+def _scores(body: schema.Scores) -> dict[str, float | None]:
     """Returns a record's scores by metric name, such as `score/fid`; NaN if training diverged."""
     values = {name: getattr(body, name) for name in ("fid", "ms", "fid_all", "epsilon")}
     values |= {f"own_{_plain(k)}": v for k, v in (body.metrics or {}).items()}
     if body.fid is None:
-        values |= {"fid": math.nan, "ms": None if isinstance(body, Evaluated) else math.nan}
+        values |= {"fid": math.nan, "ms": None if isinstance(body, schema.Evaluated) else math.nan}
     if body.fid_all is None and body.nodes_all:
         values["fid_all"] = math.nan
-    scorer = LOSS if isinstance(body, Evaluated) else ""
+    scorer = LOSS if isinstance(body, schema.Evaluated) else ""
     group = "score" if body.after is None else f"score_after_{body.after}"
     return {f"{group}/{name}": value for name, value in worded(values, scorer).items()}

@@ -21,23 +21,9 @@ from p2pgan.inspect.terminal.sentences import weight_of, words
 from p2pgan.inspect.terminal.tail import fields_of
 from p2pgan.inspect.vectors.accounts import REPEATED
 from p2pgan.inspect.vectors.exchanges import AnyVector
+from p2pgan.record import schema
 from p2pgan.record.rundir import Log, skimmed
-from p2pgan.record.schema import (
-    Agreed,
-    Consensus,
-    Evaluated,
-    NodeStarted,
-    Quality,
-    Record,
-    RoundFinished,
-    Scores,
-    VectorDropped,
-    VectorJudged,
-    VectorMixed,
-    VectorReceived,
-    VectorSent,
-    encode,
-)
+from p2pgan.record.schema import Record, encode
 
 NODES, FID, MS, CONSENSUS = 1, 2, 3, 4
 """The groups of lanes, which the trace format calls processes."""
@@ -114,13 +100,19 @@ class _Timeline:
     def _of(self, record: Record, now_us: int) -> Iterator[Event]:
         node, body = record.node, record.body
         match body:
-            case VectorSent() | VectorReceived() | VectorMixed() | VectorJudged() | VectorDropped():
+            case (
+                schema.VectorSent()
+                | schema.VectorReceived()
+                | schema.VectorMixed()
+                | schema.VectorJudged()
+                | schema.VectorDropped()
+            ):
                 yield from self._vector(record, body, now_us)
-            case RoundFinished():
+            case schema.RoundFinished():
                 yield from self._round(node, body, now_us)
-            case Scores() | Quality():
+            case schema.Scores() | schema.Quality():
                 yield from self._scores(node, body, now_us)
-            case Consensus():
+            case schema.Consensus():
                 yield from _counters(CONSENSUS, "generators", {"distance": body.g}, now_us)
                 yield from _counters(CONSENSUS, "discriminators", {"distance": body.d}, now_us)
             case _ if node and weight_of(record.kind, fields := fields_of(record)) != "detail":
@@ -137,9 +129,9 @@ class _Timeline:
             lane += 1
             now_us = max(now_us, self._free_us.get(lane, 0))
             self._free_us[lane] = now_us + 1
-        elif isinstance(record.body, NodeStarted):
+        elif isinstance(record.body, schema.NodeStarted):
             self._free_us[lane] = max(now_us, self._free_us.get(lane, 0))
-        if isinstance(record.body, NodeStarted | Agreed):
+        if isinstance(record.body, schema.NodeStarted | schema.Agreed):
             self._busy_us[record.node] = now_us
         name = words(record.kind, fields)
         return {"ph": "i", "s": "t", "name": name, **_at(now_us, lane), "args": fields}
@@ -147,7 +139,7 @@ class _Timeline:
     def _lane(self, node: str) -> int:
         return self._lanes.setdefault(node, 2 * len(self._lanes) + FIRST_LANE)
 
-    def _round(self, node: str, body: RoundFinished, now_us: int) -> Iterator[Event]:
+    def _round(self, node: str, body: schema.RoundFinished, now_us: int) -> Iterator[Event]:
         """Yields the spans of a round that ended at `now_us`: training, then communication."""
         exchange_us, train_us = (round((s or 0) * 1e6) for s in (body.exchange_s, body.train_s))
         trained_us = now_us - exchange_us
@@ -159,20 +151,22 @@ class _Timeline:
         yield from self._slice(node, "exchange", (trained_us, now_us), progress)
         self._busy_us[node] = now_us
 
-    def _scores(self, node: str, body: Scores | Quality, now_us: int) -> Iterator[Event]:
+    def _scores(
+        self, node: str, body: schema.Scores | schema.Quality, now_us: int
+    ) -> Iterator[Event]:
         """Yields trace events for an evaluation: a span for its duration, and score counters.
 
         Simulations with a virtual clock get no span, since evaluating takes no simulated time.
         """
-        scorer = self._scorer = LOSS if isinstance(body, Evaluated) else self._scorer
+        scorer = self._scorer = LOSS if isinstance(body, schema.Evaluated) else self._scorer
         if not self._clock.is_virtual and node in self._busy_us:
-            name = "score" if isinstance(body, Scores) else "measure"
+            name = "score" if isinstance(body, schema.Scores) else "measure"
             fields = {"round": body.round, "fid": body.fid, "ms": body.ms, "samples": body.samples}
             yield from self._slice(
                 node, name, (self._busy_us[node], now_us), worded(fields, scorer)
             )
             self._busy_us[node] = now_us
-        if isinstance(body, Scores):
+        if isinstance(body, schema.Scores):
             yield from _counters(FID, f"node {node}", worded({"fid": body.fid}, scorer), now_us)
             yield from _counters(MS, f"node {node}", worded({"ms": body.ms}, scorer), now_us)
 
@@ -196,7 +190,9 @@ class _Timeline:
         of two machines disagree.
         """
         lane = self._lane(record.node) + 1
-        before = None if isinstance(body, VectorSent) else self._ways.pop(body.exchange, None)
+        before = (
+            None if isinstance(body, schema.VectorSent) else self._ways.pop(body.exchange, None)
+        )
         start_us = max(now_us, self._free_us.get(lane, 0), before[1] if before else 0)
         self._free_us[lane] = start_us + MARK_US
         middle_us = start_us + MARK_US // 2
@@ -206,8 +202,8 @@ class _Timeline:
             arrow = {"name": "vector", "cat": "vector", "id": next(self._arrows)}
             yield {"ph": "s", **arrow, **_at(before[1], before[0])}
             yield {"ph": "f", "bp": "e", **arrow, **_at(middle_us, lane)}
-        is_copy = isinstance(body, VectorDropped) and body.reason == REPEATED
-        if isinstance(body, VectorSent | VectorReceived):
+        is_copy = isinstance(body, schema.VectorDropped) and body.reason == REPEATED
+        if isinstance(body, schema.VectorSent | schema.VectorReceived):
             self._ways[body.exchange] = lane, middle_us
         elif is_copy and before is not None:  # only the duplicate was dropped
             self._ways[body.exchange] = before

@@ -6,23 +6,16 @@ from typing import Any, Literal
 
 import msgspec
 
-from p2pgan.config.scorers import networks_of, scorer_of
 from p2pgan.errors import RecordError
 from p2pgan.inspect._named import ids_in
+from p2pgan.inspect.algorithms import is_of_built_in_gan
 from p2pgan.inspect.clock import RecordClock
-from p2pgan.inspect.terminal.sentences import words
-from p2pgan.inspect.terminal.tail import fields_of
+from p2pgan.inspect.terminal.sentences import text_of
 from p2pgan.inspect.vectors.accounts import REPEATED
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
+from p2pgan.record import schema
 from p2pgan.record.rundir import Log, records_of, skimmed
-from p2pgan.record.schema import (
-    NodeStarted,
-    NodeStopped,
-    Record,
-    RunStarted,
-    VectorDropped,
-    VectorSent,
-)
+from p2pgan.record.schema import Record
 from p2pgan.text.escaping import printable, shell_word
 
 Fate = Literal["mixed", "judged", "discarded", "dropped", "held", "on_way", "refused"]
@@ -67,18 +60,15 @@ def way_of(log: Log, exchange: str) -> VectorPath:
     tally, clock = VectorTally(ids=ids_in(log)), RecordClock()
     records: list[tuple[Record, float, str]] = []
     reasons: dict[str, str] = {}
-    is_single = False
     for record in records_of(log):
         clock.see(record)
         body: Any = record.body
-        if isinstance(body, RunStarted):
-            is_single = "d" not in networks_of(scorer_of(body.config))
         if getattr(body, "exchange", None) == exchange:
             records.append((record, clock.since_s(record), clock.text(record)))
             tally.add(record)
-            if isinstance(body, VectorDropped) and body.reason != REPEATED:
+            if isinstance(body, schema.VectorDropped) and body.reason != REPEATED:
                 reasons[record.node] = body.reason
-        elif isinstance(body, NodeStarted | NodeStopped):
+        elif isinstance(body, schema.NodeStarted | schema.NodeStopped):
             tally.add(record)
     if not records:
         raise _unknown(log, exchange)
@@ -86,7 +76,7 @@ def way_of(log: Log, exchange: str) -> VectorPath:
     edges, other = tally.edges(), getattr(first.body, "peer", "")
     sender, receiver = (edges[0].sender, edges[0].receiver) if edges else (other, first.node)
     fate = _fate(edges[0]) if edges else "refused"
-    is_of_use = fate in ("mixed", "judged")
+    is_of_use, is_gan = fate in ("mixed", "judged"), is_of_built_in_gan(log)
     return VectorPath(
         exchange=exchange,
         sender=sender,
@@ -99,20 +89,12 @@ def way_of(log: Log, exchange: str) -> VectorPath:
                 node=record.node,
                 at=at,
                 after_s=since_s - begun_s,
-                told=_told(record, is_single=is_single).removesuffix(f": {printable(exchange)}"),
+                told=text_of(record, is_gan=is_gan).removesuffix(f": {printable(exchange)}"),
                 record=record.to_dict(),
             )
             for record, since_s, at in records
         ],
     )
-
-
-def _told(record: Record, *, is_single: bool) -> str:
-    """Returns a record as a sentence. A single network travels under the names `G` and `D`."""
-    fields = dict(fields_of(record))
-    if is_single and fields.get("nets"):
-        fields["nets"] = ["the network"]
-    return words(record.kind, fields)
 
 
 def way_text(way: VectorPath, reasons: Mapping[str, str]) -> str:
@@ -157,7 +139,7 @@ def _unknown(log: Log, exchange: str) -> RecordError:
     """Returns the error for a transfer id that is not in the log, suggesting a similar one."""
     near, length = "", 0
     for record in skimmed(log):
-        if isinstance(record.body, VectorSent):
+        if isinstance(record.body, schema.VectorSent):
             known = record.body.exchange
             same = sum(takewhile(bool, map(str.__eq__, known, exchange)))
             if same > length:

@@ -16,20 +16,12 @@ from p2pgan.inspect._named import Names, renamed
 from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.liveness import Liveness
 from p2pgan.inspect.terminal.tail import fields_of, head_of, plain
+from p2pgan.record import schema
 from p2pgan.record._closing import outcome_lines
 from p2pgan.record._disagreement import disagreement_text
 from p2pgan.record._repeats import Repeats
 from p2pgan.record.recognition import FORGOTTEN
-from p2pgan.record.schema import (
-    Disagreement,
-    FaultInjected,
-    LinkChanged,
-    NodeStarted,
-    NodeStopped,
-    PeerLost,
-    Record,
-    RunOutcome,
-)
+from p2pgan.record.schema import Record, RunOutcome
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, count_text, names_text, number_text
 from p2pgan.types import COORDINATOR
@@ -171,7 +163,7 @@ def words(kind: str, fields: Mapping[str, Any]) -> str:
     elif kind == "fault_injected":
         text = _of_fault(fields)
     elif kind == "link_changed":
-        text = way_in_words(LinkChanged(**fields))
+        text = way_in_words(schema.LinkChanged(**fields))
     elif "peer" in fields:
         text = _of_peer(kind, node_name(fields["peer"]), fields)
     elif kind.startswith("node_"):
@@ -190,11 +182,19 @@ def weigh(record: Record) -> Weight:
     )
 
 
-def text_of(record: Record) -> str:
-    """Returns a record or a `StatusChange` as a sentence."""
+def text_of(record: Record, *, is_gan: bool = True) -> str:
+    """Returns a record or a `StatusChange` as a sentence.
+
+    Any other model than a built-in GAN travels under the names `G` and `D`, which are not shown.
+    """
     if isinstance(record, StatusChange):
         return f"{node_name(record.about)} {record.predicate}"
-    return words(record.kind, fields_of(record))
+    fields = fields_of(record)
+    if not is_gan and record.kind in VECTORS and len(fields["nets"]) > 1:
+        fields["nets"] = ["the model"]
+    if not is_gan and record.kind == "consensus" and not fields.get("d"):
+        return f"consensus distance {number_text(fields.get('g'))}"
+    return words(record.kind, fields)
 
 
 def sentence(record: Record) -> str:
@@ -203,13 +203,13 @@ def sentence(record: Record) -> str:
     return text_of(record) if is_clear else f"{node_name(record.node)}: {text_of(record)}"
 
 
-def line_in_words(record: Record, clock: RecordClock | None = None) -> str:
+def line_in_words(record: Record, clock: RecordClock | None = None, *, is_gan: bool = True) -> str:
     """Returns one line: time, node, and the record as a sentence, warnings marked."""
     mark = "warning: " if weigh(record) == "warning" else ""
-    return f"{head_of(record, clock)} {mark}{text_of(record)}"
+    return f"{head_of(record, clock)} {mark}{text_of(record, is_gan=is_gan)}"
 
 
-def way_in_words(link: LinkChanged) -> str:
+def way_in_words(link: schema.LinkChanged) -> str:
     """Describes how this node and a peer reach each other: directly, by a relay, or not at all."""
     match link.outward, link.inward:
         case "none", "none":
@@ -342,7 +342,9 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             clipped = count_text(fields["values"], "value")
             return f"round {fields['round']}: {clipped} of the update clipped to `fl.secure_limit`"
         case "sites_compared":
-            found = convert(fields["disagreements"], list[Disagreement], from_attributes=True)
+            found = convert(
+                fields["disagreements"], list[schema.Disagreement], from_attributes=True
+            )
             return "; ".join(map(disagreement_text, found)) or "no site's images disagree"
         case "records_dropped":
             return f"slow disk: {count_text(sum(fields['kinds'].values()), 'record')} not logged"
@@ -375,8 +377,6 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             known = [share for share in fields["classes"] if share is not None]
             forgotten = sum(share < FORGOTTEN for share in known)
             return f"its discriminator has forgotten {forgotten} of {len(known)} classes"
-        case "consensus" if not fields.get("has_discriminator", True):
-            return f"consensus distance {number_text(fields.get('g'))}"
         case "consensus":
             distances = (number_text(fields.get(net)) for net in "gd")
             return "consensus distance of G {}, of D {}".format(*distances)
@@ -489,26 +489,26 @@ class Narrator:
         self._standing.add(record)
         predicate = text_of(record)
         match record.body:
-            case NodeStarted():
+            case schema.NodeStarted():
                 is_told = node in self._explained or "died" in self._told.get(node, ())
                 if before is not None:
                     again = "restarted" if is_told or before == "stopped" else "died and restarted"
                     predicate = predicate.replace("started", again)
                 self._forget(node)
                 self._explained.discard(node)
-            case NodeStopped() if before == "dead":
+            case schema.NodeStopped() if before == "dead":
                 return None
-            case NodeStopped():
+            case schema.NodeStopped():
                 self.explain(node)
-            case FaultInjected() if before == "stopped":
+            case schema.FaultInjected() if before == "stopped":
                 return None
-            case FaultInjected(fault="crash", detail="ends"):
+            case schema.FaultInjected(fault="crash", detail="ends"):
                 return None  # its start follows
-            case FaultInjected(fault="absence" | "freeze", detail="ends"):
+            case schema.FaultInjected(fault="absence" | "freeze", detail="ends"):
                 self._explained.discard(node)
-            case FaultInjected(fault="crash" | "absence" | "freeze"):
+            case schema.FaultInjected(fault="crash" | "absence" | "freeze"):
                 self.explain(node)
-            case FaultInjected() if record.body.fault not in (*OUTAGES, "speed"):
+            case schema.FaultInjected() if record.body.fault not in (*OUTAGES, "speed"):
                 return record
         return _turn(record, node, predicate, weigh(record))
 
@@ -534,7 +534,7 @@ class Narrator:
         The result is a status change for the first suspicion and for the final timeout, and `None`
         for repetitions.
         """
-        reason = record.body.reason if isinstance(record.body, PeerLost) else ""
+        reason = record.body.reason if isinstance(record.body, schema.PeerLost) else ""
         reported = self._told.setdefault(peer, set())
         if reason == "disconnected":
             self._broken.add(peer)

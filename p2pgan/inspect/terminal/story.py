@@ -15,25 +15,9 @@ from p2pgan.inspect.terminal.sentences import REFUSALS, Narrator, Weight, weight
 from p2pgan.inspect.terminal.tables import table
 from p2pgan.inspect.terminal.tail import check_nodes, fields_of
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
+from p2pgan.record import schema
 from p2pgan.record.rundir import Log
-from p2pgan.record.schema import (
-    Evaluated,
-    NodeStarted,
-    NodeStopped,
-    PeerDegraded,
-    PeerJoined,
-    PeerLost,
-    PeerRecovered,
-    PeerRefused,
-    PeerSuspected,
-    Record,
-    RoundFinished,
-    RunStarted,
-    Scores,
-    VectorDropped,
-    VectorReceived,
-    VectorSent,
-)
+from p2pgan.record.schema import Record
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
 
@@ -151,7 +135,7 @@ class _Teller:
         if not is_own and getattr(record.body, "peer", None) != self._node:
             return
         self._narrator.retell(record)
-        if isinstance(record.body, VectorDropped):
+        if isinstance(record.body, schema.VectorDropped):
             self._dropped(record, record.body, is_own=is_own)
             return
         self.tally.add(record)
@@ -160,7 +144,7 @@ class _Teller:
         else:
             self._of_others(record)
 
-    def _dropped(self, record: Record, body: VectorDropped, *, is_own: bool) -> None:
+    def _dropped(self, record: Record, body: schema.VectorDropped, *, is_own: bool) -> None:
         """Counts a dropped weight transfer in the node's history, unless it was already counted.
 
         `is_own` says that the node itself wrote the record, rather than its peer.
@@ -176,54 +160,56 @@ class _Teller:
     def _own(self, record: Record) -> None:
         body = record.body
         match body:
-            case RoundFinished():
+            case schema.RoundFinished():
                 rounds = self._rounds(record)
                 rounds.first, rounds.last = rounds.first or body.round, body.round
                 rounds.iterations = body.iterations
-            case Scores():
+            case schema.Scores():
                 self._rounds(record).fids.append(body.fid)
                 self._rounds(record).title = (
-                    printable(main_metric(body.metrics)) if isinstance(body, Evaluated) else "FID"
+                    printable(main_metric(body.metrics))
+                    if isinstance(body, schema.Evaluated)
+                    else "FID"
                 )
-            case VectorSent():
+            case schema.VectorSent():
                 self._rounds(record).sent += 1
-            case VectorReceived():
+            case schema.VectorReceived():
                 self._rounds(record).received += 1
-            case PeerJoined():
+            case schema.PeerJoined():
                 self._event(record, "met {}", body.peer)
-            case PeerLost():
+            case schema.PeerLost():
                 self._event(record, LOST.get(body.reason, "lost {}"), body.peer)
-            case PeerSuspected():
+            case schema.PeerSuspected():
                 self._event(record, "{} stopped answering", body.peer)
-            case PeerRecovered():
+            case schema.PeerRecovered():
                 self._event(record, "{} answered again", body.peer)
-            case NodeStarted():
+            case schema.NodeStarted():
                 died = ": it had died" if self._is_up else ""
                 self._event(record, f"{words(record.kind, fields_of(record))}{died}")
                 self._is_up = True
-            case NodeStopped():
+            case schema.NodeStopped():
                 self._event(record, words(record.kind, fields_of(record)))
                 self._is_up = False
-            case RunStarted() if body.is_anew:
+            case schema.RunStarted() if body.is_anew:
                 self._event(record, words(record.kind, fields_of(record)))
             case _ if record.kind not in LEFT_OUT:
                 self._event(record, words(record.kind, fields_of(record)).replace("{}", "{ }"))
 
     def _of_others(self, record: Record) -> None:
         match record.body:
-            case PeerSuspected():
+            case schema.PeerSuspected():
                 self._event(record, "stopped answering {}", record.node)
-            case PeerRecovered():
+            case schema.PeerRecovered():
                 self._event(record, "answered {} again", record.node)
-            case PeerLost(reason="silent"):
+            case schema.PeerLost(reason="silent"):
                 has_died = self._narrator.has_died(self._node)
                 template = "died, noticed by {}" if has_died else "declared dead by {}"
                 self._event(record, template, record.node)
-            case PeerLost() if record.body.reason != "left":
+            case schema.PeerLost() if record.body.reason != "left":
                 self._event(record, LOST.get(record.body.reason, "lost by {}"), record.node)
-            case PeerDegraded() if record.body.is_degraded:
+            case schema.PeerDegraded() if record.body.is_degraded:
                 self._event(record, "seen to be stuck by {}", record.node)
-            case PeerRefused() if record.body.by == "us" and record.body.reason != "leaving":
+            case schema.PeerRefused() if record.body.by == "us" and record.body.reason != "leaving":
                 why = REFUSALS.get(record.body.reason) or printable(record.body.reason)
                 self._event(record, f"refused by {{}}: {why}", record.node)
 
@@ -321,21 +307,17 @@ def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
 def _partners(story: NodeStory) -> list[str]:
     """Returns the lines of a table of transfers to and from the node's busiest peers."""
     node = story.node.node
-    both: dict[str, tuple[Edge, Edge]] = {}
-    for edge in story.partners:
-        other = edge.receiver if edge.sender == node else edge.sender
-        to, back = both.get(other) or (
-            Edge(sender=node, receiver=other),
-            Edge(sender=other, receiver=node),
-        )
-        both[other] = (edge, back) if edge.sender == node else (to, edge)
-    sums = {other: to.sent + back.received for other, (to, back) in both.items()}
-    most = sorted(both, key=lambda other: (-sums[other], natural(other)))
+    to = {edge.receiver: edge for edge in story.partners if edge.sender == node}
+    back = {edge.sender: edge for edge in story.partners if edge.sender != node}
+    none = Edge(sender="", receiver="")
+    both = {
+        peer: (to.get(peer, none), back.get(peer, none)) for peer in sorted(to | back, key=natural)
+    }
+    most = sorted(both.items(), key=lambda item: -item[1][0].sent - item[1][1].received)
     rows = []
-    for other in most[:PARTNERS_MAX]:
-        to, back = both[other]
-        counts = (to.sent, to.received, back.received, back.mixed + back.judged)
-        rows.append([other, *map(str, counts), bytes_text(to.bytes_sent + back.bytes_received)])
+    for peer, (out, into) in most[:PARTNERS_MAX]:
+        counts = (out.sent, out.received, into.received, into.mixed + into.judged)
+        rows.append([peer, *map(str, counts), bytes_text(out.bytes_sent + into.bytes_received)])
     if not rows:
         return ["exchanged with nobody"]
     lines = table(["exchanged with", "sent", "arrived", "received", "used", "bytes"], rows)

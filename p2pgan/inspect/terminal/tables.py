@@ -34,7 +34,7 @@ SHADES = "░▒▓█"
 
 def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Formats a table, with the first column left-aligned and the others right-aligned."""
-    cells = [list(header), *([printable(cell) for cell in row] for row in rows)]
+    cells = [[*map(printable, row)] for row in (header, *rows)]
     widths = [max(len(row[column]) for row in cells) for column in range(len(header))]
     return "\n".join(
         "  ".join(
@@ -212,7 +212,7 @@ def _matrix_text(counted: VectorTally, what: What) -> str:
         [node, *(_cell(value, what) for value in row)]
         for node, row in zip(matrix.nodes, matrix.values_NN.tolist(), strict=True)
     ]
-    return table(["from \\ to", *(printable(node) for node in matrix.nodes)], rows)
+    return table(["from \\ to", *matrix.nodes], rows)
 
 
 def _cell(value: float, what: What) -> str:

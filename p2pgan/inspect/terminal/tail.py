@@ -4,6 +4,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import time
+from itertools import chain, islice
 from typing import Any, Self
 
 import msgspec
@@ -138,6 +139,11 @@ class Sieve:
         self.writers.add(record.node)
         return self._has_begun(record) and self._wanted.passes(record)
 
+    def last(self, records: Iterable[Record], count: int, retell: Retell) -> list[Record]:
+        """Returns the last `count` of the records to show, or all of them for 0."""
+        retold = ((retell(record), self.passes(record)) for record in records)
+        return [*deque((one for one, passes in retold if one and passes), maxlen=count or None)]
+
     def _has_begun(self, record: Record) -> bool:
         since = self._wanted.since
         if since is None or self._is_due:
@@ -164,14 +170,10 @@ def last_records(
     Raises:
         RecordError: if the log cannot be read, or has no record of a node that is asked for.
     """
-    kept: deque[Record] = deque(maxlen=last or None)
     sieve = Sieve(wanted)
-    for record in records_of(log):
-        shown = retell(record)
-        if sieve.passes(record) and shown:
-            kept.append(shown)
+    kept = sieve.last(records_of(log), last, retell)
     check_nodes(wanted.nodes, sieve.writers, "--node")
-    return list(kept), sieve.clock
+    return kept, sieve.clock
 
 
 def check_nodes(asked: Iterable[str], writers: set[str], at: str) -> None:
@@ -203,15 +205,11 @@ def follow(
     """
     growing, sieve = GrowingLog(log), Sieve(wanted)
     while True:
-        matching: deque[Record] = deque(maxlen=last or None)
-        count = 0
-        for count, record in enumerate(growing.news(), 1):  # noqa: B007
-            shown = retell(record)
-            if sieve.passes(record) and shown:
-                matching.append(shown)
-        yield list(matching), sieve.clock
+        news = growing.news()
+        first = [*islice(news, 1)]
+        yield sieve.last(chain(first, news), last, retell), sieve.clock
         last = 0
-        if not count:
+        if not first:
             sleep(FOLLOW_EVERY_S)
 
 

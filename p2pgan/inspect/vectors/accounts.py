@@ -18,16 +18,8 @@ from typing import Final
 
 import msgspec
 
-from p2pgan.record.schema import (
-    NodeStarted,
-    Record,
-    VectorDropped,
-    VectorJudged,
-    VectorMixed,
-    VectorReceived,
-    VectorReturned,
-    VectorSent,
-)
+from p2pgan.record import schema
+from p2pgan.record.schema import Record
 
 
 def holders(records: Iterable[Record]) -> Mapping[str, str]:
@@ -40,13 +32,13 @@ def holders(records: Iterable[Record]) -> Mapping[str, str]:
     held: dict[str, str] = {}
     for record in records:
         match record.body:
-            case NodeStarted():
+            case schema.NodeStarted():
                 held.pop(record.node, None)
-            case VectorSent(purpose="swap", origin=str(origin)):
+            case schema.VectorSent(purpose="swap", origin=str(origin)):
                 held.setdefault(record.node, origin)
-            case VectorMixed(purpose="swap", origin=str(origin)):
+            case schema.VectorMixed(purpose="swap", origin=str(origin)):
                 held[record.node] = origin
-            case VectorReturned(purpose="swap", origin=str(origin)):
+            case schema.VectorReturned(purpose="swap", origin=str(origin)):
                 held[record.node] = origin
     return held
 
@@ -161,7 +153,7 @@ class Accounts:
         """Returns whether `node` is the sender of a transfer, whose id begins with the sender's."""
         return exchange.startswith(f"{self._ids.get(node, node)}.")
 
-    def sent(self, node: str, body: VectorSent) -> None:
+    def sent(self, node: str, body: schema.VectorSent) -> None:
         passage = self._open.get(body.exchange)
         if passage is None:
             keeper = self._lives.get(node) or self._life(node)
@@ -170,7 +162,7 @@ class Accounts:
         passage.is_sent = True
         self._forget(body.exchange, passage)
 
-    def received(self, node: str, body: VectorReceived) -> str:
+    def received(self, node: str, body: schema.VectorReceived) -> str:
         """Notes that `node` received a weight transfer.
 
         If the sender had already logged the transfer as dropped, returns the reason that it gave,
@@ -186,7 +178,7 @@ class Accounts:
         passage.keeper, passage.is_received = keeper, True
         return reason
 
-    def used(self, node: str, body: VectorMixed | VectorJudged) -> None:
+    def used(self, node: str, body: schema.VectorMixed | schema.VectorJudged) -> None:
         """Notes that the receiver has averaged in or scored the weights of a transfer."""
         del node
         exchange = body.exchange
@@ -196,7 +188,7 @@ class Accounts:
             if passage.is_sent:
                 del self._open[exchange]
 
-    def dropped(self, node: str, body: VectorDropped) -> Drop:
+    def dropped(self, node: str, body: schema.VectorDropped) -> Drop:
         """Notes that `node` logged a weight transfer as dropped, and returns what that means.
 
         `node` may be the transfer's sender or its receiver.
@@ -219,7 +211,7 @@ class Accounts:
             return Drop.DISCARDED
         return Drop.KNOWN if was_known else Drop.REFUSED
 
-    def _dropped_unknown(self, node: str, body: VectorDropped) -> Drop:
+    def _dropped_unknown(self, node: str, body: schema.VectorDropped) -> Drop:
         """Classifies the drop of an untracked transfer, which is finished or was never seen."""
         if self.is_from(node, body.exchange):
             return Drop.KNOWN  # senders record what they send first

@@ -16,31 +16,26 @@ from p2pgan.errors import RecordError
 from p2pgan.files import natural
 from p2pgan.inspect._named import ids_in
 from p2pgan.inspect.vectors.accounts import Accounts, Drop, OpenVectors
+from p2pgan.record import schema
 from p2pgan.record.rundir import Log, skimmed_gulps
-from p2pgan.record.schema import (
-    UNRECORDED,
-    VECTORS,
-    NodeStarted,
-    NodeStopped,
-    Record,
-    VectorDropped,
-    VectorJudged,
-    VectorMixed,
-    VectorReceived,
-    VectorSent,
-    kind_of,
-)
+from p2pgan.record.schema import UNRECORDED, VECTORS, Record, kind_of
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     import numpy as np
     import numpy.typing as npt
 
-AnyVector = VectorSent | VectorReceived | VectorMixed | VectorJudged | VectorDropped
+AnyVector = (
+    schema.VectorSent
+    | schema.VectorReceived
+    | schema.VectorMixed
+    | schema.VectorJudged
+    | schema.VectorDropped
+)
 
-SENT: Final = kind_of(VectorSent)
-RECEIVED: Final = kind_of(VectorReceived)
-MIXED: Final = kind_of(VectorMixed)
+SENT: Final = kind_of(schema.VectorSent)
+RECEIVED: Final = kind_of(schema.VectorReceived)
+MIXED: Final = kind_of(schema.VectorMixed)
 
 DENSE_NODES_MAX: Final = 2000
 """The most nodes for which a dense matrix of all pairs is printed or analyzed."""
@@ -48,6 +43,9 @@ DENSE_NODES_MAX: Final = 2000
 What = Literal["count", "sent", "dropped", "bytes", "staleness"]
 """The value that a matrix shows: the count of vectors received, sent or dropped, the bytes
 received, or the mean staleness when mixed."""
+
+_FIELDS: Final = {"count": "received", "bytes": "bytes_received", "staleness": "staleness_rounds"}
+"""The field of `Edge` behind each value that is not called like it."""
 
 By = Literal["matrix", "edge", "node"]
 """The layout of exchanges: a matrix of senders and receivers, or a row per edge or node."""
@@ -156,10 +154,10 @@ class VectorTally:
             SENT: accounts.sent,
             RECEIVED: self._follow_received,
             MIXED: accounts.used,
-            kind_of(VectorJudged): self._count_judged,
-            kind_of(VectorDropped): self._count_dropped,
-            kind_of(NodeStarted): lambda node, _: accounts.started(node),
-            kind_of(NodeStopped): lambda node, _: accounts.stopped(node),
+            kind_of(schema.VectorJudged): self._count_judged,
+            kind_of(schema.VectorDropped): self._count_dropped,
+            kind_of(schema.NodeStarted): lambda node, _: accounts.started(node),
+            kind_of(schema.NodeStopped): lambda node, _: accounts.stopped(node),
         }
 
     def add(self, record: Record) -> None:
@@ -185,9 +183,10 @@ class VectorTally:
     def _is_wanted(self, record: Record) -> bool:
         """Returns `False` for a transfer's record that the `nets` or `rounds` filter excludes."""
         body: Any = record.body
-        return record.kind not in VECTORS or (
-            (self._rounds is None or body.round in self._rounds) and _carries(body.nets, self._nets)
-        )
+        if record.kind not in VECTORS:
+            return True
+        nets = {"G", "D"} if self._nets == "both" else {self._nets} - {None}
+        return (self._rounds is None or body.round in self._rounds) and nets <= {*body.nets}
 
     def _sum_up(self) -> None:
         """Moves the counts that `add_all` has buffered into the per-edge totals."""
@@ -208,7 +207,7 @@ class VectorTally:
         for counted in (self._sent, self._received, self._mixed):
             counted.clear()
 
-    def _follow_received(self, node: str, body: VectorReceived) -> None:
+    def _follow_received(self, node: str, body: schema.VectorReceived) -> None:
         if reason := self._accounts.received(node, body):
             self._count_undelivered(body.peer, node, reason, -1)
 
@@ -217,11 +216,11 @@ class VectorTally:
         self.reasons[reason] += count
         self.undelivered[sender, receiver, reason] += count
 
-    def _count_judged(self, node: str, body: VectorJudged) -> None:
+    def _count_judged(self, node: str, body: schema.VectorJudged) -> None:
         self._edge(body.peer, node).judged += 1
         self._accounts.used(node, body)
 
-    def _count_dropped(self, node: str, body: VectorDropped) -> None:
+    def _count_dropped(self, node: str, body: schema.VectorDropped) -> None:
         if body.purpose in UNRECORDED:
             if not self._accounts.is_from(node, body.exchange):  # a sender repeats the refusal
                 self.refused[body.purpose, body.reason] += 1
@@ -361,27 +360,6 @@ def matrix_of(counted: VectorTally, what: What) -> ExchangeMatrix:
     nothing = np.nan if what == "staleness" else 0.0
     values_NN = np.full((len(nodes), len(nodes)), nothing)
     for edge in counted.edges():
-        value = _value(edge, what)
-        if value is not None:
+        if (value := getattr(edge, _FIELDS.get(what, what))) is not None:
             values_NN[place[edge.sender], place[edge.receiver]] = value
     return ExchangeMatrix(what=what, nodes=nodes, values_NN=values_NN)
-
-
-def _value(edge: Edge, what: What) -> float | None:
-    match what:
-        case "count":
-            return edge.received
-        case "sent":
-            return edge.sent
-        case "dropped":
-            return edge.dropped
-        case "bytes":
-            return edge.bytes_received
-        case "staleness":
-            return edge.staleness_rounds
-
-
-def _carries(carried: Sequence[str], nets: Nets | None) -> bool:
-    if nets is None:
-        return True
-    return set(carried) >= ({"G", "D"} if nets == "both" else {nets})

@@ -22,15 +22,9 @@ from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
 from p2pgan.inspect.vectors.remix import FOLLOWED, Lineage, Matrix, MixingMode, Remix, Vector
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap, steady_distance
 from p2pgan.overlay.files import read as read_overlay
+from p2pgan.record import schema
 from p2pgan.record.rundir import Log, RunDirectory, skimmed
-from p2pgan.record.schema import (
-    Consensus,
-    FaultInjected,
-    Record,
-    RoundFinished,
-    RunStarted,
-    VectorMixed,
-)
+from p2pgan.record.schema import Record
 from p2pgan.seeds import stream
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text, names_text, number_text
@@ -75,7 +69,7 @@ class DistanceFit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Seen(NamedTuple):
-    body: Consensus
+    body: schema.Consensus
     steps: float
     """Consensus distance of vectors that a round of training moves by 1."""
 
@@ -105,12 +99,12 @@ class DistanceModel:
     def add(self, record: Record) -> None:
         self._remix.add(record)
         match record.body:
-            case RoundFinished(round=round_):
+            case schema.RoundFinished(round=round_):
                 self._nodes[record.node] = None
                 self._last_round = max(self._last_round, round_)
-            case FaultInjected(fault="attack"):
+            case schema.FaultInjected(fault="attack"):
                 self._liars.add(record.node)
-            case Consensus() as body if body.round in self._window:
+            case schema.Consensus() as body if body.round in self._window:
                 # A last step measures the last round again, or later ones. Both are ignored.
                 if body.round <= self._last_round and body.round not in self._seen:
                     self._seen[body.round] = _Seen(body, self._distance())
@@ -169,7 +163,7 @@ class DistanceModel:
 LEAST_SHARE: Final = 1e-6
 """The smallest remaining share of a difference that gives a gap; less is rounding noise."""
 
-TOLD: Final = (*FOLLOWED, Consensus, FaultInjected)
+TOLD: Final = (*FOLLOWED, schema.Consensus, schema.FaultInjected)
 """The record types that concern mixing."""
 
 GROUPS: Final = {name: traits.groups for name, traits in LOG_TRAITS.items() if not traits.unmixed}
@@ -245,7 +239,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
     window = range(max(window.start, TRAINING.start), window.stop)
     records = skimmed(log)
     begun = next(records, None)
-    if begun is None or not isinstance(begun.body, RunStarted):
+    if begun is None or not isinstance(begun.body, schema.RunStarted):
         raise RecordError(
             message="cannot analyze weight averaging: the log's `run_started` record is missing",
             at=str(log),
@@ -259,7 +253,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
             at=str(log),
         )
     for record in records:
-        if isinstance(record.body, VectorMixed) and _is_unweighted(record.body):
+        if isinstance(record.body, schema.VectorMixed) and _is_unweighted(record.body):
             raise RecordError(
                 message="cannot analyze this run: its nodes merged networks without averaging them",
                 at=str(log),
@@ -278,7 +272,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
     return [watch.result(overlay_NN) for watch in watches]
 
 
-def _is_unweighted(merge: VectorMixed) -> bool:
+def _is_unweighted(merge: schema.VectorMixed) -> bool:
     return merge.weight is None and merge.purpose is None
 
 
@@ -324,7 +318,7 @@ def _logged_groups(log: Log) -> Sequence[tuple[Net, ...]]:
     Returns one tuple of networks for each group that is sent together. It is needed for algorithms
     that `GROUPS` does not list, such as a user's own.
     """
-    merges = (record.body for record in skimmed(log) if isinstance(record.body, VectorMixed))
+    merges = (record.body for record in skimmed(log) if isinstance(record.body, schema.VectorMixed))
     groups = {tuple(merge.nets) for merge in merges if merge.purpose is None}
     return [group for group in APART if group in groups] or [NETS]
 
@@ -334,7 +328,7 @@ def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[MixingMod
 
     Groups that contain none of `nets` are skipped. `begun` is the log's `run_started` record.
     """
-    assert isinstance(begun.body, RunStarted)
+    assert isinstance(begun.body, schema.RunStarted)
     algorithm = begun.body.config["algorithm"]
     for group in GROUPS.get(algorithm) or _logged_groups(log):
         if not {*group}.isdisjoint(nets):
@@ -348,7 +342,7 @@ def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[MixingMod
 class MixingAnalysis:
     """Builds a `Mixing` analysis from log records, for networks that are sent together."""
 
-    def __init__(self, course: MixingMode, begun: RunStarted, window: range) -> None:
+    def __init__(self, course: MixingMode, begun: schema.RunStarted, window: range) -> None:
         self._course, self._window, self._config = course, window, begun.config
         self.lineage = Lineage(course, window, begun.config["nodes"])
         self._spreading = DistanceModel(course, window, begun.config["nodes"])
@@ -365,13 +359,13 @@ class MixingAnalysis:
         if self._is_alike:
             self._spreading.add(record)
         match record.body:
-            case VectorMixed(staleness_rounds=int(late)) as body:
+            case schema.VectorMixed(staleness_rounds=int(late)) as body:
                 is_ours = {*self._course.nets} <= {*body.nets}
                 if is_ours and body.round + late in self._window:
                     self._staleness[late] += 1
                     if body.purpose is None:
                         self._sizes.add(body.bytes)
-            case FaultInjected(fault="attack"):
+            case schema.FaultInjected(fault="attack"):
                 self._is_attacked = True
 
     def result(self, overlay_NN: Matrix | None) -> Mixing:

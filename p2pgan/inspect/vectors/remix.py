@@ -16,17 +16,8 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.files import natural
-from p2pgan.record.schema import (
-    CheckpointRestored,
-    CheckpointSaved,
-    NodeStarted,
-    Record,
-    RoundFinished,
-    VectorDropped,
-    VectorMixed,
-    VectorReturned,
-    VectorSent,
-)
+from p2pgan.record import schema
+from p2pgan.record.schema import Record
 from p2pgan.types import COORDINATOR, Net
 
 Vector = npt.NDArray[np.float64]
@@ -85,14 +76,14 @@ class MixingMode:
 
 
 FOLLOWED: Final = (
-    VectorSent,
-    VectorMixed,
-    VectorReturned,
-    VectorDropped,
-    RoundFinished,
-    CheckpointSaved,
-    CheckpointRestored,
-    NodeStarted,
+    schema.VectorSent,
+    schema.VectorMixed,
+    schema.VectorReturned,
+    schema.VectorDropped,
+    schema.RoundFinished,
+    schema.CheckpointSaved,
+    schema.CheckpointRestored,
+    schema.NodeStarted,
 )
 """The record types that `Remix` needs. It ignores all others."""
 
@@ -139,20 +130,20 @@ class Remix:
     def add(self, record: Record) -> None:
         node, body = record.node, record.body
         match body:
-            case VectorSent() | VectorMixed() | VectorReturned():
+            case schema.VectorSent() | schema.VectorMixed() | schema.VectorReturned():
                 if self._nets.issubset(body.nets) and body.purpose not in NOT_MIXED:
                     self._follow(node, body)
-            case VectorDropped(reason="superseded"):
+            case schema.VectorDropped(reason="superseded"):
                 self._on_the_way.pop(body.exchange, None)
-            case RoundFinished():
+            case schema.RoundFinished():
                 self._has_trained(node, body.round)
-            case CheckpointSaved():
+            case schema.CheckpointSaved():
                 saved = self._saved.setdefault(node, {})
                 saved.pop(body.iterations, None)
                 saved[body.iterations] = self._copy(node)
                 if len(saved) > CHECKPOINTS:
                     del saved[next(iter(saved))]
-            case CheckpointRestored():
+            case schema.CheckpointRestored():
                 # If the process died before it logged this checkpoint, the current state stands in
                 # for it.
                 saved = self._saved.get(node, {})
@@ -160,9 +151,9 @@ class Remix:
                     self._nodes[node] = saved[body.iterations]
                     saved[body.iterations] = self._copy(node)
                 self._restored.add(node)
-            case NodeStarted() if node in self._restored:
+            case schema.NodeStarted() if node in self._restored:
                 self._restored.discard(node)
-            case NodeStarted():
+            case schema.NodeStarted():
                 self._nodes.pop(node, None)  # back to its initial networks
 
     def _of(self, node: str) -> NodeProbe:
@@ -184,16 +175,18 @@ class Remix:
             if round_ >= self._first:
                 held.now = self._train(node, held.now)
 
-    def _follow(self, node: str, body: VectorSent | VectorMixed | VectorReturned) -> None:
+    def _follow(
+        self, node: str, body: schema.VectorSent | schema.VectorMixed | schema.VectorReturned
+    ) -> None:
         match body:
-            case VectorSent():
+            case schema.VectorSent():
                 self._send(node, body)
-            case VectorMixed(purpose="gift"):
+            case schema.VectorMixed(purpose="gift"):
                 self._take_gift(node, body)
             case _:
                 self._mix(node, body)
 
-    def _send(self, node: str, body: VectorSent) -> None:
+    def _send(self, node: str, body: schema.VectorSent) -> None:
         self._has_trained(node, body.round)
         held = self._of(node)
         was_mixed = self._is_at_once and held.mixed == body.round
@@ -209,14 +202,14 @@ class Remix:
         is_first = node == COORDINATOR and not held.mixed
         self._on_the_way[body.exchange] = SentProbe(node, None if is_first else vector)
 
-    def _take_gift(self, node: str, body: VectorMixed) -> None:
+    def _take_gift(self, node: str, body: schema.VectorMixed) -> None:
         """Replays a node joining mid-run: it copies an existing node's array and round number."""
         held, given = self._of(node), self._came(body)
         held.trained = body.round
         if body.round >= self._first and given is not None:
             held.now = given
 
-    def _mix(self, node: str, body: VectorMixed | VectorReturned) -> None:
+    def _mix(self, node: str, body: schema.VectorMixed | schema.VectorReturned) -> None:
         round_ = body.round + (body.staleness_rounds or 0)
         if COORDINATOR not in (node, body.peer):  # a worker trains what the coordinator sends
             self._has_trained(node, round_)
@@ -229,11 +222,11 @@ class Remix:
             held.bases, held.sent = held.sent, {}
         base = held.before
         sent = held.unanswered.pop(body.peer, base)
-        if isinstance(body, VectorMixed) and body.base is not None:
+        if isinstance(body, schema.VectorMixed) and body.base is not None:
             base = held.bases.get(body.base, sent)
         held.now = _moved(held.now, came, base, body.weight)
 
-    def _came(self, body: VectorMixed | VectorReturned) -> Vector | None:
+    def _came(self, body: schema.VectorMixed | schema.VectorReturned) -> Vector | None:
         """Returns the stand-in array that was sent in the transfer that `body` refers to.
 
         If the log is incomplete, the sender's current array is used. `None` means that the transfer
@@ -316,7 +309,7 @@ class Lineage:
 
     def add(self, record: Record) -> None:
         self.remix.add(record)
-        if isinstance(record.body, RoundFinished) and record.body.round in self._window:
+        if isinstance(record.body, schema.RoundFinished) and record.body.round in self._window:
             self._finish(record.node, record.body.round)
 
     def _start(self, node: str) -> Vector:

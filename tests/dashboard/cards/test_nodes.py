@@ -20,6 +20,14 @@ from p2pgan.record.schema import (
 from p2pgan.record.schema import VectorSent as Sent
 from p2pgan.types import Net
 
+import numpy as np
+import pytest
+
+from p2pgan.dashboard.cards.nodes import mix_of
+from p2pgan.dashboard.state.timeline import Timeline
+from p2pgan.record.schema import NodeStarted, RunStarted, Shard
+
+
 GD: list[Net] = ["G", "D"]
 
 
@@ -47,20 +55,12 @@ def test_the_matrix_is_that_of_inspection(run: Any, watched: WatchedRun, what: W
     np.testing.assert_array_equal(ours["values"], theirs.values_NN)
 
 
-def test_a_node_has_curves_peers_and_pictures(watched: WatchedRun) -> None:
+def test_a_node_has_curves_and_peers(watched: WatchedRun) -> None:
     node = node_of(watched, "a", None)
     assert node is not None
     assert [point[1] for point in node["curves"]["fid"]] == [9, 4.5]
     assert node["peers"] == [
         {"id": "b", "sent": 2, "received": 0, "mixed": 0, "discarded": 0, "dropped": 0}
-    ]
-    assert node["samples"] == [
-        {
-            "iterations": 20,
-            "url": "/api/runs/my%20run/nodes/a/samples/20.png",
-            "count": 4,
-            "columns": 2,
-        }
     ]
 
 
@@ -97,3 +97,40 @@ def test_the_matrix_tells_mean_staleness_and_drops_by_sender_and_receiver(watche
     assert matrix_of(watched.timeline, "staleness")["values"][0][1] == 1.5
     assert np.isnan(matrix_of(watched.timeline, "staleness")["values"][1][0])
     assert matrix_of(watched.timeline, "dropped")["values"][0] == [0, 0, 0]
+
+
+
+
+def mix(say, *held):
+    timeline = Timeline()
+    for index, (names, shard) in enumerate(held):
+        node = str(index)
+        start = RunStarted(config={}, versions={}, shards={node: shard}, class_names=names)
+        timeline.add(say(node, start))
+        timeline.add(say(node, NodeStarted()))
+    return mix_of(timeline)
+
+
+def test_classes_of_daemons_are_matched_by_name(say):
+    told = mix(
+        say,
+        (["cat", "dog"], Shard(images=3, classes=[1, 2])),
+        (["dog", "owl"], Shard(images=7, classes=[3, 4])),
+        (None, Shard(is_private=True)),
+    )
+    assert told["classes"] == ["cat", "dog", "owl"]
+    assert [shard["counts"] for shard in told["shards"]] == [[1, 2, 0], [0, 3, 4], None]
+
+
+@pytest.mark.parametrize(
+    ("rows", "is_uneven"),
+    [
+        (np.random.default_rng(0).multinomial(14, [0.1] * 10, 100).tolist(), False),
+        ([[90, 10], [10, 90]], True),
+        ([[90, 90], [10, 10]], True),
+        ([], False),
+    ],
+)
+def test_chance_alone_is_not_uneven(say, rows, is_uneven):
+    held = [(list("0123456789"), Shard(images=sum(row), classes=row)) for row in rows]
+    assert mix(say, *held)["is_uneven"] is is_uneven

@@ -31,7 +31,7 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.types import COORDINATOR
-from tests.inspect.report.test_figures import figures_of
+from tests.inspect.moves import figures_of
 
 Say = Callable[..., Record]
 

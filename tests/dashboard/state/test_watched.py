@@ -13,8 +13,8 @@ import pytest
 from p2pgan.dashboard.state.watched import MARGIN, QUIET_S, Places, Playback, WatchedRun
 from p2pgan.errors import RecordError
 from p2pgan.overlay.graph import Overlay
-from p2pgan.record._recency import LAST_WORDS_S
 from p2pgan.record.parts import old_part
+from p2pgan.record.rundir import LAST_WORDS_S
 from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,

@@ -6,19 +6,14 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from p2pgan.inspect.report.collected import ReportData
-from p2pgan.inspect.report.figures import LANES_MAX, Figures
+from p2pgan.inspect.report.figures import LANES_MAX
 from p2pgan.inspect.report.overlay import CROWD_SHOWN, SIDE, nodes_map
-from p2pgan.inspect.summary import RunState, summarise
+from p2pgan.inspect.summary import summarise
 from p2pgan.overlay.generate import generate
 from p2pgan.record import schema
+from tests.inspect.moves import figures_of
 
 UP = [(node, schema.NodeStarted()) for node in "ab"]
-
-
-def figures_of(log):
-    state = RunState.read(log, data := ReportData())
-    return Figures(state, state.summary(), data)
 
 
 @pytest.fixture

@@ -6,7 +6,6 @@ from typing import Any, get_args
 import pytest
 
 from p2pgan.inspect.clock import RecordClock
-from p2pgan.inspect.terminal._other_models import line_about_model
 from p2pgan.inspect.terminal.sentences import (
     LINES_AT_ONCE,
     LINES_PER_S,
@@ -15,6 +14,7 @@ from p2pgan.inspect.terminal.sentences import (
     MergedView,
     Narrator,
     Teller,
+    line_in_words,
     sentence,
     weight_of,
     words,
@@ -373,7 +373,7 @@ def test_only_a_failed_stop_is_a_warning() -> None:
 def test_another_model_is_not_called_generator_and_discriminator() -> None:
     def line(body: AnyBody) -> str:
         (clock := RecordClock()).see(one := record(body))
-        return line_about_model(one, clock)
+        return line_in_words(one, clock, is_gan=False)
 
     assert "sent the model to `1`" in line(VectorSent(**VECTOR | {"nets": ["G", "D"]}))
     assert "sent G to `1`" in line(VectorSent(**VECTOR))
