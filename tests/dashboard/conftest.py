@@ -3,7 +3,6 @@
 import os
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,7 +10,6 @@ import pytest
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
-    Body,
     NodeStarted,
     NodeStopped,
     Record,
@@ -28,10 +26,10 @@ BEGUN = datetime(2031, 5, 6, 7, 8, 9, tzinfo=UTC)
 
 
 @pytest.fixture
-def say() -> Say:
+def say():
     """Makes a record: `say(node, body, at_s)`."""
 
-    def made(node: str, body: Any, at_s: float = 0.0) -> Record:
+    def made(node, body, at_s=0.0):
         return Record(
             schema="1.0",
             kind=kind_of(type(body)),
@@ -50,7 +48,7 @@ def say() -> Say:
 class Run:
     """A run directory that is written by hand, on the simulator's clock."""
 
-    def __init__(self, path: Path, say: Say, **config: Any) -> None:
+    def __init__(self, path, say, **config):
         self._say = say
         path.mkdir(parents=True)
         (path / "run.toml").write_text("nodes = 2\n")
@@ -62,29 +60,29 @@ class Run:
             "", RunStarted(config={"algorithm": "gossip", "keys": "auto", **config}, versions={}), 0
         )
 
-    def write(self, node: str, body: Body, at_s: float) -> None:
+    def write(self, node, body, at_s):
         """Appends a record."""
         with self.directory.events.open("ab") as file:
             file.write(encode(self._say(node, body, at_s).to_dict()) + b"\n")
 
-    def finish(self) -> None:
+    def finish(self):
         """Says what the run came to."""
         self.directory.summary.write_text("{}")
 
 
 @pytest.fixture
-def run(tmp_path: Path, say: Say) -> Run:
+def run(tmp_path, say):
     return Run(tmp_path / "demo", say)
 
 
 class Folder:
     """A folder of runs, each begun after the one before it."""
 
-    def __init__(self, path: Path, say: Say) -> None:
+    def __init__(self, path, say):
         path.mkdir()
         self.path, self._say, self._begun_s = path, say, 1e9
 
-    def add(self, name: str, fid: float | None = 50.0, *, is_over: bool = True, **config) -> Run:
+    def add(self, name, fid=50.0, *, is_over=True, **config):
         """A run whose two nodes come from an FID of 300 to `fid`, in 20 iterations and seconds."""
         run = Run(self.path.parent / "aside", self._say, iterations=40, **config)
         for node in "ab":
@@ -102,14 +100,14 @@ class Folder:
         run.directory = RunDirectory(run.directory.path.rename(self.path / name))
         return run
 
-    def plan(self, name: str, seeds: int) -> None:
+    def plan(self, name, seeds):
         """A comparison of the runs `NAME/runs/s0` and so on."""
         cells = (Cell(run=f"s{s}", algorithm="gossip", nodes=2, seed=s) for s in range(seeds))
         ComparisonDirectory(self.path / name).write(Manifest(cells=tuple(cells)))
 
 
 @pytest.fixture
-def folder(tmp_path: Path, say: Say) -> Folder:
+def folder(tmp_path, say):
     return Folder(tmp_path / "runs", say)
 
 

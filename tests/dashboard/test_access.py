@@ -1,10 +1,5 @@
 """The host names that a user allows."""
 
-import pytest
-
-from p2pgan.dashboard.access import host_names
-from p2pgan.errors import ConfigError
-
 import asyncio
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -13,10 +8,9 @@ import httpx
 import pytest
 from starlette.responses import PlainTextResponse
 
-from p2pgan.dashboard.access import HEADERS, Guard, Proxy, prefix_of
+from p2pgan.dashboard.access import HEADERS, Guard, Proxy, host_names, prefix_of
 from p2pgan.dashboard.answers import Json
 from p2pgan.errors import ConfigError
-
 
 
 def test_names_are_as_requests_have_them():
@@ -27,8 +21,6 @@ def test_names_are_as_requests_have_them():
 def test_anything_else_is_no_name(name):
     with pytest.raises(ConfigError, match="--allow-host"):
         host_names([name])
-
-
 
 
 def test_name_and_path_are_those_that_requests_have():
@@ -55,12 +47,10 @@ def test_a_prefix_is_a_plain_path(path):
 APP = Guard(PlainTextResponse("secret"), "right", frozenset({"box", "*.lab.example"}))
 
 
-def ask(
-    path: str = "/", method: str = "GET", host: str = "127.0.0.1:80", cookie: str = ""
-) -> httpx.Response:
+def ask(path="/", method="GET", host="127.0.0.1:80", cookie=""):
     headers = {"host": host} | ({"cookie": cookie} if cookie else {})
 
-    async def asked() -> httpx.Response:
+    async def asked():
         transport = httpx.ASGITransport(APP)
         async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1") as client:
             return await client.request(method, path, headers=headers)
@@ -73,14 +63,14 @@ def ask(
 @pytest.mark.parametrize(
     "path", ["/", "/?token=", "/?token=wrong", "/?token=right%20", "/static/a"]
 )
-def test_without_the_token_there_is_nothing_to_see(path: str) -> None:
+def test_without_the_token_there_is_nothing_to_see(path):
     answer = ask(path)
     assert answer.status_code == 403
     assert "secret" not in answer.text
     assert "set-cookie" not in answer.headers
 
 
-def test_the_token_is_asked_for_once() -> None:
+def test_the_token_is_asked_for_once():
     """The address gives it, a cookie keeps it: one that neither scripts nor other sites can use."""
     answer = ask("/?token=right")
     assert answer.text == "secret"
@@ -91,12 +81,12 @@ def test_the_token_is_asked_for_once() -> None:
     assert ask(cookie=cookie.replace("right", "wrong")).status_code == 403
 
 
-def test_saving_a_card_needs_the_token_as_well() -> None:
+def test_saving_a_card_needs_the_token_as_well():
     assert ask("/api/figure", "POST").status_code == 403
     assert ask("/api/figure?token=right", "POST").status_code == 200
 
 
-def test_anybody_may_ask_whether_it_is_there() -> None:
+def test_anybody_may_ask_whether_it_is_there():
     assert ask("/healthz").status_code == 200
 
 
@@ -120,18 +110,18 @@ def test_anybody_may_ask_whether_it_is_there() -> None:
         ("", False),
     ],
 )
-def test_a_name_that_somebody_has_pointed_here_is_turned_away(host: str, is_ours: bool) -> None:
+def test_a_name_that_somebody_has_pointed_here_is_turned_away(host, is_ours):
     answer = ask("/?token=right", host=host)
     assert answer.status_code == (200 if is_ours else 421)
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "OPTIONS", "PATCH"])
-def test_nothing_can_be_changed(method: str) -> None:
+def test_nothing_can_be_changed(method):
     assert ask("/?token=right", method).status_code == 405
 
 
 @pytest.mark.parametrize("path", ["/", "/?token=right", "/healthz"])
-def test_every_answer_tells_browsers_what_to_allow(path: str) -> None:
+def test_every_answer_tells_browsers_what_to_allow(path):
     headers: Mapping[str, str] = ask(path).headers
     assert HEADERS.items() <= {name: headers[name] for name in HEADERS}.items()
     assert "unsafe" not in HEADERS["Content-Security-Policy"]

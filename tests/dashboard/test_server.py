@@ -6,7 +6,6 @@ import os
 import shutil
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
@@ -36,7 +35,7 @@ RUN = "/api/runs/demo"
 class Asked:
     """A dashboard of one run that is over, and its answers."""
 
-    def __init__(self, run: Any) -> None:
+    def __init__(self, run):
         run.write("a", NodeStarted(), 1)
         run.write("a", Scores(round=1, iterations=1, fid=None, ms=1, samples=5), 2)
         run.write("a", SamplesSaved(path="a.png", iterations=20, count=4, columns=2), 3)
@@ -45,8 +44,8 @@ class Asked:
         os.utime(run.directory.summary)
         self.app = Dashboard(Catalog([run.directory.path])).app("t")
 
-    def __call__(self, path: str, **headers: str) -> httpx.Response:
-        async def asked() -> httpx.Response:
+    def __call__(self, path, **headers):
+        async def asked():
             transport = httpx.ASGITransport(self.app)
             cookies = {"p2pgan_8765": "t"}
             async with httpx.AsyncClient(
@@ -60,11 +59,11 @@ class Asked:
 
 
 @pytest.fixture
-def ask(run: Any) -> Asked:
+def ask(run):
     return Asked(run)
 
 
-def events(answer: httpx.Response) -> list[tuple[str, int, Any]]:
+def events(answer):
     """Kind, id and data of each event."""
     assert answer.headers["content-type"].startswith("text/event-stream")
     found = []
@@ -83,7 +82,7 @@ def test_a_users_real_images_pass_no_proxy(ask, monkeypatch, headers, status):
     assert ask(f"{RUN}/real.png", **headers).status_code == status
 
 
-def test_runs_and_their_state(ask: Asked) -> None:
+def test_runs_and_their_state(ask):
     assert ask("/api/runs").json() == [{"name": "demo", "nodes": 2, "is_live": False}]
     state = ask(f"{RUN}/state").json()
     assert state["nodes"]["status"] == ["up", "waiting"]
@@ -92,7 +91,7 @@ def test_runs_and_their_state(ask: Asked) -> None:
 
 
 @pytest.mark.slow
-def test_a_node_its_picture_and_the_matrix(ask: Asked) -> None:
+def test_a_node_its_picture_and_the_matrix(ask):
     node = ask(f"{RUN}/nodes/a").json()
     picture = ask(node["samples"][0]["url"])
     assert (picture.content, picture.headers["content-type"]) == (b"\x89PNG", "image/png")
@@ -121,13 +120,13 @@ def test_a_node_its_picture_and_the_matrix(ask: Asked) -> None:
         ("/run.toml", 404),
     ],
 )
-def test_nothing_else_is_served(ask: Asked, path: str, status: int) -> None:
+def test_nothing_else_is_served(ask, path, status):
     answer = ask(path)
     assert answer.status_code == status
     assert "p2pgan" not in answer.text
 
 
-def test_the_past_is_played_to_its_end(ask: Asked) -> None:
+def test_the_past_is_played_to_its_end(ask):
     told = events(ask(f"{RUN}/events?from_s=0.5&speed=1000"))
     assert [kind for kind, _, _ in told][-2:] == ["frame", "end"]
     changed: dict[str, Any] = {}
@@ -144,21 +143,21 @@ def test_the_past_is_played_to_its_end(ask: Asked) -> None:
     assert told[-1][1] == 4
 
 
-def test_a_broken_connection_goes_on_and_a_finished_one_ends(ask: Asked) -> None:
+def test_a_broken_connection_goes_on_and_a_finished_one_ends(ask):
     told = events(ask(f"{RUN}/events?from_s=0&speed=1000", **{"last-event-id": "2"}))
     assert [news["id"] for _, _, data in told[:-1] for news in data["news"]] == [2]  # a divergence
     assert ask(f"{RUN}/events", **{"last-event-id": "4"}).status_code == 204
     assert ask(f"{RUN}/events", **{"last-event-id": "9" * 99}).status_code == 204
 
 
-def test_a_log_that_cannot_be_read_is_said(run: Any, ask: Asked) -> None:
+def test_a_log_that_cannot_be_read_is_said(run, ask):
     run.directory.events.write_text("no record\n")
     answer = ask(f"{RUN}/state")
     assert answer.status_code == 500
     assert "line 1" in answer.text
 
 
-def test_small_answers_are_sent_without_delay() -> None:
+def test_small_answers_are_sent_without_delay():
     with (
         listen("127.0.0.1", 0) as listening,
         socket.create_connection(listening.getsockname()),
@@ -168,7 +167,7 @@ def test_small_answers_are_sent_without_delay() -> None:
 
 
 @pytest.mark.slow
-def test_every_run_has_a_name_of_its_own(run: Any, tmp_path: Path) -> None:
+def test_every_run_has_a_name_of_its_own(run, tmp_path):
     other = tmp_path / "elsewhere" / "demo"
     shutil.copytree(run.directory.path, other)
     paths = [run.directory.path, other, other / "events.jsonl", other / ".." / "demo"]
@@ -182,11 +181,11 @@ def test_every_run_has_a_name_of_its_own(run: Any, tmp_path: Path) -> None:
         *((host, False) for host in ("0.0.0.0", "10.0.0.1", "::", "box")),
     ],
 )
-def test_only_this_machine_reaches_its_loopback(host: str, is_own: bool) -> None:
+def test_only_this_machine_reaches_its_loopback(host, is_own):
     assert is_loopback(host) == is_own
 
 
-def test_a_taken_port_is_refused_in_words(run: Any) -> None:
+def test_a_taken_port_is_refused_in_words(run):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(TransportError, match="--port") as refused:
@@ -195,16 +194,14 @@ def test_a_taken_port_is_refused_in_words(run: Any) -> None:
 
 
 @pytest.mark.slow
-def test_too_many_nodes_get_a_note_for_a_matrix(
-    ask: Asked, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_too_many_nodes_get_a_note_for_a_matrix(ask, monkeypatch):
     monkeypatch.setattr("p2pgan.dashboard.cards.nodes.DENSE_NODES_MAX", 1)
     told = ask(f"{RUN}/matrix").json()
     assert (told["values"], told["note"]) == ([], "The matrix is shown for up to 1 nodes.")
 
 
-def test_the_card_of_a_node_respects_the_playback_time(ask: Asked) -> None:
-    def seen(query: str) -> tuple[int, int]:
+def test_the_card_of_a_node_respects_the_playback_time(ask):
+    def seen(query):
         node = ask(f"{RUN}/nodes/a{query}").json()
         return len(node["curves"]["scored"]), len(node["samples"])
 
@@ -213,7 +210,7 @@ def test_the_card_of_a_node_respects_the_playback_time(ask: Asked) -> None:
     assert ask(f"{RUN}/nodes/z").status_code == 404
 
 
-def test_the_status_strip_respects_the_playback_time(run: Any, ask: Asked) -> None:
+def test_the_status_strip_respects_the_playback_time(run, ask):
     train(run, "a", 2, 5, 80.0)
     train(run, "a", 3, 9, 30.0)
     queries = "?at_s=6", "?at_s=6&live", ""
@@ -221,13 +218,13 @@ def test_the_status_strip_respects_the_playback_time(run: Any, ask: Asked) -> No
     assert spent_s == pytest.approx([6, 6, 9])
 
 
-def test_only_a_live_strip_counts_the_time_since_the_last_record(ask, monkeypatch) -> None:
+def test_only_a_live_strip_counts_the_time_since_the_last_record(ask, monkeypatch):
     monkeypatch.setattr("p2pgan.dashboard.cards.glance.glance", lambda _, at_s: [at_s])
     assert ask(f"{RUN}/glance?at_s=3").json() == [3]
     assert ask(f"{RUN}/glance?at_s=3&live").json() == [None]
 
 
-def test_the_matrix_counts_arrivals_unless_asked_for_something_else(run: Any, ask: Asked) -> None:
+def test_the_matrix_counts_arrivals_unless_asked_for_something_else(run, ask):
     for exchange in "xy":
         run.write("a", VectorSent(peer="b", round=1, nets=["G"], exchange=exchange, bytes=70), 4)
     run.write("b", VectorReceived(peer="a", round=1, nets=["G"], exchange="x", bytes=70), 5)
@@ -236,17 +233,17 @@ def test_the_matrix_counts_arrivals_unless_asked_for_something_else(run: Any, as
     assert ask(f"{RUN}/matrix?what=all").status_code == 400
 
 
-def test_a_film_ends_at_the_asked_record(ask: Asked) -> None:
+def test_a_film_ends_at_the_asked_record(ask):
     frame = {"iterations": 20, "count": 4, "record": 4}
     for query, frames in (("", [frame]), ("?record=4", [frame]), ("?record=3", [])):
         assert ask(f"{RUN}/nodes/a/film{query}").json()["frames"] == frames
     assert ask(f"{RUN}/nodes/z/film").status_code == 404
 
 
-def test_a_sheet_has_the_asked_images_and_columns(run: Any, ask: Asked) -> None:
+def test_a_sheet_has_the_asked_images_and_columns(run, ask):
     (run.directory.path / "a.png").write_bytes(png_sheet(np.zeros((4, 1, 8, 8), np.float32), 2))
 
-    def shape(query: str) -> float:
+    def shape(query):
         picture = Image.open(io.BytesIO(ask(f"{RUN}/nodes/a/sheet.png{query}").content))
         return picture.width / picture.height
 
@@ -256,7 +253,7 @@ def test_a_sheet_has_the_asked_images_and_columns(run: Any, ask: Asked) -> None:
     assert ask(f"{RUN}/nodes/a/sheet.png?columns=0").status_code == 400
 
 
-def test_the_thumbnail_is_the_latest_picture(run: Any, ask: Asked) -> None:
+def test_the_thumbnail_is_the_latest_picture(run, ask):
     assert ask(f"{RUN}/thumbnail.png").status_code == 404
     (folder := run.directory.path / "nodes/a/samples").mkdir(parents=True)
     for iterations in ("20", "100"):
@@ -264,7 +261,7 @@ def test_the_thumbnail_is_the_latest_picture(run: Any, ask: Asked) -> None:
     assert ask(f"{RUN}/thumbnail.png").text == "100"
 
 
-def test_each_card_is_served_at_its_own_address(ask: Asked) -> None:
+def test_each_card_is_served_at_its_own_address(ask):
     assert ask(f"{RUN}/settings").json()["algorithm"] == "gossip"
     assert ask(f"{RUN}/mix").json().keys() == {"classes", "shards", "is_uneven"}
     assert ask(f"{RUN}/diagnosis").json().keys() >= {"findings", "table", "links", "outages"}
@@ -272,7 +269,7 @@ def test_each_card_is_served_at_its_own_address(ask: Asked) -> None:
     assert ask("/api/comparisons/other").status_code == 404
 
 
-def test_a_stream_begins_at_the_asked_time_and_plays_at_the_asked_speed(ask, monkeypatch) -> None:
+def test_a_stream_begins_at_the_asked_time_and_plays_at_the_asked_speed(ask, monkeypatch):
     playback = Mock(return_value=Mock(frame=lambda _: None, is_over=True, record=4))
     monkeypatch.setattr("p2pgan.dashboard.server.Playback", playback)
     for query, record_and_speed in (("?from_s=1.5&speed=7", (2, 7)), ("", (4, 1))):
@@ -281,7 +278,7 @@ def test_a_stream_begins_at_the_asked_time_and_plays_at_the_asked_speed(ask, mon
 
 
 @pytest.mark.parametrize(("dataset", "status"), [("digits", 200), ("folder:scans", 204)])
-def test_only_public_real_images_pass_a_proxy(run, ask, monkeypatch, dataset, status) -> None:
+def test_only_public_real_images_pass_a_proxy(run, ask, monkeypatch, dataset, status):
     run.directory.events.unlink()
     run.write("", RunStarted(config={"dataset": dataset}, versions={}), 0)
     monkeypatch.setattr("p2pgan.dashboard.cards.samples._real_sheet", lambda *_: b"\x89PNG")

@@ -41,7 +41,7 @@ Write = Callable[[Path, Iterable[Line]], None]
 GD: list[Net] = ["G", "D"]
 
 
-def _vectors(round: int) -> list[Line]:
+def _vectors(round):
     if round == 1:
         return [
             ("a", VectorSent(peer="b", round=1, nets=GD, bytes=100, exchange="a1")),
@@ -61,7 +61,7 @@ def _vectors(round: int) -> list[Line]:
     ]
 
 
-def _round(round: int) -> list[Line]:
+def _round(round):
     fid: dict[str, float | None] = {"a": 10.0, "b": 20.0 / round, "c": 30.0 if round == 1 else None}
     scores = {
         node: Scores(round=round, iterations=20 * round, fid=fid[node], ms=2.0, samples=50)
@@ -82,7 +82,7 @@ def _round(round: int) -> list[Line]:
 
 
 @pytest.fixture
-def lines() -> list[Line]:
+def lines():
     """Node and body of each record."""
     config = {"algorithm": "gossip", "dataset": "digits", "partition": "iid", "seed": 7, "nodes": 3}
     return [
@@ -98,7 +98,7 @@ def lines() -> list[Line]:
 
 
 @pytest.fixture
-def run(tmp_path: Path, lines: list[Line], write: Write) -> RunDirectory:
+def run(tmp_path, lines, write):
     """The run, as the simulator would log it."""
     directory = RunDirectory.create(tmp_path / "run", name="trial")
     directory.run_toml.write_text('algorithm = "fl-gan"\n')

@@ -1,27 +1,24 @@
 """Records of vectors on their way, as short as they can be written."""
 
-from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import Any
 
 from p2pgan.inspect.report.collected import ReportData
 from p2pgan.inspect.report.figures import Figures
 from p2pgan.inspect.summary import RunState
 from p2pgan.record.schema import (
     SCHEMA,
-    AnyBody,
     Record,
     RoundFinished,
     VectorMixed,
     VectorSent,
     kind_of,
 )
-from p2pgan.types import NETS, Net
+from p2pgan.types import NETS
 
 WALL = datetime(2031, 5, 6, tzinfo=UTC)
 
 
-def record(node: str, body: AnyBody) -> Record:
+def record(node, body):
     """A line of the log, all times apart."""
     return Record(
         schema=SCHEMA,
@@ -36,7 +33,7 @@ def record(node: str, body: AnyBody) -> Record:
     )
 
 
-def sent(way: str, round_: int, nets: Sequence[Net] = NETS, **more: Any) -> Record:
+def sent(way, round_, nets=NETS, **more):
     """A vector leaves on its `way`, such as `a>b`, in a round of its sender."""
     sender, receiver = way.split(">")
     exchange = f"{way} {round_}"
@@ -46,9 +43,7 @@ def sent(way: str, round_: int, nets: Sequence[Net] = NETS, **more: Any) -> Reco
     return record(sender, body)
 
 
-def mixed(
-    way: str, round_: int, weight: float, *, late: int = 0, nets: Sequence[Net] = NETS, **more: Any
-) -> Record:
+def mixed(way, round_, weight, *, late=0, nets=NETS, **more):
     """It is mixed, so many rounds late."""
     sender, receiver = way.split(">")
     body = VectorMixed(
@@ -63,7 +58,7 @@ def mixed(
     return record(receiver, body)
 
 
-def finished(node: str, round_: int) -> Record:
+def finished(node, round_):
     """A round of a node is over."""
     return record(node, RoundFinished(round=round_, iterations=10 * round_))
 

@@ -2,7 +2,6 @@
 
 import json
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 
 import networkx as nx
@@ -17,7 +16,7 @@ from p2pgan.inspect.report.page import report
 from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.terminal.overview import summary_text
 from p2pgan.inspect.vectors.mixing import mixing_of
-from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual.faults import Outage
 from tests.docs.terminal import done
 from tests.inspect.moves import figures_of
@@ -30,7 +29,7 @@ PUSHES = {"exchange": {"draw": "auto"}, "final": "none"}
 Row = dict[str, Any]
 
 
-def scene(edges: str = "ab bc cd da", **settings: Any) -> Scene:
+def scene(edges="ab bc cd da", **settings):
     graph = nx.Graph()
     graph.add_edges_from(map(tuple, edges.split()), bandwidth_mbps=20.0, latency_s=0.02)
     usual = {"iterations": 160, "membership": {"preset": "off"}}
@@ -38,7 +37,7 @@ def scene(edges: str = "ab bc cd da", **settings: Any) -> Scene:
 
 
 @pytest.fixture(scope="module")
-def troubled(tmp_path_factory: pytest.TempPathFactory) -> RunDirectory:
+def troubled(tmp_path_factory):
     """A ring on which `a` is five times slower, and a vector from `c` to `d` takes 3 s."""
     ring = scene()
     ring.iteration_s["a"] *= 5
@@ -46,11 +45,11 @@ def troubled(tmp_path_factory: pytest.TempPathFactory) -> RunDirectory:
     return play(ring, tmp_path_factory.mktemp("troubled"))
 
 
-def rows_of(run: RunDirectory) -> list[Row]:
+def rows_of(run):
     return [*map(json.loads, run.events.read_text().splitlines())]
 
 
-def as_daemons(rows: list[Row], folder: Path, ahead_s: dict[str, float]) -> RunDirectory:
+def as_daemons(rows, folder, ahead_s):
     """Writes the logs that some nodes would have written as daemons with these clocks."""
     run = RunDirectory.create(folder / "daemons", name="daemons")
     for node, shift_s in ahead_s.items():
@@ -64,16 +63,16 @@ def as_daemons(rows: list[Row], folder: Path, ahead_s: dict[str, float]) -> RunD
     return run
 
 
-def found(log: Log) -> list[tuple[str, Any]]:
+def found(log):
     return [(one.kind, one.nodes or one.links) for one in summarise(log).diagnosis.findings]
 
 
 @pytest.mark.parametrize(("seed", "cause"), [*enumerate([*CAUSES, "healthy", "healthy"], 27)])
-def test_a_planted_cause_is_named_first(seed: int, cause: str, tmp_path: Path) -> None:
+def test_a_planted_cause_is_named_first(seed, cause, tmp_path):
     assert mistake(seed, cause, tmp_path) == ""
 
 
-def test_all_views_open_with_the_same_diagnosis(troubled: RunDirectory) -> None:
+def test_all_views_open_with_the_same_diagnosis(troubled):
     summary, watched = summarise(troubled), WatchedRun("run", troubled)
     list(watched.look())
     assert watched.whole.diagnosis() == summary.diagnosis
@@ -89,7 +88,7 @@ def test_all_views_open_with_the_same_diagnosis(troubled: RunDirectory) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_clocks_need_not_agree(troubled: RunDirectory, tmp_path: Path, seed: int) -> None:
+def test_clocks_need_not_agree(troubled, tmp_path, seed):
     rng = np.random.default_rng(seed)
     run = as_daemons(rows_of(troubled), tmp_path, {one: rng.uniform(-500, 500) for one in "abcd"})
     assert found(run) == found(troubled) == [("slow_node", ["a"]), ("slow_link", [("c", "d")])]
@@ -97,7 +96,7 @@ def test_clocks_need_not_agree(troubled: RunDirectory, tmp_path: Path, seed: int
     assert link["bandwidth_mbps"] == pytest.approx(MEGABITS / 3, rel=0.05)
 
 
-def test_one_log_tells_of_its_neighbors(troubled: RunDirectory, tmp_path: Path) -> None:
+def test_one_log_tells_of_its_neighbors(troubled, tmp_path):
     log = as_daemons(rows_of(troubled), tmp_path, {"d": 0}).node_events("d")
     assert found(log) == found(troubled)
     assert "no log of `a` and `c`" in summarise(log).diagnosis.note
@@ -105,7 +104,7 @@ def test_one_log_tells_of_its_neighbors(troubled: RunDirectory, tmp_path: Path) 
 
 @pytest.mark.parametrize("edges", ["ab", "ab bc cd da", "ab bc ca"])
 @pytest.mark.parametrize("factor", [1.4, 2])
-def test_one_log_calls_slow_what_all_logs_do(tmp_path: Path, edges: str, factor: float) -> None:
+def test_one_log_calls_slow_what_all_logs_do(tmp_path, edges, factor):
     mild = scene(edges)
     mild.iteration_s["a"] *= factor
     run = play(mild, tmp_path)
@@ -114,25 +113,21 @@ def test_one_log_calls_slow_what_all_logs_do(tmp_path: Path, edges: str, factor:
         assert [kind for kind, _ in found(log)] == [kind for kind, _ in found(run)]
 
 
-def test_the_slow_nodes_own_log_claims_no_more_than_it_knows(
-    troubled: RunDirectory, tmp_path: Path
-) -> None:
+def test_the_slow_nodes_own_log_claims_no_more_than_it_knows(troubled, tmp_path):
     summary = summarise(as_daemons(rows_of(troubled), tmp_path, {"a": 0}))
     assert summary.diagnosis.note.startswith("node `a` hardly waited")
     assert "(2 without a log)" in summary_text(summary)
     assert summary_text(summary).splitlines()[-1].startswith("a ")
 
 
-def test_a_run_without_records_has_no_diagnosis(troubled: RunDirectory, tmp_path: Path) -> None:
+def test_a_run_without_records_has_no_diagnosis(troubled, tmp_path):
     run = as_daemons(rows_of(troubled)[:1], tmp_path, {"a": 0})
     run.overlay_json.write_bytes(troubled.overlay_json.read_bytes())
     assert not summarise(run).diagnosis.note
 
 
 @pytest.mark.parametrize(("factor", "mbps", "first"), [(3, 0.5, "slow_link"), (6, 2, "slow_node")])
-def test_what_a_coordinator_awaits_longest_comes_first(
-    tmp_path: Path, factor: float, mbps: float, first: str
-) -> None:
+def test_what_a_coordinator_awaits_longest_comes_first(tmp_path, factor, mbps, first):
     star, overlay = nx.star_graph(["coordinator", *"abc"]), tmp_path / "star.json"
     star["coordinator"]["c"]["bandwidth_mbps"] = mbps
     nx.set_node_attributes(star, {"a": factor, "b": 1, "c": 1}, "iteration_s")
@@ -145,7 +140,7 @@ def test_what_a_coordinator_awaits_longest_comes_first(
     assert kind == first
 
 
-def test_only_a_listed_node_can_be_waited_for(tmp_path: Path) -> None:
+def test_only_a_listed_node_can_be_waited_for(tmp_path):
     trio = scene("ab bc ca")
     trio.outages = [Outage(kind="late", nodes=frozenset("c"), from_s=0, to_s=50)]
     run = play(trio, tmp_path)
@@ -154,20 +149,20 @@ def test_only_a_listed_node_can_be_waited_for(tmp_path: Path) -> None:
     assert "joined late" in summarise(run).diagnosis.findings[0].what
 
 
-def test_a_healthy_run_raises_no_alarm_while_it_runs(tmp_path: Path) -> None:
+def test_a_healthy_run_raises_no_alarm_while_it_runs(tmp_path):
     rows = rows_of(play(scene(), tmp_path))
     for end in range(1, len(rows), 23):
         assert found(as_daemons(rows[:end], tmp_path / str(end), dict.fromkeys("abcd", 0))) == []
 
 
-def test_the_export_simulates_the_same_run(troubled: RunDirectory, tmp_path: Path) -> None:
+def test_the_export_simulates_the_same_run(troubled, tmp_path):
     graph = graph_of(troubled, "json").graph
     assert graph["a"]["b"]["latency_s"] == pytest.approx(0.02, rel=0.1)
     again = play(Scene(graph, dict(graph.nodes(data="iteration_s")), scene().settings), tmp_path)
     assert summarise(again).virtual_s == pytest.approx(summarise(troubled).virtual_s, rel=0.05)
 
 
-def test_a_dead_bridge_splits_the_overlay(tmp_path: Path) -> None:
+def test_a_dead_bridge_splits_the_overlay(tmp_path):
     line = scene("ab bc cd", **PUSHES)
     line.blocked = {("b", "c"), ("c", "b")}
     run = play(line, tmp_path)
@@ -176,22 +171,20 @@ def test_a_dead_bridge_splits_the_overlay(tmp_path: Path) -> None:
     assert figures_of(run).overlay().drawing.looks[1] == "dead"
 
 
-def test_rare_exchanges_leave_parts_unmixed(tmp_path: Path) -> None:
+def test_rare_exchanges_leave_parts_unmixed(tmp_path):
     rare = {"draw": "auto", "probability": 0.03}
     line = scene("ab bc cd de ef", exchange=rare, final="none", iterations=240)
     assert [kind for kind, _ in found(play(line, tmp_path))] == ["split"]
 
 
-def test_a_restart_without_a_checkpoint_discards_work(tmp_path: Path) -> None:
+def test_a_restart_without_a_checkpoint_discards_work(tmp_path):
     ring = scene(**PUSHES)
     ring.outages = [Outage(kind="crash", nodes=frozenset("b"), from_s=15, to_s=30)]
     assert found(play(ring, tmp_path)) == [("absent_node", ["b"]), ("discarded", ["b"])]
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_a_site_whose_networks_come_far_too_late_has_almost_no_share(
-    tmp_path: Path, seed: int
-) -> None:
+def test_a_site_whose_networks_come_far_too_late_has_almost_no_share(tmp_path, seed):
     remote = scene("ab ac bc da db dc", seed=seed, iterations=320)
     for edge in remote.graph["d"].values():
         edge["bandwidth_mbps"] = MEGABITS / 30
@@ -200,7 +193,7 @@ def test_a_site_whose_networks_come_far_too_late_has_almost_no_share(
     assert near == pytest.approx([1 / 3] * 3, abs=0.05)
 
 
-def test_the_shares_are_near_those_of_the_replayed_mixing(tmp_path: Path) -> None:
+def test_the_shares_are_near_those_of_the_replayed_mixing(tmp_path):
     run = play(scene("ab ac ad de", **PUSHES), tmp_path)
     shares = [site.share for site in summarise(run).diagnosis.sites]
     assert shares == pytest.approx(mixing_of(run)[0].influence_NN.mean(0).tolist(), abs=0.06)
@@ -216,9 +209,7 @@ def test_the_shares_are_near_those_of_the_replayed_mixing(tmp_path: Path) -> Non
         ({"dataset": "sites:x", "score": {"all_sites": True}}, False, ""),
     ],
 )
-def test_only_comparable_scores_are_ranked(
-    tmp_path: Path, config: Row, is_averaged: bool, why: str
-) -> None:
+def test_only_comparable_scores_are_ranked(tmp_path, config, is_averaged, why):
     rows: list[Row] = [{"kind": "run_started", "config": config, "versions": {}}]
     for node, fid in (("a", 170), ("b", 375)):
         scores = {"kind": "scores", "node": node, "round": 1, "iterations": 8, "samples": 64}
@@ -231,7 +222,7 @@ def test_only_comparable_scores_are_ranked(
     assert bool(figures_of(run).overlay().drawing.span) == (not why)
 
 
-def test_a_sender_that_drops_its_vector_does_not_halt_a_watched_log(tmp_path: Path) -> None:
+def test_a_sender_that_drops_its_vector_does_not_halt_a_watched_log(tmp_path):
     rows: list[Row] = [{"kind": "run_started", "config": {}, "versions": {}, "time_s": 0}]
     for number in range(1, 4):
         vector = {"round": number, "nets": ["G"], "exchange": f"a.0.{number}", "bytes": 9}
@@ -244,9 +235,7 @@ def test_a_sender_that_drops_its_vector_does_not_halt_a_watched_log(tmp_path: Pa
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_gaps_and_absurd_numbers_break_nothing(
-    troubled: RunDirectory, tmp_path: Path, seed: int
-) -> None:
+def test_gaps_and_absurd_numbers_break_nothing(troubled, tmp_path, seed):
     rng, (first, *rest) = np.random.default_rng(seed), rows_of(troubled)
     kept, spoiled = rng.choice([0.02, 0.3, 0.9]), rng.choice([0.05, 1])
     rows = [row for row in rest if rng.random() < kept]
@@ -261,7 +250,7 @@ def test_gaps_and_absurd_numbers_break_nothing(
 
 @pytest.mark.parametrize("run_s", [40, 58, 100])
 @pytest.mark.parametrize("edges", ["ab", "ab bc cd da"])
-def test_a_healed_partition_is_named_among_pushes(tmp_path: Path, edges: str, run_s: int) -> None:
+def test_a_healed_partition_is_named_among_pushes(tmp_path, edges, run_s):
     cut = scene(edges, iterations=4 * run_s, **PUSHES)
     span = {"from_s": 0.3 * run_s, "to_s": 0.6 * run_s}
     cut.outages = [Outage(kind="partition", nodes=frozenset("a"), **span)]
@@ -271,7 +260,7 @@ def test_a_healed_partition_is_named_among_pushes(tmp_path: Path, edges: str, ru
 
 
 @pytest.mark.parametrize(("factor", "slow"), [(1.4, ["a"]), (2, ["a", "b"]), (4, ["a", "b"])])
-def test_a_very_slow_node_hides_no_other(tmp_path: Path, factor: float, slow: list[str]) -> None:
+def test_a_very_slow_node_hides_no_other(tmp_path, factor, slow):
     trio = scene("ab bc ca")
     trio.iteration_s["a"] *= 6
     trio.iteration_s["b"] *= factor
@@ -279,9 +268,7 @@ def test_a_very_slow_node_hides_no_other(tmp_path: Path, factor: float, slow: li
 
 
 @pytest.mark.parametrize("is_timed", [False, True])
-def test_a_slow_node_comes_before_longer_training_only_if_it_costs_training(
-    tmp_path: Path, is_timed: bool
-) -> None:
+def test_a_slow_node_comes_before_longer_training_only_if_it_costs_training(tmp_path, is_timed):
     ring, longer = scene(), "train longer, with more `--iterations`"
     ring.iteration_s["a"] *= 5
     if is_timed:
@@ -297,7 +284,7 @@ def test_a_slow_node_comes_before_longer_training_only_if_it_costs_training(
 # -- single rules, on short synthetic logs ----------------------------------------
 
 
-def life(node, train_s=2, rounds=10, from_s=0, reason="finished") -> list[Row]:
+def life(node, train_s=2, rounds=10, from_s=0, reason="finished"):
     """Returns the records of a node that makes one iteration in a round, and never waits."""
     rows: list[Row] = [{"kind": "node_started", "time_s": from_s}]
     for number in range(1, rounds + 1):
@@ -308,7 +295,7 @@ def life(node, train_s=2, rounds=10, from_s=0, reason="finished") -> list[Row]:
     return [row | {"node": node} for row in rows]
 
 
-def vectors(sender, receiver, count, fate="vector_received", **more) -> list[Row]:
+def vectors(sender, receiver, count, fate="vector_received", **more):
     """Returns the records of a vector in each second. A lost one is dropped by its sender."""
     rows = []
     for number in range(1, count + 1):
@@ -320,11 +307,11 @@ def vectors(sender, receiver, count, fate="vector_received", **more) -> list[Row
     return rows
 
 
-def lost(sender, receiver, count) -> list[Row]:
+def lost(sender, receiver, count):
     return vectors(sender, receiver, count, "vector_dropped", reason="unacknowledged")
 
 
-def diagnosed(folder: Path, *parts: list[Row], **config: Any) -> Diagnosis:
+def diagnosed(folder, *parts, **config):
     rows = sorted((row for part in parts for row in part), key=lambda row: row["time_s"])
     config["algorithm"] = "gossip"
     start = {"kind": "run_started", "config": config, "versions": {}, "time_s": 0}
@@ -411,7 +398,7 @@ def test_scoring_is_no_waiting_and_is_named_beyond_a_minute(tmp_path, score_s, k
     assert [(site.scoring_s, site.waiting_s) for site in diagnosis.sites] == [(score_s, 0)]
 
 
-def link_with(arrived, lost, down_s=0.0) -> Link:
+def link_with(arrived, lost, down_s=0.0):
     times = {"together_s": 100, "down_s": down_s, "transfer_s": 2.5, "latency_s": 0.5}
     return Link(ends=("a", "b"), arrived=arrived, lost=lost, size_bytes=10**6, **times)
 
@@ -450,7 +437,7 @@ def test_more_training_is_not_advised_while_training_is_lost(
     assert (Diagnosis(findings=[finding]).advice(remedy) == remedy) == is_kept
 
 
-def stretch(from_s, wait_s, done, comes_at) -> list[Row]:
+def stretch(from_s, wait_s, done, comes_at):
     """Returns 40 rounds of a second, in which each node trains from the round that it comes at."""
     rows, zero_s = [], from_s + wait_s
     starts_s = {node: zero_s + first if first else from_s for node, first in comes_at.items()}

@@ -27,12 +27,12 @@ UP: Line = ("x", NodeStarted())
 WRITES: Line = ("x", Traffic(round=1, sent={}, received={}))
 
 
-def say(node: str, body: Body) -> Record:
+def say(node, body):
     when = {"seq": 0, "wall": datetime.fromtimestamp(0, UTC), "time_s": 0.0, "clock": 0}
     return Record(schema="1.0", kind=kind_of(type(body)), run="r", node=node, body=body, **when)
 
 
-def by(peer: str, body: type[Body], **fields: object) -> Line:
+def by(peer, body, **fields):
     return peer, body(peer="x", **fields)
 
 
@@ -75,7 +75,7 @@ GIVEN_UP = by("a", PeerLost, reason="silent")
         ([UP, ("x", FaultInjected(fault="freeze", detail="begins"))], "up"),
     ],
 )
-def test_a_node_stands_as_it_and_its_peers_say(lines: list[Line], status: Status) -> None:
+def test_a_node_stands_as_it_and_its_peers_say(lines, status):
     standing = Liveness()
     shown: Status = "waiting"
     for node, body in lines:

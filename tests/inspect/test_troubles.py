@@ -1,7 +1,5 @@
 """Who died, came back, was suspected or refused."""
 
-from typing import Any
-
 import pytest
 
 from p2pgan.inspect.summary import RunState
@@ -46,7 +44,7 @@ def warned(found):
     return [(one.kind, one.nodes) for one in found.warnings()]
 
 
-def test_who_ends_without_a_word_and_is_missed_is_gone(troubles: Any) -> None:
+def test_who_ends_without_a_word_and_is_missed_is_gone(troubles):
     """Whose log goes on after that was only out of reach."""
     broken = PeerLost(peer="a", reason="disconnected")
     assert gone(troubles(("a", UP), ("b", UP), ("b", broken))) == ["a"]
@@ -57,7 +55,7 @@ def test_who_ends_without_a_word_and_is_missed_is_gone(troubles: Any) -> None:
     assert gone(troubles(("a", UP), ("b", UP))) == []
 
 
-def test_who_is_started_again_has_died_unless_it_had_stopped(troubles: Any) -> None:
+def test_who_is_started_again_has_died_unless_it_had_stopped(troubles):
     found = troubles(("a", UP), ("a", UP), ("a", END), ("b", UP), ("b", END), ("b", UP))
     (a, b) = found.nodes()
     assert (a.node, a.deaths, a.restarts, a.is_gone) == ("a", 1, 1, False)
@@ -65,7 +63,7 @@ def test_who_is_started_again_has_died_unless_it_had_stopped(troubles: Any) -> N
     assert warned(found) == [("restarted", ["a"])]
 
 
-def test_a_crash_in_the_simulator_is_one_death(troubles: Any) -> None:
+def test_a_crash_in_the_simulator_is_one_death(troubles):
     """It writes its faults in the node's name."""
     begins, ends = (FaultInjected(fault="crash", detail=when) for when in ("begins", "ends"))
     (a,) = troubles(("a", UP), ("a", begins), ("a", ends), ("a", UP), ("a", END)).nodes()
@@ -74,7 +72,7 @@ def test_a_crash_in_the_simulator_is_one_death(troubles: Any) -> None:
     assert (a.deaths, a.is_gone) == (1, True)
 
 
-def test_what_others_said_of_a_node(troubles: Any) -> None:
+def test_what_others_said_of_a_node(troubles):
     (a,) = troubles(
         ("c", PeerSuspected(peer="a")),
         ("b", PeerSuspected(peer="a", by="c")),
@@ -84,7 +82,7 @@ def test_what_others_said_of_a_node(troubles: Any) -> None:
     assert (a.suspected_by, a.recovered, a.lost_by) == (["b", "c"], 1, ["c"])
 
 
-def test_only_refusals_that_last_are_warned_of(troubles: Any) -> None:
+def test_only_refusals_that_last_are_warned_of(troubles):
     """A node that was just started again is taken for an impostor for a while."""
     taken = ("b", PeerRefused(peer="a", reason="identity_taken", by="us"))
     told = ("a", PeerRefused(peer="b", reason="identity_taken", by="them"))
@@ -95,7 +93,7 @@ def test_only_refusals_that_last_are_warned_of(troubles: Any) -> None:
     assert list(troubles(("b", PeerRefused(peer="a", reason="leaving", by="us"))).warnings()) == []
 
 
-def test_each_kind_of_trouble_has_its_line(troubles: Any) -> None:
+def test_each_kind_of_trouble_has_its_line(troubles):
     found = troubles(
         ("a", RunStarted(config={}, versions={}, is_anew=True)),
         ("a", UP),

@@ -14,11 +14,11 @@ from tests.docs.terminal import done, wait_until
 from tests.sites import write_sites
 
 
-def is_spoiled_by(found: Absences) -> bool:
+def is_spoiled_by(found):
     return any(one.code in ("absent", "left_early") for one in found.problems())
 
 
-def warnings(found: Absences) -> list[str]:
+def warnings(found):
     return warnings_of(one for one in found.problems() if one.code != "died")
 
 

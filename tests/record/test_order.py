@@ -1,7 +1,6 @@
 """Logs of nodes whose wall clocks differ, in one order that causes and effects agree with."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from itertools import chain
 from pathlib import Path
@@ -43,7 +42,7 @@ steps = st.builds(
 skews = st.fixed_dictionaries({node: st.integers(-20, 20) for node in NODES})
 
 
-def played(history: Iterable[Step], skew_s: Mapping[str, int]) -> Logs:
+def played(history, skew_s):
     """Nodes that send to each other; a vector arrives when its receiver has its next turn."""
     logs: Logs = defaultdict(list)
     seq: Counter[str] = Counter()
@@ -52,7 +51,7 @@ def played(history: Iterable[Step], skew_s: Mapping[str, int]) -> Logs:
     coming: dict[str, list[tuple[str, str, int]]] = defaultdict(list)
     now_s = 0
 
-    def write(step: Step, body: Any) -> None:
+    def write(step, body):
         clocks[step.node] += 1
         record = Record(
             schema="1.0",
@@ -90,7 +89,7 @@ def played(history: Iterable[Step], skew_s: Mapping[str, int]) -> Logs:
     return logs
 
 
-def merged(order: LogMerger, logs: Mapping[Path, list[Record]]) -> list[Record]:
+def merged(order, logs):
     """All that comes of some more of each log."""
     gulps = {
         path: iter([log[start : start + 3] for start in range(0, len(log), 3)])
@@ -101,7 +100,7 @@ def merged(order: LogMerger, logs: Mapping[Path, list[Record]]) -> list[Record]:
         return list(chain.from_iterable(order.merge(gulps)))
 
 
-def check(records: list[Record], logs: Logs) -> None:
+def check(records, logs):
     """All are there, in the order of their log, and no receipt is before its sending."""
     told: Logs = defaultdict(list)
     place = {}
@@ -119,14 +118,14 @@ def check(records: list[Record], logs: Logs) -> None:
 
 @pytest.mark.always
 @given(history=st.lists(steps, max_size=30), skew_s=skews)
-def test_no_receipt_is_before_its_sending(history: list[Step], skew_s: dict[str, int]) -> None:
+def test_no_receipt_is_before_its_sending(history, skew_s):
     logs = played(history, skew_s)
     check(merged(LogMerger(), logs), logs)
 
 
 @pytest.mark.slow
 @given(history=st.lists(steps, max_size=30))
-def test_where_clocks_agree_the_order_is_that_of_time(history: list[Step]) -> None:
+def test_where_clocks_agree_the_order_is_that_of_time(history):
     """But for records of the same second, of which a sending goes ahead."""
     logs = played([step._replace(is_lost=False) for step in history], dict.fromkeys(NODES, 0))
     records = merged(LogMerger(), logs)
@@ -141,9 +140,7 @@ def test_where_clocks_agree_the_order_is_that_of_time(history: list[Step]) -> No
     skew_s=skews,
     cuts=st.lists(st.fixed_dictionaries({node: st.integers(0, 20) for node in NODES}), max_size=5),
 )
-def test_logs_that_grow_are_put_in_order_look_by_look(
-    history: list[Step], skew_s: dict[str, int], cuts: list[dict[str, int]]
-) -> None:
+def test_logs_that_grow_are_put_in_order_look_by_look(history, skew_s, cuts):
     """Each look sees more of every log, of some perhaps nothing, and none is cut at one moment."""
     logs = played(history, skew_s)
     growing = LogMerger(is_growing=True)
@@ -162,7 +159,7 @@ def test_logs_that_grow_are_put_in_order_look_by_look(
     assert told == logs
 
 
-def test_a_sending_that_is_seen_one_look_late_still_comes_first() -> None:
+def test_a_sending_that_is_seen_one_look_late_still_comes_first():
     logs = played([Step("a", "b", 1, False), Step("b", "b", 1, False)], dict.fromkeys(NODES, 0))
     growing = LogMerger(is_growing=True)
     first = played([Step("a", "a", 0, False)], dict.fromkeys(NODES, 0))[Path("a")]

@@ -5,7 +5,6 @@ import gzip
 import io
 import lzma
 import zipfile
-from pathlib import Path
 
 import pytest
 from hypothesis import given
@@ -18,18 +17,18 @@ from p2pgan.record.reader import Follower, merged, read
 from p2pgan.record.schema import PeerJoined
 
 
-def pack(part: Path) -> None:
+def pack(part):
     """As the writer does, in one go."""
     packed(part).write_bytes(gzip.compress(part.read_bytes()))
     part.unlink()
 
 
-def everything(lines: Lines) -> bytes:
+def everything(lines):
     """All that there is for now."""
     return b"".join(chunk.lines for chunk in iter(lines.take, None))
 
 
-def test_parts_are_found_by_number(tmp_path: Path) -> None:
+def test_parts_are_found_by_number(tmp_path):
     log = tmp_path / "events.jsonl"
     for name in (
         *("events.jsonl", "events.0002.jsonl", "events.0010.jsonl.gz", "events.0001.jsonl.gz"),
@@ -46,7 +45,7 @@ def test_parts_are_found_by_number(tmp_path: Path) -> None:
     assert old_parts(tmp_path / "nowhere" / "events.jsonl") == {}
 
 
-def test_a_log_of_old_parts_alone_is_there(tmp_path: Path) -> None:
+def test_a_log_of_old_parts_alone_is_there(tmp_path):
     log = tmp_path / "events.jsonl"
     assert not is_there(log)
     old_part(log, 1).touch()
@@ -54,9 +53,7 @@ def test_a_log_of_old_parts_alone_is_there(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("size", [1, 7, 100_000])
-def test_a_line_may_be_longer_than_what_is_read_at_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, size: int
-) -> None:
+def test_a_line_may_be_longer_than_what_is_read_at_once(tmp_path, monkeypatch, size):
     monkeypatch.setattr(parts, "CHUNK_BYTES", size)
     monkeypatch.setattr(parts, "PACKED_CHUNK_BYTES", size)
     log = tmp_path / "events.jsonl"
@@ -69,7 +66,7 @@ def test_a_line_may_be_longer_than_what_is_read_at_once(
     assert lines.offset == 4
 
 
-def test_lines_are_numbered_in_their_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lines_are_numbered_in_their_part(tmp_path, monkeypatch):
     monkeypatch.setattr(parts, "CHUNK_BYTES", 4)
     log = tmp_path / "events.jsonl"
     old_part(log, 3).write_bytes(b"a\nb\nc\n")
@@ -84,9 +81,7 @@ def test_lines_are_numbered_in_their_part(tmp_path: Path, monkeypatch: pytest.Mo
 
 @pytest.mark.always
 @given(steps=st.lists(st.sampled_from(["write", "tear", "move", "begin", "pack", "take", "read"])))
-def test_nothing_is_lost_or_doubled_whatever_happens_between_two_looks(
-    tmp_path_factory: pytest.TempPathFactory, steps: list[str]
-) -> None:
+def test_nothing_is_lost_or_doubled_whatever_happens_between_two_looks(tmp_path_factory, steps):
     """The writer may move the part that is read, several times, and compress it half read."""
     log = tmp_path_factory.mktemp("log") / "events.jsonl"
     written, taken = b"", b""

@@ -2,10 +2,7 @@
 
 import json
 import re
-from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -18,11 +15,9 @@ from p2pgan.record.rundir import skimmed
 from p2pgan.record.schema import PeerJoined, Unknown, VectorSent
 from p2pgan.record.writer import RecordWriter
 
-Make = Callable[..., RecordWriter]
-
 
 @pytest.fixture
-def log(tmp_path: Path, writer_at: Make) -> Path:
+def log(tmp_path, writer_at):
     """Three records; the last holds text of several bytes a letter."""
     path = tmp_path / "events.jsonl"
     with writer_at(path) as writer:
@@ -32,18 +27,18 @@ def log(tmp_path: Path, writer_at: Make) -> Path:
     return path
 
 
-def changed(path: Path, **fields: Any) -> None:
+def changed(path, **fields):
     """Put other fields into the second line."""
     lines = path.read_text().splitlines(keepends=True)
     lines[1] = json.dumps(json.loads(lines[1]) | fields) + "\n"
     path.write_text("".join(lines))
 
 
-def test_who_skims_reads_the_same(log: Path) -> None:
+def test_who_skims_reads_the_same(log):
     assert [line.to_dict() for line in skimmed(log)] == [record.to_dict() for record in read(log)]
 
 
-def test_a_last_line_torn_anywhere_is_left_out(log: Path) -> None:
+def test_a_last_line_torn_anywhere_is_left_out(log):
     data = log.read_bytes()
     start = data[:-1].rfind(b"\n") + 1
     whole = list(read(log))
@@ -55,27 +50,27 @@ def test_a_last_line_torn_anywhere_is_left_out(log: Path) -> None:
 
 
 @pytest.mark.parametrize("broken", [b"{", b"[]", b"{}", b'{"schema":"1.0"}', b"\xff\xfe", b"1"])
-def test_a_broken_line_before_the_end_is_named(log: Path, broken: bytes) -> None:
+def test_a_broken_line_before_the_end_is_named(log, broken):
     lines = log.read_bytes().split(b"\n")
     log.write_bytes(b"\n".join([lines[0], broken, *lines[2:]]))
     with pytest.raises(RecordError, match=re.escape(f"{log}: line 2")):
         list(read(log))
 
 
-def test_json_keeps_its_capitals_in_an_error(log: Path) -> None:
+def test_json_keeps_its_capitals_in_an_error(log):
     lines = log.read_bytes().split(b"\n")
     log.write_bytes(b"\n".join([lines[0], b"{x", *lines[2:]]))
     with pytest.raises(RecordError, match="got JSON is malformed"):
         list(read(log))
 
 
-def test_a_field_of_the_wrong_type_is_named(log: Path) -> None:
+def test_a_field_of_the_wrong_type_is_named(log):
     changed(log, bytes="many")
     with pytest.raises(RecordError, match=r"line 2, `\$\.bytes`"):
         list(read(log))
 
 
-def test_the_records_before_a_broken_line_are_read(log: Path) -> None:
+def test_the_records_before_a_broken_line_are_read(log):
     changed(log, seq="x")
     records = read(log)
     assert next(records).body == PeerJoined(peer="n1")
@@ -83,7 +78,7 @@ def test_the_records_before_a_broken_line_are_read(log: Path) -> None:
         next(records)
 
 
-def test_unknown_fields_are_ignored(log: Path) -> None:
+def test_unknown_fields_are_ignored(log):
     before = list(read(log))
     changed(log, schema="1.7", color="green")
     records = list(read(log))
@@ -91,7 +86,7 @@ def test_unknown_fields_are_ignored(log: Path) -> None:
     assert records[1].schema == "1.7"
 
 
-def test_an_unknown_kind_is_kept_as_it_is(log: Path) -> None:
+def test_an_unknown_kind_is_kept_as_it_is(log):
     changed(log, kind="peer_married", schema="1.9")
     record = list(read(log))[1]
     assert isinstance(record.body, Unknown)
@@ -102,25 +97,25 @@ def test_an_unknown_kind_is_kept_as_it_is(log: Path) -> None:
 
 
 @pytest.mark.parametrize("fields", [{}, {"seq": "other now"}, {"wall": None}])
-def test_an_unknown_major_version_is_refused(log: Path, fields: dict[str, Any]) -> None:
+def test_an_unknown_major_version_is_refused(log, fields):
     """Even if it means something else by the same fields."""
     changed(log, schema="2.0", **fields)
     with pytest.raises(RecordError, match=r"newer version .* 2\.0.* - at .*line 2 \(hint"):
         list(read(log))
 
 
-def test_times_without_a_zone_are_refused(log: Path) -> None:
+def test_times_without_a_zone_are_refused(log):
     changed(log, wall="2031-05-06T07:08:09")
     with pytest.raises(RecordError, match="wall"):
         list(read(log))
 
 
-def test_a_missing_file_is_named(tmp_path: Path) -> None:
+def test_a_missing_file_is_named(tmp_path):
     with pytest.raises(RecordError, match=r"No such file or directory - at .*nowhere"):
         next(read(tmp_path / "nowhere"))
 
 
-def test_an_empty_log_has_no_records(tmp_path: Path) -> None:
+def test_an_empty_log_has_no_records(tmp_path):
     path = tmp_path / "events.jsonl"
     path.touch()
     assert list(read(path)) == []
@@ -128,9 +123,7 @@ def test_an_empty_log_has_no_records(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @given(seconds=st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 5)), max_size=20))
-def test_logs_are_merged_by_wall_time_then_node_and_seq(
-    tmp_path_factory: pytest.TempPathFactory, seconds: list[tuple[str, int]]
-) -> None:
+def test_logs_are_merged_by_wall_time_then_node_and_seq(tmp_path_factory, seconds):
     folder = tmp_path_factory.mktemp("logs")
     start = datetime(2031, 1, 1, tzinfo=UTC)
     for node in "abc":
@@ -139,7 +132,7 @@ def test_logs_are_merged_by_wall_time_then_node_and_seq(
             folder / node,
             "r",
             node,
-            wall=lambda times=times: start + timedelta(seconds=next(times)),  # type: ignore[misc]
+            wall=lambda times=times: start + timedelta(seconds=next(times)),
             time_s=lambda: 0,
         ) as writer:
             for _ in range(sum(name == node for name, _ in seconds)):
@@ -149,7 +142,7 @@ def test_logs_are_merged_by_wall_time_then_node_and_seq(
     assert records == sorted(records, key=in_time)
 
 
-def test_a_clock_set_back_does_not_turn_a_nodes_own_order(tmp_path: Path) -> None:
+def test_a_clock_set_back_does_not_turn_a_nodes_own_order(tmp_path):
     start = datetime(2031, 1, 1, tzinfo=UTC)
     times = iter([start, start - timedelta(hours=1), start + timedelta(hours=1)])
     path = tmp_path / "events.jsonl"
@@ -159,7 +152,7 @@ def test_a_clock_set_back_does_not_turn_a_nodes_own_order(tmp_path: Path) -> Non
     assert [record.seq for record in merged([path])] == [0, 1, 2]
 
 
-def test_a_follower_returns_each_line_once_and_when_it_is_whole(log: Path, tmp_path: Path) -> None:
+def test_a_follower_returns_each_line_once_and_when_it_is_whole(log, tmp_path):
     data = log.read_bytes()
     path = tmp_path / "growing.jsonl"
     follower = Follower(path)
@@ -175,7 +168,7 @@ def test_a_follower_returns_each_line_once_and_when_it_is_whole(log: Path, tmp_p
     assert follower.poll() == []
 
 
-def test_a_follower_counts_lines(log: Path) -> None:
+def test_a_follower_counts_lines(log):
     follower = Follower(log)
     follower.poll()
     with log.open("a") as file:
@@ -184,22 +177,20 @@ def test_a_follower_counts_lines(log: Path) -> None:
         follower.poll()
 
 
-def test_a_follower_cannot_read_a_folder(tmp_path: Path) -> None:
+def test_a_follower_cannot_read_a_folder(tmp_path):
     with pytest.raises(RecordError, match="directory"):
         Follower(tmp_path).poll()
 
 
 @pytest.mark.parametrize("name", ["bytes", "round", "clock"])
 @pytest.mark.parametrize("digits", [100, 400])
-def test_a_count_that_views_cannot_compute_with_is_refused(
-    log: Path, name: str, digits: int
-) -> None:
+def test_a_count_that_views_cannot_compute_with_is_refused(log, name, digits):
     changed(log, **{name: 10**digits})
     for reader in (read, skimmed):
         with pytest.raises(RecordError, match=f"`{name}` holds a number.*line 2"):
             list(reader(log))
 
 
-def test_text_and_settings_may_have_many_digits(log: Path) -> None:
+def test_text_and_settings_may_have_many_digits(log):
     changed(log, kind="run_started", config={"seed": 10**400}, versions={"own": "1" * 400})
     assert len(list(skimmed(log))) == 3

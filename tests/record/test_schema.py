@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from p2pgan.record import schema
 from p2pgan.record.reader import read
-from p2pgan.record.schema import KINDS, Body, Envelope, RoundFinished, Scores, encode, kind_of
+from p2pgan.record.schema import KINDS, Envelope, RoundFinished, Scores, encode, kind_of
 from p2pgan.record.writer import RecordWriter
 
 CONTRACTED = {
@@ -52,7 +52,7 @@ PLAIN: dict[Any, st.SearchStrategy[Any]] = {
 }
 
 
-def values(kind: Any) -> st.SearchStrategy[Any]:
+def values(kind):
     """Values of a field's type."""
     origin, arguments = get_origin(kind), get_args(kind)
     if kind in PLAIN:
@@ -69,14 +69,14 @@ def values(kind: Any) -> st.SearchStrategy[Any]:
     return st.one_of(*(values(argument) for argument in arguments))
 
 
-def structs(kind: type[Any]) -> st.SearchStrategy[Any]:
+def structs(kind):
     fields = {field.name: values(field.type) for field in msgspec.structs.fields(kind)}
     return st.builds(kind, **fields)
 
 
 @pytest.mark.always
 @given(body=st.one_of(*(structs(body) for body in KINDS.values())), clock=st.integers(0, 2**40))
-def test_every_body_comes_back_as_it_was_written(body: Body, clock: int) -> None:
+def test_every_body_comes_back_as_it_was_written(body, clock):
     with TemporaryDirectory() as folder:
         path = Path(folder) / "events.jsonl"
         now = datetime(2030, 1, 2, 3, 4, 5, 678901, tzinfo=UTC)
@@ -95,40 +95,40 @@ def test_every_body_comes_back_as_it_was_written(body: Body, clock: int) -> None
     assert record.to_dict() == msgspec.json.decode(line)
 
 
-def test_all_contracted_kinds_exist() -> None:
+def test_all_contracted_kinds_exist():
     assert set(KINDS) >= CONTRACTED
 
 
 @pytest.mark.parametrize("body", KINDS.values(), ids=KINDS)
-def test_no_field_hides_one_of_the_envelope(body: type[Body]) -> None:
+def test_no_field_hides_one_of_the_envelope(body):
     """A line is one object: a body with a `node` of its own would write the key twice."""
     assert not set(body.__struct_fields__) & set(Envelope.__struct_fields__)
 
 
 @pytest.mark.parametrize("body", KINDS.values(), ids=KINDS)
-def test_defaults_are_none(body: type[Body]) -> None:
+def test_defaults_are_none(body):
     """Defaults are left out of the line, so any other one would freeze into the schema."""
     for field in msgspec.structs.fields(body):
         assert field.required or field.default is None
 
 
 @pytest.mark.parametrize("value", [math.nan, math.inf, -math.inf])
-def test_what_is_not_finite_is_null_and_comes_back_as_none(value: float) -> None:
+def test_what_is_not_finite_is_null_and_comes_back_as_none(value):
     line = encode(RoundFinished(round=1, iterations=20, loss_g=value, loss_d=0.5))
     assert b'"loss_g":null' in line
     body = msgspec.json.decode(line, type=RoundFinished)
     assert (body.loss_g, body.loss_d) == (None, 0.5)
 
 
-def test_numbers_of_numpy_that_pass_for_floats_are_written_as_floats() -> None:
+def test_numbers_of_numpy_that_pass_for_floats_are_written_as_floats():
     line = encode(Scores(round=1, iterations=2, fid=np.float64(3.5), ms=1.0, samples=5))
     assert b'"fid":3.5' in line
 
 
-def test_what_is_no_json_is_a_mistake_of_ours() -> None:
+def test_what_is_no_json_is_a_mistake_of_ours():
     with pytest.raises(TypeError, match="does not belong in a record"):
         encode({"path": Path("x")})
 
 
-def test_the_version_is_the_contracted_one() -> None:
+def test_the_version_is_the_contracted_one():
     assert schema.SCHEMA == "1.0"

@@ -8,7 +8,7 @@ from p2pgan.record.schema import Scores
 from p2pgan.record.scores import LatestScores, OfAll, ScoreCurve, moment_of, score_statistics
 
 
-def filled() -> ScoreCurve:
+def filled():
     curve = ScoreCurve()
     for iterations in range(20, 220, 20):
         for node in range(4):
@@ -19,9 +19,7 @@ def filled() -> ScoreCurve:
     return curve
 
 
-def test_a_curve_is_the_same_when_its_beginning_is_not_held(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_curve_is_the_same_when_its_beginning_is_not_held(monkeypatch):
     held = filled()
     monkeypatch.setattr(scores, "HELD_MAX", 8)
     assert filled().points() == held.points()
@@ -29,14 +27,14 @@ def test_a_curve_is_the_same_when_its_beginning_is_not_held(
     assert len(held.points()) == 10
 
 
-def test_a_node_that_scores_again_counts_once() -> None:
+def test_a_node_that_scores_again_counts_once():
     curve = filled()
     curve.add(200, "0", Scores(round=1, iterations=200, fid=None, ms=1.0, samples=50))
     assert curve.points()[200].nodes == 4
     assert curve.last()["0"].fid is None
 
 
-def test_in_virtual_time_ends_make_one_point() -> None:
+def test_in_virtual_time_ends_make_one_point():
     curve = filled()
     points = curve.points_at({20, 40}, curve.last().values())
     assert [(point.time_s, point.nodes) for point in points] == [(20, 4), (40, 4), (200, 4)]

@@ -1,13 +1,11 @@
 """Traffic by kind of message, from records with known answers."""
 
-from pathlib import Path
-from typing import Any, get_args
+from typing import get_args
 
 import pytest
 
 from p2pgan.protocol.messages import Purpose
 from p2pgan.record.schema import (
-    Body,
     NodeStarted,
     NodeStopped,
     RoundFinished,
@@ -18,7 +16,6 @@ from p2pgan.record.schema import (
 )
 from p2pgan.record.traffic import (
     DIRECTIONS,
-    MeasuredTraffic,
     Prediction,
     compared,
     directions_of,
@@ -28,13 +25,13 @@ from p2pgan.record.traffic import (
 )
 
 
-def sent(peer: str, size: int, exchange: str, purpose: str | None = None) -> VectorSent:
+def sent(peer, size, exchange, purpose=None):
     return VectorSent(
         peer=peer, round=1, nets=["D"], bytes=size, exchange=exchange, purpose=purpose
     )
 
 
-def told(round: int = 1, **kinds: tuple[int, int, int | None]) -> Traffic:
+def told(round=1, **kinds):
     tallies = {
         kind: Tally(messages=messages, payload_bytes=payload, bytes=whole)
         for kind, (messages, payload, whole) in kinds.items()
@@ -45,10 +42,10 @@ def told(round: int = 1, **kinds: tuple[int, int, int | None]) -> Traffic:
 
 
 @pytest.fixture
-def measured(tmp_path: Path, write: Any) -> Any:
+def measured(tmp_path, write):
     """What is measured of these records."""
 
-    def of(*lines: tuple[str, Body]) -> MeasuredTraffic:
+    def of(*lines):
         path = tmp_path / "events.jsonl"
         write(path, lines)
         return measure(path)
@@ -56,7 +53,7 @@ def measured(tmp_path: Path, write: Any) -> Any:
     return of
 
 
-def test_records_of_traffic_add_up_over_nodes_and_rounds(measured: Any) -> None:
+def test_records_of_traffic_add_up_over_nodes_and_rounds(measured):
     found = measured(
         ("coordinator", told(batches=(4, 400, 440), hello=(2, 0, 60))),
         ("coordinator", told(2, batches=(3, 300, 330))),
@@ -73,7 +70,7 @@ def test_records_of_traffic_add_up_over_nodes_and_rounds(measured: Any) -> None:
     assert found.is_networked
 
 
-def test_a_node_that_tells_its_traffic_is_not_counted_twice(measured: Any) -> None:
+def test_a_node_that_tells_its_traffic_is_not_counted_twice(measured):
     """Daemons write both; the simulator of gossip writes vectors alone."""
     found = measured(
         ("a", sent("b", 50, "x1")),
@@ -83,7 +80,7 @@ def test_a_node_that_tells_its_traffic_is_not_counted_twice(measured: Any) -> No
     assert found.kinds == {"mix": Tally(messages=2, payload_bytes=100, bytes=None)}
 
 
-def test_vectors_without_a_purpose_are_told_apart_by_their_ends(measured: Any) -> None:
+def test_vectors_without_a_purpose_are_told_apart_by_their_ends(measured):
     found = measured(
         ("0", sent("coordinator", 10, "e1")),
         ("coordinator", sent("0", 20, "e2")),
@@ -95,7 +92,7 @@ def test_vectors_without_a_purpose_are_told_apart_by_their_ends(measured: Any) -
     assert not found.is_networked
 
 
-def test_it_says_how_far_the_run_came_and_how_it_was_configured(measured: Any) -> None:
+def test_it_says_how_far_the_run_came_and_how_it_was_configured(measured):
     found = measured(
         ("", RunStarted(config={"seed": 3}, versions={})),
         ("0", RoundFinished(round=1, iterations=20)),
@@ -108,7 +105,7 @@ def test_it_says_how_far_the_run_came_and_how_it_was_configured(measured: Any) -
     assert found.config == {"seed": 3}
 
 
-def test_the_coordinator_says_how_far_the_run_came(measured: Any) -> None:
+def test_the_coordinator_says_how_far_the_run_came(measured):
     found = measured(
         ("coordinator", RoundFinished(round=2, iterations=40)),
         ("0", RoundFinished(round=3, iterations=60)),
@@ -116,7 +113,7 @@ def test_the_coordinator_says_how_far_the_run_came(measured: Any) -> None:
     assert found.iterations == 40
 
 
-def test_who_was_killed_and_started_again_is_named(measured: Any) -> None:
+def test_who_was_killed_and_started_again_is_named(measured):
     """What it had counted is gone; who stopped in good order had written it, and of who counts no
     messages every vector is on record."""
     found = measured(
@@ -133,7 +130,7 @@ def test_who_was_killed_and_started_again_is_named(measured: Any) -> None:
     assert found.cut_off == {"coordinator"}
 
 
-def test_measured_beside_predicted() -> None:
+def test_measured_beside_predicted():
     kinds = {
         "feedback": Tally(messages=2, payload_bytes=200, bytes=210),
         "hello": Tally(messages=1, payload_bytes=0, bytes=30),
@@ -152,11 +149,11 @@ def test_measured_beside_predicted() -> None:
     assert (plain["ratio"], plain["predicted"]["messages"]) == (0.5, 4)
 
 
-def test_every_purpose_has_a_direction() -> None:
+def test_every_purpose_has_a_direction():
     assert DIRECTIONS.keys() == set(get_args(Purpose))
 
 
-def test_where_neighbors_judge_there_is_no_coordinator() -> None:
+def test_where_neighbors_judge_there_is_no_coordinator():
     """`gossip-feedback`: the kinds of MD-GAN, between nodes that mix their generators."""
     asked = {"batches": "node to node", "feedback": "node to node"}
     assert directions_of(["mix", "batches", "feedback", "hello"]) == {
@@ -167,7 +164,7 @@ def test_where_neighbors_judge_there_is_no_coordinator() -> None:
     assert directions_of(["batches"]) == {"batches": "coordinator to worker"}
 
 
-def test_what_carries_something() -> None:
+def test_what_carries_something():
     kinds = {
         "batches": Tally(messages=2, payload_bytes=80, bytes=90),
         "move": Tally(messages=1, payload_bytes=20, bytes=25),

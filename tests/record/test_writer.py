@@ -5,10 +5,8 @@ import json
 import os
 import resource
 import threading
-from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -18,17 +16,15 @@ from p2pgan.record.reader import read
 from p2pgan.record.schema import PeerJoined, PeerLost, Scores
 from p2pgan.record.writer import Line, RecordWriter, WriteBehind
 
-Make = Callable[..., RecordWriter]
-
 FULL = Path("/dev/full")
 needs_full_disk = pytest.mark.skipif(not FULL.exists(), reason="no /dev/full on this system")
 
 
-def lines(path: Path) -> list[dict[str, Any]]:
+def lines(path):
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
-def test_a_line_has_the_contracted_fields_in_their_order(tmp_path: Path, writer_at: Make) -> None:
+def test_a_line_has_the_contracted_fields_in_their_order(tmp_path, writer_at):
     path = tmp_path / "events.jsonl"
     with writer_at(path) as writer:
         writer.write(PeerLost(peer="n1", reason="left"), clock=4)
@@ -38,7 +34,7 @@ def test_a_line_has_the_contracted_fields_in_their_order(tmp_path: Path, writer_
     )
 
 
-def test_fields_that_do_not_apply_are_left_out(tmp_path: Path, writer_at: Make) -> None:
+def test_fields_that_do_not_apply_are_left_out(tmp_path, writer_at):
     path = tmp_path / "events.jsonl"
     with writer_at(path) as writer:
         writer.write(Scores(round=1, iterations=20, samples=500, ms=2.5))
@@ -47,7 +43,7 @@ def test_fields_that_do_not_apply_are_left_out(tmp_path: Path, writer_at: Make) 
     assert line["ms"] == 2.5
 
 
-def test_seq_counts_for_each_node(tmp_path: Path, writer_at: Make) -> None:
+def test_seq_counts_for_each_node(tmp_path, writer_at):
     path = tmp_path / "events.jsonl"
     with writer_at(path) as writer:
         for node in (None, "n1", "", "n1", None):
@@ -61,7 +57,7 @@ def test_seq_counts_for_each_node(tmp_path: Path, writer_at: Make) -> None:
     ]
 
 
-def test_wall_time_is_utc_whatever_the_clock_says(tmp_path: Path) -> None:
+def test_wall_time_is_utc_whatever_the_clock_says(tmp_path):
     path = tmp_path / "events.jsonl"
     there = datetime(2031, 5, 6, 9, 0, tzinfo=timezone(timedelta(hours=2)))
     with RecordWriter(path, "r", "n0", wall=lambda: there, time_s=lambda: 0) as writer:
@@ -69,7 +65,7 @@ def test_wall_time_is_utc_whatever_the_clock_says(tmp_path: Path) -> None:
     assert lines(path)[0]["wall"] == "2031-05-06T07:00:00Z"
 
 
-def test_each_line_is_out_at_once(tmp_path: Path, writer_at: Make) -> None:
+def test_each_line_is_out_at_once(tmp_path, writer_at):
     path = tmp_path / "deep" / "events.jsonl"
     writer = writer_at(path)
     writer.write(PeerJoined(peer="n1"))
@@ -77,7 +73,7 @@ def test_each_line_is_out_at_once(tmp_path: Path, writer_at: Make) -> None:
     writer.close()
 
 
-def test_lines_may_wait_for_each_other(tmp_path: Path, writer_at: Make) -> None:
+def test_lines_may_wait_for_each_other(tmp_path, writer_at):
     path = tmp_path / "events.jsonl"
     with writer_at(path, flush_every=3) as writer:
         counts = []
@@ -89,7 +85,7 @@ def test_lines_may_wait_for_each_other(tmp_path: Path, writer_at: Make) -> None:
 
 
 @pytest.mark.parametrize("torn", ["", '{"schema":"1.0","ki', "\0\0\0"])
-def test_a_log_is_continued(tmp_path: Path, writer_at: Make, torn: str) -> None:
+def test_a_log_is_continued(tmp_path, writer_at, torn):
     """A daemon that was killed and started again must not spoil its own log."""
     path = tmp_path / "events.jsonl"
     with writer_at(path) as writer:
@@ -109,7 +105,7 @@ def test_a_log_is_continued(tmp_path: Path, writer_at: Make, torn: str) -> None:
     ]
 
 
-def test_a_file_that_is_no_log_is_left_alone(tmp_path: Path, writer_at: Make) -> None:
+def test_a_file_that_is_no_log_is_left_alone(tmp_path, writer_at):
     path = tmp_path / "notes.txt"
     path.write_text("buy milk\n")
     with pytest.raises(RecordError, match=r"notes\.txt: line 1"):
@@ -118,7 +114,7 @@ def test_a_file_that_is_no_log_is_left_alone(tmp_path: Path, writer_at: Make) ->
 
 
 @needs_full_disk
-def test_a_full_disk_is_said_once(writer_at: Make) -> None:
+def test_a_full_disk_is_said_once(writer_at):
     """Training goes on without a log; an error a line would drown everything else."""
     writer = writer_at(FULL)
     with pytest.raises(RecordError, match=r"No space left on device - at /dev/full .*--out"):
@@ -128,7 +124,7 @@ def test_a_full_disk_is_said_once(writer_at: Make) -> None:
     assert writer.lost == 2
 
 
-def test_what_did_not_fit_is_cut_off_and_the_log_goes_on(tmp_path: Path, writer_at: Make) -> None:
+def test_what_did_not_fit_is_cut_off_and_the_log_goes_on(tmp_path, writer_at):
     """A limit on file sizes stands for a disk that fills up in the middle of a line."""
     path = tmp_path / "events.jsonl"
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -147,15 +143,15 @@ def test_what_did_not_fit_is_cut_off_and_the_log_goes_on(tmp_path: Path, writer_
 
 
 def test_half_a_line_that_could_not_be_cut_off_is_before_the_next_one(
-    tmp_path: Path, writer_at: Make, monkeypatch: pytest.MonkeyPatch
-) -> None:
+    tmp_path, writer_at, monkeypatch
+):
     """A disk that fails takes back nothing either."""
     path = tmp_path / "events.jsonl"
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     writer = writer_at(path)
     writer.write(PeerJoined(peer="n1"))
 
-    def refuse(number: int, size: int) -> None:
+    def refuse(number, size):
         raise OSError(5, "Input/output error")
 
     try:
@@ -172,12 +168,10 @@ def test_half_a_line_that_could_not_be_cut_off_is_before_the_next_one(
     assert [record.seq for record in read(path)] == [0, 2]
 
 
-def test_a_file_that_there_is_no_room_for_is_made_later(
-    tmp_path: Path, writer_at: Make, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_file_that_there_is_no_room_for_is_made_later(tmp_path, writer_at, monkeypatch):
     path = tmp_path / "events.jsonl"
 
-    def refuse(*_: Any, **__: Any) -> None:
+    def refuse(*_, **__):
         raise OSError(errno.ENOSPC, "No space left on device")
 
     with monkeypatch.context() as patched:
@@ -193,15 +187,15 @@ def test_a_file_that_there_is_no_room_for_is_made_later(
 
 
 def test_a_torn_line_that_cannot_be_cut_off_at_the_opening_is_cut_off_later(
-    tmp_path: Path, writer_at: Make, monkeypatch: pytest.MonkeyPatch
-) -> None:
+    tmp_path, writer_at, monkeypatch
+):
     path = tmp_path / "events.jsonl"
     with writer_at(path) as writer:
         writer.write(PeerJoined(peer="n1"))
     with path.open("a") as file:
         file.write('{"schema":"1.0","ki')
 
-    def refuse(number: int, size: int) -> None:
+    def refuse(number, size):
         raise OSError(errno.ENOSPC, "No space left on device")
 
     with monkeypatch.context() as patched:
@@ -213,19 +207,19 @@ def test_a_torn_line_that_cannot_be_cut_off_at_the_opening_is_cut_off_later(
 
 
 @pytest.mark.parametrize("place", ["/proc/none/events.jsonl", "/proc/version/events.jsonl"])
-def test_a_place_that_cannot_be_written_is_named(writer_at: Make, place: str) -> None:
+def test_a_place_that_cannot_be_written_is_named(writer_at, place):
     with pytest.raises(RecordError, match=f"at {place}"):
         writer_at(Path(place))
 
 
-def test_closing_twice_is_closing_once(tmp_path: Path, writer_at: Make) -> None:
+def test_closing_twice_is_closing_once(tmp_path, writer_at):
     writer = writer_at(tmp_path / "events.jsonl")
     writer.close()
     writer.close()
 
 
 @needs_full_disk
-def test_a_failure_at_closing_is_said_too(writer_at: Make) -> None:
+def test_a_failure_at_closing_is_said_too(writer_at):
     writer = writer_at(FULL, flush_every=100)
     writer.write(PeerJoined(peer="n1"))
     with pytest.raises(RecordError, match="No space left"):
@@ -235,13 +229,13 @@ def test_a_failure_at_closing_is_said_too(writer_at: Make) -> None:
 class Disk:
     """Takes lines, unless it hangs or is full."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.works = threading.Event()
         self.works.set()
         self.is_full = False
         self.written = b""
 
-    def append(self, lines: bytes) -> None:
+    def append(self, lines):
         """As `LogFile.append`."""
         self.works.wait()
         if self.is_full:
@@ -250,12 +244,12 @@ class Disk:
 
 
 @pytest.fixture
-def disk() -> Disk:
+def disk():
     return Disk()
 
 
 @pytest.fixture
-def log(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> Iterator[WriteBehind]:
+def log(disk, monkeypatch):
     """Patient for a moment only, so that the tests need not be."""
     log = WriteBehind(disk.append)
     yield log
@@ -263,18 +257,18 @@ def log(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> Iterator[WriteBehind]:
     log.close()
 
 
-def line(number: int, *, is_lesser: bool = False) -> Line:
+def line(number, *, is_lesser=False):
     return Line(b"%d\n" % number, "round_finished" if is_lesser else "vector_sent", is_lesser)
 
 
-def test_what_is_settled_is_written(log: WriteBehind, disk: Disk) -> None:
+def test_what_is_settled_is_written(log, disk):
     for number in range(100):
         log.add([line(number)])
         log.settle(None)
         assert disk.written.endswith(b"%d\n" % number)
 
 
-def test_a_disk_that_hangs_is_waited_for_once(log: WriteBehind, disk: Disk) -> None:
+def test_a_disk_that_hangs_is_waited_for_once(log, disk):
     disk.works.clear()
     log.add([line(1)])
     log.settle(0.001)
@@ -287,9 +281,7 @@ def test_a_disk_that_hangs_is_waited_for_once(log: WriteBehind, disk: Disk) -> N
     assert disk.written == b"".join(b"%d\n" % number for number in range(1, 50))
 
 
-def test_of_many_that_wait_the_lesser_ones_are_left_out_and_counted(
-    log: WriteBehind, disk: Disk, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_of_many_that_wait_the_lesser_ones_are_left_out_and_counted(log, disk, monkeypatch):
     monkeypatch.setattr(behind, "WAITING_MAX", 10)
     disk.works.clear()
     log.add([line(0)])
@@ -307,13 +299,11 @@ def test_of_many_that_wait_the_lesser_ones_are_left_out_and_counted(
     assert log.take_dropped() == {}
 
 
-def test_who_adds_waits_before_others_are_lost(
-    log: WriteBehind, disk: Disk, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_who_adds_waits_before_others_are_lost(log, disk, monkeypatch):
     monkeypatch.setattr(behind, "KEPT_MAX", 3)
     disk.works.clear()
 
-    def add_all() -> None:
+    def add_all():
         for number in range(10):
             log.add([line(number)])
 
@@ -327,7 +317,7 @@ def test_who_adds_waits_before_others_are_lost(
     assert disk.written == b"".join(b"%d\n" % number for number in range(10))
 
 
-def test_a_failure_is_told_once_until_a_write_goes_well(log: WriteBehind, disk: Disk) -> None:
+def test_a_failure_is_told_once_until_a_write_goes_well(log, disk):
     for _ in range(2):
         disk.is_full = True
         log.add([line(1), line(2)])
@@ -342,8 +332,8 @@ def test_a_failure_is_told_once_until_a_write_goes_well(log: WriteBehind, disk: 
     assert disk.written == b"4\n4\n"
 
 
-def test_a_log_that_is_none_is_a_failure_too() -> None:
-    def refuse(lines: bytes) -> None:
+def test_a_log_that_is_none_is_a_failure_too():
+    def refuse(lines):
         raise RecordError(expected="a record", got=str(lines), at="here")
 
     log = WriteBehind(refuse)
@@ -353,7 +343,7 @@ def test_a_log_that_is_none_is_a_failure_too() -> None:
     log.close()
 
 
-def test_closing_writes_what_waits(disk: Disk) -> None:
+def test_closing_writes_what_waits(disk):
     log = WriteBehind(disk.append)
     log.close()
     log = WriteBehind(disk.append)
@@ -363,13 +353,11 @@ def test_closing_writes_what_waits(disk: Disk) -> None:
     assert disk.written == b"0\n1\n2\n3\n4\n"
 
 
-def test_a_mistake_of_ours_costs_the_lines_at_hand_and_holds_up_nobody(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_mistake_of_ours_costs_the_lines_at_hand_and_holds_up_nobody(monkeypatch):
     monkeypatch.setattr(threading, "excepthook", lambda told: None)
     written: list[bytes] = []
 
-    def append(lines: bytes) -> None:
+    def append(lines):
         if not written:
             written.append(b"")
             raise RuntimeError("can't start new thread")

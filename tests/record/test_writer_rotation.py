@@ -3,7 +3,6 @@
 import os
 import threading
 import zlib
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -12,9 +11,7 @@ import pytest
 from p2pgan.record.parts import is_there, old_parts
 from p2pgan.record.reader import Follower, read
 from p2pgan.record.schema import PeerJoined
-from p2pgan.record.writer import LogFile, Packer, RecordWriter
-
-Make = Callable[..., RecordWriter]
+from p2pgan.record.writer import LogFile, Packer
 
 
 class Death(BaseException):
@@ -22,13 +19,13 @@ class Death(BaseException):
 
 
 @pytest.fixture
-def in_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+def in_turn(monkeypatch):
     """Old parts are compressed at once, by whoever writes."""
     monkeypatch.setattr(Packer, "start", Packer._pack_all)
     monkeypatch.setattr(os, "setpriority", lambda *_: None)
 
 
-def lines(first: int, count: int) -> list[bytes]:
+def lines(first, count):
     """Whole records of two nodes."""
     return [
         b'{"schema":"1.0","kind":"peer_joined","run":"r","node":"n%d","seq":%d,'
@@ -38,12 +35,12 @@ def lines(first: int, count: int) -> list[bytes]:
     ]
 
 
-def names(path: Path) -> list[str]:
+def names(path):
     """Of the files beside a log, itself included."""
     return sorted(file.name for file in path.parent.iterdir())
 
 
-def test_a_log_goes_on_in_new_parts(tmp_path: Path, writer_at: Make) -> None:
+def test_a_log_goes_on_in_new_parts(tmp_path, writer_at):
     path = tmp_path / "events.jsonl"
     follower, followed = Follower(path), []
     for start in range(3):
@@ -61,7 +58,7 @@ def test_a_log_goes_on_in_new_parts(tmp_path: Path, writer_at: Make) -> None:
     assert path.stat().st_size < 1000
 
 
-def test_the_numbers_of_a_node_go_on_from_an_older_part(tmp_path: Path, writer_at: Make) -> None:
+def test_the_numbers_of_a_node_go_on_from_an_older_part(tmp_path, writer_at):
     path = tmp_path / "events.jsonl"
     with writer_at(path) as writer:
         writer.part_at(200)
@@ -75,7 +72,7 @@ def test_the_numbers_of_a_node_go_on_from_an_older_part(tmp_path: Path, writer_a
 
 
 @pytest.mark.usefixtures("in_turn")
-def test_old_parts_are_compressed(tmp_path: Path) -> None:
+def test_old_parts_are_compressed(tmp_path):
     log = LogFile(tmp_path / "events.jsonl")
     log.part_bytes = 10_000
     log.open()
@@ -94,17 +91,15 @@ def test_old_parts_are_compressed(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("in_turn")
-def test_nothing_is_lost_or_doubled_whenever_the_process_dies(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_nothing_is_lost_or_doubled_whenever_the_process_dies(tmp_path, monkeypatch):
     """At each of the calls that change what lies where, and then once more while it goes on."""
     left = 0
     opened: list[Any] = []
 
-    def mortal(owner: Any, name: str) -> None:
+    def mortal(owner, name):
         call = getattr(owner, name)
 
-        def dying(*args: Any, **named: Any) -> Any:
+        def dying(*args, **named):
             nonlocal left
             left -= 1
             if left == 0:
@@ -150,13 +145,11 @@ def test_nothing_is_lost_or_doubled_whenever_the_process_dies(
     assert deaths > 20
 
 
-def test_compressing_is_given_up_when_the_log_is_closed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_compressing_is_given_up_when_the_log_is_closed(tmp_path, monkeypatch):
     has_begun, is_closed = threading.Event(), threading.Event()
     compressobj = zlib.compressobj
 
-    def slow(**named: Any) -> Any:
+    def slow(**named):
         has_begun.set()
         is_closed.wait()
         return compressobj(**named)
@@ -177,10 +170,8 @@ def test_compressing_is_given_up_when_the_log_is_closed(
     assert names(tmp_path / "events.jsonl") == ["events.0001.jsonl", "events.jsonl"]
 
 
-def test_a_disk_that_moves_nothing_gets_one_long_part(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def refuse(*_: Any) -> None:
+def test_a_disk_that_moves_nothing_gets_one_long_part(tmp_path, monkeypatch):
+    def refuse(*_):
         raise OSError(30, "Read-only file system")
 
     monkeypatch.setattr(Path, "rename", refuse)

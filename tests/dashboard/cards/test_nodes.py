@@ -5,14 +5,18 @@ from typing import Any, get_args
 import numpy as np
 import pytest
 
-from p2pgan.dashboard.cards.nodes import matrix_of, node_of
+from p2pgan.dashboard.cards.nodes import matrix_of, mix_of, node_of
+from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.inspect.vectors.exchanges import What, tally
 from p2pgan.inspect.vectors.exchanges import matrix_of as counted_matrix
 from p2pgan.record.schema import (
+    NodeStarted,
     RoundFinished,
+    RunStarted,
     SamplesSaved,
     Scores,
+    Shard,
     VectorDropped,
     VectorMixed,
     VectorReceived,
@@ -20,19 +24,11 @@ from p2pgan.record.schema import (
 from p2pgan.record.schema import VectorSent as Sent
 from p2pgan.types import Net
 
-import numpy as np
-import pytest
-
-from p2pgan.dashboard.cards.nodes import mix_of
-from p2pgan.dashboard.state.timeline import Timeline
-from p2pgan.record.schema import NodeStarted, RunStarted, Shard
-
-
 GD: list[Net] = ["G", "D"]
 
 
 @pytest.fixture
-def watched(run: Any) -> WatchedRun:
+def watched(run):
     for at_s, number in enumerate(("1", "2"), 1):
         fields: dict[str, Any] = {"round": at_s, "nets": GD, "exchange": number}
         run.write("a", Sent(peer="b", bytes=10 * at_s, **fields), at_s)
@@ -49,13 +45,13 @@ def watched(run: Any) -> WatchedRun:
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("what", get_args(What))
-def test_the_matrix_is_that_of_inspection(run: Any, watched: WatchedRun, what: What) -> None:
+def test_the_matrix_is_that_of_inspection(run, watched, what):
     theirs, ours = counted_matrix(tally(run.directory), what), matrix_of(watched.timeline, what)
     assert ours["ids"] == theirs.nodes
     np.testing.assert_array_equal(ours["values"], theirs.values_NN)
 
 
-def test_a_node_has_curves_and_peers(watched: WatchedRun) -> None:
+def test_a_node_has_curves_and_peers(watched):
     node = node_of(watched, "a", None)
     assert node is not None
     assert [point[1] for point in node["curves"]["fid"]] == [9, 4.5]
@@ -64,7 +60,7 @@ def test_a_node_has_curves_and_peers(watched: WatchedRun) -> None:
     ]
 
 
-def test_a_node_of_the_past_has_what_it_had_then(watched: WatchedRun) -> None:
+def test_a_node_of_the_past_has_what_it_had_then(watched):
     node = node_of(watched, "b", 1.5)
     assert node is not None
     assert node["peers"] == [
@@ -73,11 +69,11 @@ def test_a_node_of_the_past_has_what_it_had_then(watched: WatchedRun) -> None:
     assert node["samples"] == []
 
 
-def test_nobody_has_heard_of_some_nodes(watched: WatchedRun) -> None:
+def test_nobody_has_heard_of_some_nodes(watched):
     assert node_of(watched, "z", None) is None
 
 
-def test_each_curve_of_a_node_has_its_own_values(run: Any) -> None:
+def test_each_curve_of_a_node_has_its_own_values(run):
     run.write("a", RoundFinished(round=1, iterations=10, loss_d=0.25, loss_g=4.0), 2)
     run.write("b", RoundFinished(round=1, iterations=11, loss_d=0.5, loss_g=5.0), 2)
     run.write("a", Scores(round=1, iterations=8, fid=30.0, ms=6.0, samples=5), 3)
@@ -93,12 +89,10 @@ def test_each_curve_of_a_node_has_its_own_values(run: Any) -> None:
     }
 
 
-def test_the_matrix_tells_mean_staleness_and_drops_by_sender_and_receiver(watched) -> None:
+def test_the_matrix_tells_mean_staleness_and_drops_by_sender_and_receiver(watched):
     assert matrix_of(watched.timeline, "staleness")["values"][0][1] == 1.5
     assert np.isnan(matrix_of(watched.timeline, "staleness")["values"][1][0])
     assert matrix_of(watched.timeline, "dropped")["values"][0] == [0, 0, 0]
-
-
 
 
 def mix(say, *held):

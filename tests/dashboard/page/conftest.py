@@ -1,7 +1,7 @@
 """A browser that is there anyway, and pages in it that must not complain."""
 
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import cache
 
 import pytest
@@ -9,7 +9,7 @@ import pytest
 pytest.importorskip("playwright", reason="needs the extra `dev`")
 pytest.importorskip("uvicorn", reason="needs the extra `ui`")
 
-from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect, sync_playwright
+from playwright.sync_api import Page, expect, sync_playwright
 
 from tools.page_server import dashboard
 
@@ -28,7 +28,7 @@ Open = Callable[..., Page]
 
 
 @pytest.fixture(scope="session")
-def browser() -> Iterator[Browser]:
+def browser():
     if CHROMIUM is None:
         pytest.skip("needs Chromium: apt-get install chromium")
     with sync_playwright() as playwright:
@@ -38,11 +38,11 @@ def browser() -> Iterator[Browser]:
 
 
 @pytest.fixture(scope="session")
-def tab(browser: Browser) -> Callable[..., Page]:
+def tab(browser):
     """One page for each kind of device: opening a window costs more than most tests do."""
 
     @cache
-    def of(**device: bool) -> Page:
+    def of(**device):
         page = browser.new_context(**device).new_page()
         page.set_default_timeout(TIMEOUT_MS)
         return page
@@ -51,19 +51,19 @@ def tab(browser: Browser) -> Callable[..., Page]:
 
 
 @pytest.fixture
-def show(tab) -> Iterator[Open]:
+def show(tab):
     """A console error or warning fails the test, unless it reports a failed API request."""
     complaints: list[str] = []
     pages: set[Page] = set()
 
-    def heard(message: ConsoleMessage) -> None:
+    def heard(message):
         if message.type in ("error", "warning") and "/api/" not in message.location["url"]:
             complaints.append(message.text)
 
-    def failed(error: Exception) -> None:
+    def failed(error):
         complaints.append(str(error))
 
-    def reset(page: Page) -> None:
+    def reset(page):
         page.goto("about:blank")
         page.unroute_all()
         page.context.clear_cookies()
@@ -78,7 +78,7 @@ def show(tab) -> Iterator[Open]:
         color_scheme="light",
         reduced_motion="no-preference",
         **device,
-    ) -> Page:
+    ):
         page = tab(**device)
         if page in pages:
             reset(page)
@@ -101,13 +101,13 @@ def show(tab) -> Iterator[Open]:
 
 
 @pytest.fixture
-def site(folder) -> Iterator[str]:
+def site(folder):
     """The address of the real dashboard of `folder`."""
     with dashboard(folder.path) as url:
         yield url
 
 
-def scrolled_to(page: Page, card: str) -> Locator:
+def scrolled_to(page, card):
     """A card in the middle of the window; some are drawn only in view."""
     found = page.get_by_test_id(card)
     expect(found).to_be_visible()

@@ -4,16 +4,16 @@ from typing import Any
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import Page, expect
+from playwright.sync_api import expect
 
 from p2pgan.record.schema import NodeStarted, Scores
-from tests.dashboard.page.conftest import DESK, PHONE, Open, scrolled_to
+from tests.dashboard.page.conftest import DESK, PHONE, scrolled_to
 from tools.page_server import MadeUp, served
 
 pytestmark = pytest.mark.slow
 
 
-def findings(page: Page) -> list[str]:
+def findings(page):
     """What axe-core calls serious or critical, with the places."""
     found: list[dict[str, Any]] = Axe().run(page).response["violations"]
     return [
@@ -25,7 +25,7 @@ def findings(page: Page) -> list[str]:
 
 
 @pytest.mark.parametrize(("size", "scheme"), [(PHONE, "light"), (DESK, "dark")])
-def test_axe_finds_nothing_serious(show: Open, size: dict[str, int], scheme: str) -> None:
+def test_axe_finds_nothing_serious(show, size, scheme):
     run = MadeUp()
     with served(run) as url:
         page = show(url, viewport=size, color_scheme=scheme)
@@ -43,7 +43,7 @@ def test_axe_finds_nothing_serious(show: Open, size: dict[str, int], scheme: str
         assert width == size["width"], "the page scrolls sideways"
 
 
-def test_a_finger_scrolls_the_page_and_taps_nodes(show: Open) -> None:
+def test_a_finger_scrolls_the_page_and_taps_nodes(show):
     """Half of a phone's screen is the overlay: it must not hold the page."""
     with served(MadeUp()) as url:
         page = show(url, viewport=PHONE, has_touch=True, is_mobile=True)
@@ -70,7 +70,7 @@ def test_a_finger_scrolls_the_page_and_taps_nodes(show: Open) -> None:
         expect(heading).to_be_visible()  # a tap on the ground would have left it
 
 
-def test_without_motion_exchanges_light_their_edges(show: Open) -> None:
+def test_without_motion_exchanges_light_their_edges(show):
     """They are seen all the same, and nothing moves."""
     run = MadeUp()
     with served(run) as url:
@@ -85,7 +85,7 @@ UNREACHED = """() => [...document.querySelectorAll("a[href], button, input, sele
   .map((one) => one.outerHTML)"""
 
 
-def unreached(page: Page) -> list[str]:
+def unreached(page):
     """Controls that Tab does not come to."""
     page.evaluate("addEventListener('focusin', ({ target }) => (target.wasFocused = true))")
     for _ in range(page.locator(":is(a, button, input, select, [tabindex]):visible").count() + 9):
@@ -93,10 +93,10 @@ def unreached(page: Page) -> list[str]:
     return page.evaluate(UNREACHED)
 
 
-def test_every_view_bears_long_names_on_a_phone(site, show: Open, folder) -> None:
+def test_every_view_bears_long_names_on_a_phone(site, show, folder):
     long = "W" * 120
     folder.plan(long, 2)
-    folder.add(f"{long}/runs/s0", overlay=long)
+    folder.add(f"{long}/runs/s0", model=long)
     run = folder.add("short")
     run.write(long, NodeStarted(), 20)
     run.write(long, Scores(round=2, iterations=20, fid=99.0, samples=5), 20)
@@ -115,7 +115,7 @@ def test_every_view_bears_long_names_on_a_phone(site, show: Open, folder) -> Non
     assert unreached(page) == []
 
 
-def test_strip_map_and_film_need_no_scrolling(site, show: Open, folder) -> None:
+def test_strip_map_and_film_need_no_scrolling(site, show, folder):
     folder.add("demo")
     page = show(site, viewport=DESK)
     expect(page.get_by_test_id("strip")).to_contain_text("FID")

@@ -1,13 +1,16 @@
 """Strip, film, class mix and axes on the real server, while a log grows."""
 
 import re
+from datetime import UTC, datetime
 
 import numpy as np
 import pytest
 from playwright.sync_api import expect
 
 from p2pgan.data.sheets import png_sheet
+from p2pgan.inspect.report.page import report
 from p2pgan.record import schema
+from p2pgan.record.schema import FaultInjected
 from tests.dashboard.conftest import Run, stop, train
 from tests.dashboard.page.conftest import scrolled_to
 from tools.page_server import dashboard
@@ -130,3 +133,24 @@ def test_the_list_says_that_it_is_being_read(show, folder, site, place):
     page.unroute_all()
     expect(page.get_by_test_id("list").locator("tbody tr")).to_have_count(2)
     expect(note).to_have_count(0)
+
+
+def test_simulated_faults_are_listed_and_named_while_they_hold(site, show, folder):
+    run = folder.add("demo", is_over=False)
+    for turn, at_s in (("begins", 21), ("ends", 23)):
+        run.write("a", FaultInjected(fault="cut", peer="b", detail=turn), at_s)
+    page, fault = show(f"{site}#demo?at=22"), "link between nodes a and b cut"
+    expect(page.get_by_test_id("faults")).to_contain_text(f"{fault} from 21.0 s to 23.0 s")
+    expect(page.get_by_test_id("strip")).to_contain_text(f"Simulated at this moment: the {fault}")
+
+
+def test_a_report_opens_as_a_file_and_the_keyboard_switches_its_axes(show, folder, tmp_path):
+    file = tmp_path / "report.html"
+    file.write_text(report(folder.add("demo").directory, datetime.now(UTC), {}), encoding="utf-8")
+    page = show("about:blank", is_ready=False)
+    page.goto(file.as_uri())
+    chart = page.get_by_role("img", name="FID, in the end 50.0")
+    assert chart.evaluate("(image) => image.naturalWidth")
+    before = chart.get_attribute("src")
+    page.get_by_role("radio", name="iterations").press("ArrowRight")
+    expect(chart).not_to_have_attribute("src", before)

@@ -25,7 +25,7 @@ def test_back_and_forward_go_through_runs_nodes_and_moments(site, show, folder):
     page.go_back()
     expect(node).to_be_visible()
     page.go_back()
-    expect(clock).to_have_text("20.0 s of 20.0 s")
+    expect(clock).to_have_text("20.0 s of 20.0 s · round 2")
     page.go_back()
     expect(node).to_be_hidden()
     page.go_back()
@@ -51,7 +51,7 @@ def test_a_place_that_is_still_to_be_shown_is_not_overwritten(site, show, folder
         control,
     )
     assert fragment == "#demo?at=12"
-    expect(page.get_by_test_id("clock")).to_have_text("12.0 s of 20.0 s")
+    expect(page.get_by_test_id("clock")).to_have_text("12.0 s of 20.0 s · round 1")
 
 
 MOVE_SLIDER = """(slider) => {
@@ -90,10 +90,10 @@ def test_a_late_answer_does_not_undo_a_newer_command(
     page.wait_for_function("() => window.release")
     with page.expect_response("**/state*"):
         commands[then]()
-    expect(page.get_by_test_id("clock")).to_have_text(f"{shown} of 20.0 s")
+    expect(page.get_by_test_id("clock")).to_contain_text(f"{shown} of 20.0 s")
     page.evaluate("async () => { release(); await new Promise(requestAnimationFrame); }")
     assert page.evaluate("[location.hash, __p2pgan.mode]") == [fragment, "paused"]
-    assert page.get_by_test_id("clock").text_content() == f"{shown} of 20.0 s"
+    assert page.get_by_test_id("clock").text_content().startswith(f"{shown} of 20.0 s")
 
 
 def test_runs_appear_and_two_stand_side_by_side(site, show, folder):

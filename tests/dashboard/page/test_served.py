@@ -3,20 +3,18 @@
 import subprocess
 import sys
 from contextlib import contextmanager
-from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
 from playwright.sync_api import expect
 
 from p2pgan.record.schema import NodeStarted, PeerLost, RoundFinished, RunStarted
-from tests.dashboard.page.conftest import Open
 from tools.page_server import dashboard
 
 pytestmark = pytest.mark.slow
 
 
-def test_a_death_in_the_log_shows(show: Open, run: Any) -> None:
+def test_a_death_in_the_log_shows(show, run):
     """`run` is written by hand, while the page is open."""
     for node in ("a", "b"):
         run.write(node, NodeStarted(), 0.0)
@@ -28,7 +26,7 @@ def test_a_death_in_the_log_shows(show: Open, run: Any) -> None:
         expect(page.get_by_test_id("said")).to_have_text("Node b is dead.")
 
 
-def test_the_diagnosis_follows_a_live_log(show: Open, run: Any) -> None:
+def test_the_diagnosis_follows_a_live_log(show, run):
     run.write("", RunStarted(config={}, versions={}, time="virtual"), 0.0)
     for node in ("a", "b"):
         run.write(node, NodeStarted(), 0.0)
@@ -44,7 +42,7 @@ def test_the_diagnosis_follows_a_live_log(show: Open, run: Any) -> None:
         expect(page.get_by_test_id("sites")).to_contain_text("20.0 s")
 
 
-def test_the_legend_explains_marked_links(show: Open, run: Any) -> None:
+def test_the_legend_explains_marked_links(show, run):
     for node in ("a", "b"):
         run.write(node, NodeStarted(), 0.0)
     with dashboard(run.directory.path) as url:
@@ -70,7 +68,7 @@ server.serve([Path(sys.argv[1])], "127.0.0.1", 0, lambda url: print(url, flush=T
 """
 
 
-def test_below_a_path_neither_requests_nor_the_token_leave_it(show: Open, run: Any) -> None:
+def test_below_a_path_neither_requests_nor_the_token_leave_it(show, run):
     """As behind a proxy that passes on its name and its path; the last slash is left out."""
     for node in ("a", "b"):
         run.write(node, NodeStarted(), 0.0)
@@ -98,16 +96,15 @@ def started(*options):
             process.terminate()
 
 
-def test_a_lost_server_is_said_and_links_outlast_it(show, folder, tmp_path, monkeypatch) -> None:
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+def test_a_lost_server_is_said_and_only_a_new_link_opens_the_next(show, folder):
     run = folder.add("demo")
     with started(str(run.directory.path), "--prefix", "/node/1") as url:
         assert urlsplit(url).path == "/node/1/"
         page = show(f"{url}#demo/b?at=10")
     expect(page.get_by_test_id("trouble")).to_contain_text("does not answer")
     with started(str(folder.path), "--prefix", "/node/1") as again:
-        assert again == url
-        expect(page.get_by_test_id("trouble")).to_be_hidden()
-        fresh = show(page.url)
+        assert again != url
+        expect(page.get_by_test_id("trouble")).to_contain_text("token")
+        fresh = show(f"{again}#demo/b?at=10")
         expect(fresh.get_by_test_id("node")).to_contain_text("Node b")
-        expect(fresh.get_by_test_id("clock")).to_have_text("10.0 s of 20.0 s")
+        expect(fresh.get_by_test_id("clock")).to_contain_text("10.0 s of 20.0 s")

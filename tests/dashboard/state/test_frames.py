@@ -1,6 +1,5 @@
 """Any moment of a run, and what differs between two."""
 
-from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
 
@@ -19,7 +18,6 @@ from p2pgan.record.schema import (
     FaultInjected,
     NodeStarted,
     PeerJoined,
-    Record,
     RoundFinished,
     RunStarted,
     Scores,
@@ -33,15 +31,13 @@ from p2pgan.record.schema import (
 from p2pgan.types import COORDINATOR
 from tests.inspect.moves import figures_of
 
-Say = Callable[..., Record]
 
-
-def scored(fid: float | None, round: int = 1) -> Scores:
+def scored(fid, round=1):
     return Scores(round=round, iterations=round, fid=fid, ms=2.0, samples=9)
 
 
 @pytest.fixture
-def timeline(say: Say) -> Timeline:
+def timeline(say):
     """Two nodes, two rounds a second apart; `b` crashes in between."""
     lines: list[tuple[float, str, Body]] = [
         (0, "a", NodeStarted()),
@@ -63,11 +59,11 @@ def timeline(say: Say) -> Timeline:
     return timeline
 
 
-def plain(moment: Frame) -> dict[str, list[Any]]:
+def plain(moment):
     return {name: values.tolist() for name, values in moment.figures.items()}
 
 
-def test_a_moment_has_the_last_word_of_each_node(timeline: Timeline) -> None:
+def test_a_moment_has_the_last_word_of_each_node(timeline):
     moment = Frame(timeline, timeline.number_at(1.2))
     assert moment.figures["fid"].tolist() == [10, 30]
     assert moment.figures["round"].tolist() == [1, 0]
@@ -85,7 +81,7 @@ def test_a_moment_has_the_last_word_of_each_node(timeline: Timeline) -> None:
     assert end.totals["bytes"] == 120
 
 
-def test_a_vector_is_of_no_use_once_at_most(say: Say) -> None:
+def test_a_vector_is_of_no_use_once_at_most(say):
     """Both ends may say so, one that was given up may come all the same, and copies are refused."""
     timeline = Timeline()
     for exchange, *steps in (
@@ -112,7 +108,7 @@ def test_a_vector_is_of_no_use_once_at_most(say: Say) -> None:
     assert moment.figures["dropped"].tolist() == moment.figures["discarded"].tolist() == [0, 1]
 
 
-def test_step_by_step_or_at_once_is_the_same(timeline: Timeline) -> None:
+def test_step_by_step_or_at_once_is_the_same(timeline):
     stepped = Frame(timeline)
     for end in range(timeline.count + 1):
         stepped.advance(end)
@@ -121,7 +117,7 @@ def test_step_by_step_or_at_once_is_the_same(timeline: Timeline) -> None:
         assert stepped.totals == at_once.totals
 
 
-def test_the_differences_lead_from_one_moment_to_the_other(timeline: Timeline) -> None:
+def test_the_differences_lead_from_one_moment_to_the_other(timeline):
     for first in range(timeline.count + 1):
         before, after = Frame(timeline, first), Frame(timeline, timeline.count)
         shown = plain(before)
@@ -140,7 +136,7 @@ def test_the_differences_lead_from_one_moment_to_the_other(timeline: Timeline) -
 
 
 @pytest.mark.slow
-def test_curves_leave_out_who_is_gone(timeline: Timeline) -> None:
+def test_curves_leave_out_who_is_gone(timeline):
     found = curves(timeline, timeline.count)
     assert [point[1:] for point in found["fid"]] == [[20, 10, 30], [10, 10, 10], [4, 4, 4]]
     assert [point[0] for point in found["fid"]] == pytest.approx([1, 1.5, 2])
@@ -149,7 +145,7 @@ def test_curves_leave_out_who_is_gone(timeline: Timeline) -> None:
     assert curves(timeline, 0)["fid"] == []
 
 
-def test_a_frame_adds_the_point_that_the_curve_has_there(timeline: Timeline) -> None:
+def test_a_frame_adds_the_point_that_the_curve_has_there(timeline):
     first = timeline.number_at(1.7)
     added = points(timeline, Frame(timeline, timeline.count), first)
     whole = curves(timeline, timeline.count)
@@ -158,12 +154,12 @@ def test_a_frame_adds_the_point_that_the_curve_has_there(timeline: Timeline) -> 
     assert "loss_d" not in added
 
 
-def test_flights_are_what_was_sent_and_dropped(timeline: Timeline) -> None:
+def test_flights_are_what_was_sent_and_dropped(timeline):
     shown, flown = flights(timeline, timeline.number_at(1.7), timeline.count)
     assert (shown, flown) == ([[0, 1, "GD", "dropped"], [0, 1, "GD", "sent"]], 2)
 
 
-def test_of_many_flights_some_are_shown_and_all_counted(say: Say) -> None:
+def test_of_many_flights_some_are_shown_and_all_counted(say):
     timeline = Timeline()
     for number in range(1000):
         body = VectorSent(peer="b", round=1, nets=["D"], exchange=str(number), bytes=1)
@@ -175,7 +171,7 @@ def test_of_many_flights_some_are_shown_and_all_counted(say: Say) -> None:
     assert shown[0][-1] == "dropped", "the rare ones are not lost among the others"
 
 
-def test_what_became_of_vectors_adds_up_as_in_the_summary(say: Say) -> None:
+def test_what_became_of_vectors_adds_up_as_in_the_summary(say):
     """One came though its sender had given it up; one came twice, and was of no use."""
     fields: dict[str, Any] = {"round": 1, "nets": ["G"]}
     timeline = Timeline()

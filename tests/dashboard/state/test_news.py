@@ -1,12 +1,10 @@
 """What is told of a run and of its nodes."""
 
-from collections.abc import Callable
-
 from p2pgan.dashboard.state.news import Chronicle
-from p2pgan.record.schema import Body, NodeStarted, PeerLost, Record, RunStarted, Scores
+from p2pgan.record.schema import Body, NodeStarted, PeerLost, RunStarted, Scores
 
 
-def test_all_peers_say_it_and_the_first_is_news(say: Callable[..., Record]) -> None:
+def test_all_peers_say_it_and_the_first_is_news(say):
     told = Chronicle()
     lost = PeerLost(peer="x", reason="silent")
     told.tell(say("a", lost), 4, 1.5)
@@ -18,7 +16,7 @@ def test_all_peers_say_it_and_the_first_is_news(say: Callable[..., Record]) -> N
     assert [len(told.stories[node]) for node in "abx"] == [1, 1, 1]
 
 
-def test_what_each_does_all_the_time_is_left_to_its_story(say: Callable[..., Record]) -> None:
+def test_what_each_does_all_the_time_is_left_to_its_story(say):
     told = Chronicle()
     bodies: list[Body] = [
         NodeStarted(),

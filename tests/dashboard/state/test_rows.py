@@ -5,7 +5,7 @@ import pytest
 from p2pgan.dashboard.state.rows import Rows, thinned
 
 
-def test_rows_are_found_by_their_records() -> None:
+def test_rows_are_found_by_their_records():
     rows = Rows(value="f8")
     for record in (0, 0, 3, 7):
         rows.add((record, record / 2))
@@ -15,7 +15,7 @@ def test_rows_are_found_by_their_records() -> None:
     assert len(rows.between(4, 7)) == 0
 
 
-def test_a_table_grows_beyond_its_first_size() -> None:
+def test_a_table_grows_beyond_its_first_size():
     rows = Rows(value="i4")
     for record in range(5000):
         rows.add((record, -record))
@@ -25,7 +25,7 @@ def test_a_table_grows_beyond_its_first_size() -> None:
 
 
 @pytest.mark.parametrize(("count", "most"), [(0, 5), (3, 5), (5, 5), (1000, 5)])
-def test_places_are_thinned_evenly(count: int, most: int) -> None:
+def test_places_are_thinned_evenly(count, most):
     places = list(thinned(count, most))
     assert len(places) == min(count, most)
     assert places == sorted(set(places))

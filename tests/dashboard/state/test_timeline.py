@@ -1,6 +1,5 @@
 """Records as tables of numbers."""
 
-from collections.abc import Callable
 from typing import Any
 
 import networkx as nx
@@ -30,10 +29,8 @@ from p2pgan.record.schema import (
 )
 from p2pgan.types import NETS
 
-Say = Callable[..., Record]
 
-
-def test_a_moment_says_exactly_which_records_it_has(say: Say) -> None:
+def test_a_moment_says_exactly_which_records_it_has(say):
     """Records of one instant too: who has seen some of them is sent the others."""
     run = Timeline()
     for node in "abcd":
@@ -44,7 +41,7 @@ def test_a_moment_says_exactly_which_records_it_has(say: Say) -> None:
     assert run.number_at(0.0) == 0
 
 
-def test_daemons_are_on_the_wall_clock_and_simulators_on_their_own(say: Say) -> None:
+def test_daemons_are_on_the_wall_clock_and_simulators_on_their_own(say):
     daemons, simulator = Timeline(), Timeline()
     late = say("b", NodeStarted(), 3.0)
     for run, first in (
@@ -56,7 +53,7 @@ def test_daemons_are_on_the_wall_clock_and_simulators_on_their_own(say: Say) -> 
         assert run.end_s == pytest.approx(2.0)
 
 
-def test_a_simulation_that_is_taken_up_again_goes_on_where_it_was(say: Say) -> None:
+def test_a_simulation_that_is_taken_up_again_goes_on_where_it_was(say):
     run = Timeline()
     started = RunStarted(config={}, versions={})
     for body, time_s in ((started, 1), (NodeStarted(), 9), (started, 2), (NodeStarted(), 5)):
@@ -64,7 +61,7 @@ def test_a_simulation_that_is_taken_up_again_goes_on_where_it_was(say: Say) -> N
     assert run.end_s == pytest.approx(8 + 3)
 
 
-def test_nodes_and_edges_come_in_the_order_in_which_they_are_named(say: Say) -> None:
+def test_nodes_and_edges_come_in_the_order_in_which_they_are_named(say):
     run = Timeline(Overlay("two", nx.Graph([("b", "a")])))
     run.add(say("a", PeerJoined(peer="b")))
     run.add(say("c", NodeStarted()))  # says nothing that has a number
@@ -74,7 +71,7 @@ def test_nodes_and_edges_come_in_the_order_in_which_they_are_named(say: Say) -> 
     assert run.links.between(BEFORE, 9).tolist() == [(BEFORE, 0, 1), (2, 1, 2)]
 
 
-def test_a_drop_is_on_the_way_from_whoever_sent_it(say: Say) -> None:
+def test_a_drop_is_on_the_way_from_whoever_sent_it(say):
     run = Timeline()
     fields: dict[str, Any] = {"round": 1, "nets": list(NETS)}
     for node, body in (
@@ -92,7 +89,7 @@ def test_a_drop_is_on_the_way_from_whoever_sent_it(say: Say) -> None:
     assert rows["step"].tolist() == [SENT, DROPPED, SENT, RECEIVED, DISCARDED]
 
 
-def test_a_peer_may_name_any_round_and_networks(say: Say) -> None:
+def test_a_peer_may_name_any_round_and_networks(say):
     """It is in the log of whoever got its vector."""
     run = Timeline()
     fields: dict[str, Any] = {"peer": "a", "round": 2**62, "nets": ["G"], "exchange": "a.0.1"}

@@ -3,8 +3,6 @@
 import os
 import shutil
 from collections.abc import Generator
-from pathlib import Path
-from typing import Any
 
 import networkx as nx
 import numpy as np
@@ -28,18 +26,18 @@ from p2pgan.record.schema import (
 from tests.dashboard.conftest import Run
 
 
-def watched(run: Any) -> WatchedRun:
+def watched(run):
     found = WatchedRun("demo", run.directory, clock=lambda: 1e6)
     read(found)
     return found
 
 
-def read(run: WatchedRun) -> None:
+def read(run):
     for _ in run.look():
         pass
 
 
-def test_the_state_has_what_the_log_says(run: Any) -> None:
+def test_the_state_has_what_the_log_says(run):
     run.write("a", NodeStarted(), 1)
     run.write("c", PeerJoined(peer="a"), 2)
     state = watched(run).state(None)
@@ -51,7 +49,7 @@ def test_the_state_has_what_the_log_says(run: Any) -> None:
     assert [news.text for news in state["news"]] == ["node a started"]
 
 
-def test_the_past_does_not_know_who_came_later(run: Any) -> None:
+def test_the_past_does_not_know_who_came_later(run):
     run.write("a", NodeStarted(), 1)
     run.write("c", PeerJoined(peer="a"), 2)
     state = watched(run).state(1.5)
@@ -61,7 +59,7 @@ def test_the_past_does_not_know_who_came_later(run: Any) -> None:
     assert state["at_s"] == 1.5
 
 
-def test_a_growing_log_is_followed(run: Any) -> None:
+def test_a_growing_log_is_followed(run):
     found = watched(run)
     assert found.timeline.count == 1
     run.write("a", NodeStarted(), 1)
@@ -69,11 +67,11 @@ def test_a_growing_log_is_followed(run: Any) -> None:
     assert found.state(None)["nodes"]["status"] == ["up", "waiting"]
 
 
-def test_the_logs_of_daemons_are_one(run: Any, say: Any) -> None:
+def test_the_logs_of_daemons_are_one(run, say):
     """Each node has a log of its own, and some come later."""
     run.directory.events.unlink()
 
-    def write(node: str, at_s: float) -> None:
+    def write(node, at_s):
         log = run.directory.node_events(node)
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("ab") as file:
@@ -91,9 +89,7 @@ def test_the_logs_of_daemons_are_one(run: Any, say: Any) -> None:
     assert found.timeline.count == 6
 
 
-def test_who_goes_away_in_the_middle_costs_no_record(
-    run: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_who_goes_away_in_the_middle_costs_no_record(run, monkeypatch):
     """As a browser does while a long log is read."""
     monkeypatch.setattr("p2pgan.dashboard.state.watched.AT_ONCE", 2)
     for number in range(9):
@@ -108,7 +104,7 @@ def test_who_goes_away_in_the_middle_costs_no_record(
     assert found.timeline.count == 10
 
 
-def test_a_broken_log_stays_broken(run: Any) -> None:
+def test_a_broken_log_stays_broken(run):
     run.directory.events.write_text("no record\n")
     found = WatchedRun("demo", run.directory)
     for _ in range(2):
@@ -116,10 +112,10 @@ def test_a_broken_log_stays_broken(run: Any) -> None:
             read(found)
 
 
-def test_a_run_is_live_until_it_says_or_shows_that_it_is_over(run: Any) -> None:
+def test_a_run_is_live_until_it_says_or_shows_that_it_is_over(run):
     found = watched(run)
 
-    def is_live(path: Path, written_s: float) -> bool:
+    def is_live(path, written_s):
         os.utime(path, (written_s, written_s))
         return found.is_live
 
@@ -134,7 +130,7 @@ def test_a_run_is_live_until_it_says_or_shows_that_it_is_over(run: Any) -> None:
     assert not is_live(log, 1e6 - QUIET_S - 1), "and then killed"
 
 
-def test_a_run_with_slow_rounds_is_live_between_them(run: Any) -> None:
+def test_a_run_with_slow_rounds_is_live_between_them(run):
     run.write("a", RoundFinished(round=1, iterations=1), 600)
     run.write("a", RoundFinished(round=2, iterations=2), 1200)
     found = watched(run)
@@ -143,7 +139,7 @@ def test_a_run_with_slow_rounds_is_live_between_them(run: Any) -> None:
         assert found.is_live == is_live
 
 
-def test_a_log_that_goes_on_in_a_new_part_is_live(run: Any) -> None:
+def test_a_log_that_goes_on_in_a_new_part_is_live(run):
     """For a moment there are old parts alone, and for good if the writer was killed just then."""
     found = watched(run)
     log = run.directory.events
@@ -155,7 +151,7 @@ def test_a_log_that_goes_on_in_a_new_part_is_live(run: Any) -> None:
 
 
 @pytest.mark.slow
-def test_of_very_many_edges_some_are_told(run: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_of_very_many_edges_some_are_told(run, monkeypatch):
     monkeypatch.setattr("p2pgan.dashboard.state.watched.EDGES_MAX", 3)
     for peer in "bcdefg":
         run.write("a", PeerJoined(peer=peer), 1)
@@ -176,7 +172,7 @@ def test_of_very_many_edges_some_are_told(run: Any, monkeypatch: pytest.MonkeyPa
         ("{folder}/../outside.png", False),
     ],
 )
-def test_pictures_never_come_from_outside_the_run(run: Any, path: str, is_shown: bool) -> None:
+def test_pictures_never_come_from_outside_the_run(run, path, is_shown):
     """A log may come from anybody."""
     folder = run.directory.path
     (folder / "samples").mkdir()
@@ -190,7 +186,7 @@ def test_pictures_never_come_from_outside_the_run(run: Any, path: str, is_shown:
 
 
 @pytest.mark.slow
-def test_a_single_log_has_no_pictures_and_no_overlay(run: Any, tmp_path: Path) -> None:
+def test_a_single_log_has_no_pictures_and_no_overlay(run, tmp_path):
     run.write("a", SamplesSaved(path="a.png", iterations=20, count=4, columns=2), 1)
     log = tmp_path / "alone.jsonl"
     shutil.copy(run.directory.events, log)
@@ -201,20 +197,20 @@ def test_a_single_log_has_no_pictures_and_no_overlay(run: Any, tmp_path: Path) -
     assert found.state(None)["edges"] == []
 
 
-def test_the_overlay_fills_the_square() -> None:
+def test_the_overlay_fills_the_square():
     places = Places(Overlay("path", nx.path_graph(5))).upto(5)
     assert places.min() >= MARGIN - 1e-9
     assert places.max() <= 1 - MARGIN + 1e-9
     assert np.ptp(places, axis=0).max() > 0.9
 
 
-def test_y_points_down() -> None:
+def test_y_points_down():
     """The first node of a ring is at the top."""
     places = Places(Overlay("ring", nx.Graph(nx.cycle_graph(8), family="ring"))).upto(8)
     assert places[0, 1] == places[:, 1].min()
 
 
-def test_who_comes_later_takes_an_empty_place_and_nobody_moves() -> None:
+def test_who_comes_later_takes_an_empty_place_and_nobody_moves():
     places = Places(Overlay("ring", nx.cycle_graph(8)))
     before = places.upto(8).copy()
     after = places.upto(12)
@@ -223,7 +219,7 @@ def test_who_comes_later_takes_an_empty_place_and_nobody_moves() -> None:
     assert apart[~np.eye(12, dtype=bool)].min() > 0.1
 
 
-def test_without_an_overlay_the_first_is_in_the_middle() -> None:
+def test_without_an_overlay_the_first_is_in_the_middle():
     assert Places(None).upto(1).tolist() == [[0.5, 0.5]]
     assert Places(None).upto(0).shape == (0, 2)
 
@@ -232,20 +228,20 @@ STOPPED = NodeStopped(reason="finished", iterations=1, rounds=1)
 
 
 @pytest.fixture
-def started(run: Any) -> WatchedRun:
+def started(run):
     run.write("a", NodeStarted(), 10)
     run.write("b", NodeStarted(), 20)
     run.write("c", PeerJoined(peer="a"), 30)
     return look(WatchedRun("demo", run.directory))
 
 
-def look(run: WatchedRun) -> WatchedRun:
+def look(run):
     for _ in run.look():
         pass
     return run
 
 
-def test_the_past_is_played_at_its_speed(started: WatchedRun) -> None:
+def test_the_past_is_played_at_its_speed(started):
     player = Playback(started, started.timeline.number_at(0), speed=10, now_s=100)
     quiet = player.frame(100.5)
     assert quiet is not None
@@ -263,7 +259,7 @@ def test_the_past_is_played_at_its_speed(started: WatchedRun) -> None:
     assert player.frame(201) is None
 
 
-def test_after_the_past_comes_the_present(run: Any, started: WatchedRun) -> None:
+def test_after_the_past_comes_the_present(run, started):
     player = Playback(started, 0, speed=1, now_s=0)
     player.frame(1000)
     run.write("a", STOPPED, 40)
@@ -274,7 +270,7 @@ def test_after_the_past_comes_the_present(run: Any, started: WatchedRun) -> None
     assert frame["nodes"] == {"0": {"status": "stopped"}}
 
 
-def test_who_comes_back_is_sent_what_it_has_missed(run: Any, started: WatchedRun) -> None:
+def test_who_comes_back_is_sent_what_it_has_missed(run, started):
     player = Playback(started, started.timeline.count, speed=1, now_s=0)
     run.write("a", STOPPED, 40)
     look(started)
@@ -284,8 +280,8 @@ def test_who_comes_back_is_sent_what_it_has_missed(run: Any, started: WatchedRun
     assert [news.kind for news in frame["news"]] == ["node_stopped"]
 
 
-def test_it_is_over_when_the_run_is_and_all_was_shown(run: Any, started: WatchedRun) -> None:
-    def is_over(record: int) -> bool:
+def test_it_is_over_when_the_run_is_and_all_was_shown(run, started):
+    def is_over(record):
         return Playback(started, record, speed=1, now_s=0).is_over
 
     assert not is_over(10**15)
@@ -296,9 +292,7 @@ def test_it_is_over_when_the_run_is_and_all_was_shown(run: Any, started: Watched
 
 
 @pytest.mark.parametrize(("views", "left"), [("partial", []), ("table", [[0, 1]])])
-def test_a_link_ends_when_partial_views_replace_it(
-    tmp_path: Any, say: Any, views: str, left: Any
-) -> None:
+def test_a_link_ends_when_partial_views_replace_it(tmp_path, say, views, left):
     run = Run(tmp_path / "demo", say, membership={"views": views})
     run.write("a", PeerJoined(peer="b"), 1)
     run.write("a", PeerLost(peer="b", reason="detached"), 2)
@@ -308,7 +302,7 @@ def test_a_link_ends_when_partial_views_replace_it(
     assert [found.edges(record) for record in (2, 3, 4, 5)] == [[[0, 1]], left, [[0, 1]], [[0, 1]]]
 
 
-def test_workers_surround_a_coordinator_wherever_it_is_in_the_list() -> None:
+def test_workers_surround_a_coordinator_wherever_it_is_in_the_list():
     places = Places(None)
     places.surround(2, 4)
     assert places.form == "star"
@@ -316,7 +310,7 @@ def test_workers_surround_a_coordinator_wherever_it_is_in_the_list() -> None:
     assert is_central == [False, False, True, False]
 
 
-def test_the_page_is_told_the_main_settings_and_no_others(run) -> None:
+def test_the_page_is_told_the_main_settings_and_no_others(run):
     shown = {"algorithm": "gossip", "dataset": "digits", "partition": "iid", "seed": 7}
     run.directory.events.unlink()
     run.write("", RunStarted(config=shown | {"keys": "auto"}, versions={}), 0)

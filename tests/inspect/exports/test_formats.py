@@ -1,17 +1,14 @@
 """An export is there as a whole, or not at all."""
 
-from pathlib import Path
-
 import pytest
 
 from p2pgan.errors import RecordError
 from p2pgan.inspect.exports.formats import FORMATS, export
-from p2pgan.record.rundir import RunDirectory
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("format", FORMATS)
-def test_each_format_is_written(run: RunDirectory, tmp_path: Path, format: str) -> None:
+def test_each_format_is_written(run, tmp_path, format):
     out = tmp_path / "new" / "out"
     count, noun = export(run, format, out)
     assert count > 20
@@ -21,7 +18,7 @@ def test_each_format_is_written(run: RunDirectory, tmp_path: Path, format: str) 
 
 
 @pytest.mark.parametrize("format", FORMATS)
-def test_a_broken_log_leaves_nothing(run: RunDirectory, tmp_path: Path, format: str) -> None:
+def test_a_broken_log_leaves_nothing(run, tmp_path, format):
     with run.events.open("ab") as file:
         file.write(b"{}\n")
     with pytest.raises(RecordError, match="line 35"):
@@ -29,7 +26,7 @@ def test_a_broken_log_leaves_nothing(run: RunDirectory, tmp_path: Path, format: 
     assert list((tmp_path / "new").iterdir()) == []
 
 
-def test_nothing_is_replaced(run: RunDirectory, tmp_path: Path) -> None:
+def test_nothing_is_replaced(run, tmp_path):
     (tmp_path / "empty").mkdir()
     export(run, "csv", tmp_path / "empty")
     for taken in (tmp_path / "empty", run.events):

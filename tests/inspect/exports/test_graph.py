@@ -4,8 +4,6 @@ Records of the run (`tests/inspect/conftest.py`) are a second apart, from 0.
 """
 
 import json
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import networkx as nx
@@ -15,19 +13,16 @@ from p2pgan.inspect.exports.graph import graph_of
 from p2pgan.overlay.files import read
 from p2pgan.overlay.files import write as save
 from p2pgan.overlay.graph import Overlay
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, VectorReceived, VectorSent
 
-Write = Callable[..., None]
 
-
-def exported(run: RunDirectory, folder: Path, format: str) -> Path:
+def exported(run, folder, format):
     path = folder / f"run.{format}"
     save(graph_of(run, format), path, format)
     return path
 
 
-def alive(elements: Any, at_s: float) -> list[Any]:
+def alive(elements, at_s):
     """Nodes or edges that a timeline shows at a moment."""
     return [
         name
@@ -36,7 +31,7 @@ def alive(elements: Any, at_s: float) -> list[Any]:
     ]
 
 
-def test_gexf_plays_the_run(run: RunDirectory, tmp_path: Path) -> None:
+def test_gexf_plays_the_run(run, tmp_path):
     graph = nx.read_gexf(exported(run, tmp_path, "gexf"))
     assert graph.graph["mode"] == "dynamic"
     ways = {1.0: [], 5.5: [("a", "b")], 8.5: [("b", "c")], 12.0: [], 21.5: [("a", "c")]}
@@ -45,7 +40,7 @@ def test_gexf_plays_the_run(run: RunDirectory, tmp_path: Path) -> None:
     assert {at_s: alive(graph.nodes, at_s) for at_s in there} == there
 
 
-def test_scores_last_until_the_next(run: RunDirectory, tmp_path: Path) -> None:
+def test_scores_last_until_the_next(run, tmp_path):
     graph = nx.read_gexf(exported(run, tmp_path, "gexf"))
     (first, begun_s, until_s), (second, *_) = graph.nodes["b"]["fid"]
     assert (first, begun_s, second) == (20.0, 15.0, 10.0)
@@ -54,7 +49,7 @@ def test_scores_last_until_the_next(run: RunDirectory, tmp_path: Path) -> None:
     assert [value for value, *_ in graph.nodes["c"]["fid"]] == [30.0], "then it diverged"
 
 
-def test_who_comes_back_was_away(run: RunDirectory, tmp_path: Path, write: Write) -> None:
+def test_who_comes_back_was_away(run, tmp_path, write):
     stopped = NodeStopped(reason="interrupted", iterations=1, rounds=1)
     run.events.unlink()
     lives = [("a", NodeStarted()), ("a", stopped), ("b", NodeStarted()), ("a", NodeStarted())]
@@ -63,7 +58,7 @@ def test_who_comes_back_was_away(run: RunDirectory, tmp_path: Path, write: Write
     assert graph.nodes["a"]["spells"] == [(0.0, 1.0), (3.0, 4.0)]
 
 
-def test_clocks_may_differ(run: RunDirectory, tmp_path: Path, write: Write) -> None:
+def test_clocks_may_differ(run, tmp_path, write):
     """By the wall clocks of two machines a vector can come before it was sent."""
     run.events.unlink()
     vector: dict[str, Any] = {"round": 1, "nets": ["G"], "bytes": 1, "exchange": "e"}
@@ -74,7 +69,7 @@ def test_clocks_may_differ(run: RunDirectory, tmp_path: Path, write: Write) -> N
 
 
 @pytest.mark.parametrize("format", ["graphml", "json"])
-def test_totals_come_back(run: RunDirectory, tmp_path: Path, format: str) -> None:
+def test_totals_come_back(run, tmp_path, format):
     graph = read(exported(run, tmp_path, format)).graph
     assert (graph.edges["a", "b"]["sent"], graph.edges["a", "b"]["received"]) == (3, 2)
     assert (graph.edges["a", "c"]["dropped"], graph.edges["a", "c"]["bytes_sent"]) == (1, 40)
@@ -82,7 +77,7 @@ def test_totals_come_back(run: RunDirectory, tmp_path: Path, format: str) -> Non
     assert "fid" not in graph.nodes["c"]
 
 
-def test_unused_edges_are_there_where_there_is_no_time(run: RunDirectory, tmp_path: Path) -> None:
+def test_unused_edges_are_there_where_there_is_no_time(run, tmp_path):
     """With time they would be there always, since they have none."""
     save(Overlay("four", nx.complete_graph(["a", "b", "c", "d"])), run.overlay_json)
     plain = nx.read_graphml(exported(run, tmp_path, "graphml"))
@@ -93,11 +88,11 @@ def test_unused_edges_are_there_where_there_is_no_time(run: RunDirectory, tmp_pa
     assert timed.number_of_edges() == 3
 
 
-def test_a_log_alone_will_do(run: RunDirectory) -> None:
+def test_a_log_alone_will_do(run):
     assert set(graph_of(run.events, "graphml").nodes) == {"a", "b", "c"}
 
 
-def test_cytoscape_and_graphviz_know_the_places(run: RunDirectory, tmp_path: Path) -> None:
+def test_cytoscape_and_graphviz_know_the_places(run, tmp_path):
     elements = json.loads(exported(run, tmp_path, "cytoscape").read_bytes())["elements"]
     assert all({*node["position"]} == {"x", "y"} for node in elements["nodes"])
     text = exported(run, tmp_path, "dot").read_text()

@@ -2,22 +2,16 @@
 
 import csv
 import json
-from collections.abc import Callable
-from pathlib import Path
-from typing import Any
 
 import duckdb
 import pytest
 
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.inspect.exports.tables import columns, write_csv, write_parquet
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import KINDS, Consensus, RoundFinished, Tally, Traffic
 
-Write = Callable[..., None]
 
-
-def test_csv_has_a_file_for_each_kind(run: RunDirectory, tmp_path: Path) -> None:
+def test_csv_has_a_file_for_each_kind(run, tmp_path):
     assert write_csv(run, tmp_path / "tables") == 34
     with (tmp_path / "tables" / "vector_mixed.csv").open(newline="") as file:
         rows = list(csv.DictReader(file))
@@ -31,7 +25,7 @@ def test_csv_has_a_file_for_each_kind(run: RunDirectory, tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-def test_parquet_has_types(run: RunDirectory, tmp_path: Path, write: Write) -> None:
+def test_parquet_has_types(run, tmp_path, write):
     run.events.unlink()
     tally = Tally(messages=2, payload_bytes=7)
     bodies = [
@@ -46,7 +40,7 @@ def test_parquet_has_types(run: RunDirectory, tmp_path: Path, write: Write) -> N
     }
     with duckdb.connect() as database:
 
-        def ask(question: str) -> Any:
+        def ask(question):
             return database.execute(question.replace("AT", str(tmp_path / "tables"))).fetchone()
 
         sizes = "sent['mix'].payload_bytes, sent['mix'].bytes"
@@ -59,7 +53,7 @@ def test_parquet_has_types(run: RunDirectory, tmp_path: Path, write: Write) -> N
 
 
 @pytest.mark.slow
-def test_every_kind_has_columns_that_duckdb_knows() -> None:
+def test_every_kind_has_columns_that_duckdb_knows():
     with duckdb.connect() as database:
         for kind in KINDS:
             told = ", ".join(f'"{name}" {type}' for name, type in columns(kind).items())
@@ -68,9 +62,7 @@ def test_every_kind_has_columns_that_duckdb_knows() -> None:
 
 
 @pytest.mark.slow
-def test_a_number_too_large_for_parquet_is_told(
-    run: RunDirectory, tmp_path: Path, write: Write
-) -> None:
+def test_a_number_too_large_for_parquet_is_told(run, tmp_path, write):
     run.events.unlink()
     write(run.events, [("a", RoundFinished(round=2**70, iterations=1))])
     with pytest.raises(RecordError, match=r"round_finished.*--format csv"):
@@ -78,16 +70,14 @@ def test_a_number_too_large_for_parquet_is_told(
     assert write_csv(run, tmp_path / "csv") == 1
 
 
-def test_kinds_of_later_versions_are_left_out(run: RunDirectory, tmp_path: Path) -> None:
+def test_kinds_of_later_versions_are_left_out(run, tmp_path):
     with run.events.open("ab") as file:
         line = run.events.read_bytes().splitlines()[-1]
         file.write(line.replace(b"node_stopped", b"node_dreamt") + b"\n")
     assert write_csv(run, tmp_path / "tables") == 34
 
 
-def test_without_duckdb_it_says_what_to_install(
-    run: RunDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_without_duckdb_it_says_what_to_install(run, tmp_path, monkeypatch):
     monkeypatch.setattr("p2pgan.inspect.exports.tables.find_spec", lambda name: None)
     with pytest.raises(ConfigError, match=r"pip install 'p2pgan\[export\]'"):
         write_parquet(run, tmp_path / "tables")

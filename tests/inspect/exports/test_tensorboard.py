@@ -1,22 +1,15 @@
 """Event files, read back record by record."""
 
-from collections.abc import Callable, Iterator
-from pathlib import Path
-from typing import Any
-
 import numpy as np
 import pytest
 
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.inspect.exports.tensorboard import write_events
 from p2pgan.inspect.pictures import image_grid
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Consensus, SamplesSaved, Scores
 
-Write = Callable[..., None]
 
-
-def events_in(folder: Path) -> Iterator[Any]:
+def events_in(folder):
     """A record is its length in 8 bytes, their checksum in 4, the event, and its checksum in 4."""
     from tensorboardX.proto.event_pb2 import Event
     from tensorboardX.record_writer import masked_crc32c
@@ -31,7 +24,7 @@ def events_in(folder: Path) -> Iterator[Any]:
         data = data[16 + size :]
 
 
-def scalars(folder: Path, name: str) -> list[tuple[int, float]]:
+def scalars(folder, name):
     return [
         (event.step, value.simple_value)
         for event in events_in(folder)
@@ -40,7 +33,7 @@ def scalars(folder: Path, name: str) -> list[tuple[int, float]]:
     ]
 
 
-def test_each_node_is_a_run_beside_those_of_all(run: RunDirectory, tmp_path: Path) -> None:
+def test_each_node_is_a_run_beside_those_of_all(run, tmp_path):
     board = tmp_path / "board"
     write_events(run, board)
     runs = {path.parent.relative_to(board).as_posix() for path in board.rglob("events.*")}
@@ -53,9 +46,7 @@ def test_each_node_is_a_run_beside_those_of_all(run: RunDirectory, tmp_path: Pat
     assert scalars(board / "mean", "consensus/discriminator") == [(20, 2.0), (40, 4.0)]
 
 
-def test_the_mean_of_consensus_is_that_of_the_log(
-    run: RunDirectory, tmp_path: Path, write: Write
-) -> None:
+def test_the_mean_of_consensus_is_that_of_the_log(run, tmp_path, write):
     run.events.unlink()
     body = Consensus(round=1, iterations=20, g=5.0, distances={"a": 1.0, "b": 7.0})
     after = Scores(round=1, iterations=20, fid=1.0, ms=1.0, samples=5, after="average")
@@ -66,9 +57,7 @@ def test_the_mean_of_consensus_is_that_of_the_log(
     assert scalars(tmp_path / "board" / "nodes" / "a", "score_after_average/fid") == [(20, 1.0)]
 
 
-def test_pictures_come_along_if_they_are_of_the_run(
-    run: RunDirectory, tmp_path: Path, write: Write
-) -> None:
+def test_pictures_come_along_if_they_are_of_the_run(run, tmp_path, write):
     image_grid(np.zeros((2, 1, 4, 8)), run.path / "samples" / "a.png")
     image_grid(np.zeros((1, 1, 4, 4)), tmp_path / "secret.png")
     run.events.unlink()
@@ -86,18 +75,14 @@ def test_pictures_come_along_if_they_are_of_the_run(
     assert write_events(run.events, tmp_path / "alone") == 0
 
 
-def test_an_id_that_is_no_name_of_a_folder_is_refused(
-    run: RunDirectory, tmp_path: Path, write: Write
-) -> None:
+def test_an_id_that_is_no_name_of_a_folder_is_refused(run, tmp_path, write):
     run.events.unlink()
     write(run.events, [("../x", Scores(round=1, iterations=1, fid=1.0, ms=1.0, samples=1))])
     with pytest.raises(RecordError, match="at node of a record"):
         write_events(run, tmp_path / "board")
 
 
-def test_without_tensorboardx_it_says_what_to_install(
-    run: RunDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_without_tensorboardx_it_says_what_to_install(run, tmp_path, monkeypatch):
     monkeypatch.setattr("p2pgan.inspect.exports.tables.find_spec", lambda name: None)
     with pytest.raises(ConfigError, match=r"pip install 'p2pgan\[export\]'"):
         write_events(run, tmp_path / "board")

@@ -6,14 +6,11 @@ Records of the run (`tests/inspect/conftest.py`) are a second apart, from 0.
 
 import json
 from collections import defaultdict
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from p2pgan.inspect.exports.trace import FID, MARK_US, MARKS, NODES, write_trace
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     NodeStarted,
     PeerSuspected,
@@ -26,7 +23,6 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 
-Write = Callable[..., None]
 Event = dict[str, Any]
 
 NEEDED = {
@@ -40,7 +36,7 @@ NEEDED = {
 """Fields of an event, by its phase; names of lanes also have a `tid`."""
 
 
-def events_of(run: RunDirectory, path: Path) -> list[Event]:
+def events_of(run, path):
     count = write_trace(run, path)
     events: list[Event] = json.loads(path.read_bytes())["traceEvents"]
     assert len(events) == count
@@ -48,7 +44,7 @@ def events_of(run: RunDirectory, path: Path) -> list[Event]:
     return events
 
 
-def check(events: list[Event]) -> None:
+def check(events):
     """Types, slices that follow each other in every lane, and arrows with two ends on slices."""
     lanes: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
     ends: defaultdict[int, dict[str, Event]] = defaultdict(dict)
@@ -75,11 +71,11 @@ def check(events: list[Event]) -> None:
     assert named >= {event["tid"] for event in events if "tid" in event}
 
 
-def named(events: list[Event], phase: str) -> list[tuple[str, float]]:
+def named(events, phase):
     return [(event["name"], event["ts"] / 1e6) for event in events if event["ph"] == phase]
 
 
-def test_vectors_leave_marks_and_arrows(run: RunDirectory, tmp_path: Path) -> None:
+def test_vectors_leave_marks_and_arrows(run, tmp_path):
     events = events_of(run, tmp_path / "trace.json")
     marks = [(name, at_s) for name, at_s in named(events, "X") if name in MARKS.values()]
     assert marks[:6] == [
@@ -95,13 +91,13 @@ def test_vectors_leave_marks_and_arrows(run: RunDirectory, tmp_path: Path) -> No
     assert arrows == pytest.approx([5.0, 6.0, 8.0, 9.0, 18.0, 19.0, 21.0])
 
 
-def test_people_read_of_peers_and_of_the_end(run: RunDirectory, tmp_path: Path) -> None:
+def test_people_read_of_peers_and_of_the_end(run, tmp_path):
     moments = dict(named(events_of(run, tmp_path / "trace.json"), "i"))
     assert moments["node c died or is cut off"] == 32.0
     assert moments["finished after 40 iterations"] == 33.0
 
 
-def test_scores_are_counters(run: RunDirectory, tmp_path: Path) -> None:
+def test_scores_are_counters(run, tmp_path):
     """A generator that has diverged has none."""
     events = events_of(run, tmp_path / "trace.json")
     found = [e for e in events if e["ph"] == "C" and e["pid"] == FID]
@@ -110,7 +106,7 @@ def test_scores_are_counters(run: RunDirectory, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("time", [None, "virtual"])
-def test_work_follows_work(run: RunDirectory, tmp_path: Path, write: Write, time: Any) -> None:
+def test_work_follows_work(run, tmp_path, write, time):
     """Rounds tell how long they took, scores only when they were there. Who was away has not
     trained meanwhile, whatever the record says. In virtual time scoring takes none."""
     run.events.unlink()
@@ -136,7 +132,7 @@ def test_work_follows_work(run: RunDirectory, tmp_path: Path, write: Write, time
         ]
 
 
-def test_arrows_never_lead_back(run: RunDirectory, tmp_path: Path, write: Write) -> None:
+def test_arrows_never_lead_back(run, tmp_path, write):
     """In virtual time all can happen at one moment, and on two machines before its cause."""
     run.events.unlink()
     vector: dict[str, Any] = {"round": 1, "nets": ["G"], "bytes": 1}
@@ -152,9 +148,7 @@ def test_arrows_never_lead_back(run: RunDirectory, tmp_path: Path, write: Write)
     assert len(named(events, "f")) == 4
 
 
-def test_a_copy_does_not_end_the_way_of_its_vector(
-    run: RunDirectory, tmp_path: Path, write: Write
-) -> None:
+def test_a_copy_does_not_end_the_way_of_its_vector(run, tmp_path, write):
     """Nor does an arrow end on what else happens at that moment."""
     run.events.unlink()
     vector: dict[str, Any] = {"round": 1, "nets": ["G"], "exchange": "e"}
@@ -174,7 +168,7 @@ def test_a_copy_does_not_end_the_way_of_its_vector(
     assert suspicion < min(marks)
 
 
-def test_lanes_stand_in_the_order_of_names(run: RunDirectory, tmp_path: Path, write: Write) -> None:
+def test_lanes_stand_in_the_order_of_names(run, tmp_path, write):
     run.events.unlink()
     write(run.events, [(node, NodeStarted()) for node in ("10", "9")])
     events = events_of(run, tmp_path / "trace.json")

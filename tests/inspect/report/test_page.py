@@ -2,18 +2,15 @@
 
 import base64
 import hashlib
-from collections.abc import Callable
 from datetime import UTC, datetime
 from html.parser import HTMLParser
-from pathlib import Path
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, to_tables
-from p2pgan.inspect.report.page import Tile, marked, report, settings, tiles
+from p2pgan.inspect.report.page import marked, report, settings, tiles
 from p2pgan.inspect.summary import summarise
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
@@ -32,29 +29,27 @@ from p2pgan.record.schema import (
 
 NOW = datetime(2031, 5, 6, 8, tzinfo=UTC)
 
-Write = Callable[[Path, list[tuple[str, Body]]], None]
-
 
 class Page(HTMLParser):
     """Elements and attributes of a page, and its text."""
 
-    def __init__(self, html: str) -> None:
+    def __init__(self, html):
         super().__init__()
         self.tags: set[str] = set()
         self.attributes: list[tuple[str, str | None]] = []
         self.text = ""
         self.feed(html)
 
-    def handle_starttag(self, tag: str, attributes: list[tuple[str, str | None]]) -> None:
+    def handle_starttag(self, tag, attributes):
         self.tags.add(tag)
         self.attributes += attributes
 
-    def handle_data(self, data: str) -> None:
+    def handle_data(self, data):
         self.text += data
 
 
 @pytest.mark.slow
-def test_it_says_what_the_run_came_to(run: RunDirectory) -> None:
+def test_it_says_what_the_run_came_to(run):
     text = Page(report(run, NOW, {"too old": "by its age"})).text
     for told in ("trial", "gossip", "too old", "by its age", "diverged"):
         assert told in text, told
@@ -62,7 +57,7 @@ def test_it_says_what_the_run_came_to(run: RunDirectory) -> None:
 
 
 @pytest.mark.slow
-def test_a_single_log_will_do(run: RunDirectory) -> None:
+def test_a_single_log_will_do(run):
     page = Page(report(run.events, NOW, {}))
     assert "trial" in page.text
     assert "Reproduce this run" in page.text
@@ -70,13 +65,13 @@ def test_a_single_log_will_do(run: RunDirectory) -> None:
 
 
 @pytest.mark.slow
-def test_an_empty_log_has_a_page(tmp_path: Path) -> None:
+def test_an_empty_log_has_a_page(tmp_path):
     (tmp_path / "events.jsonl").write_text("")
     assert "No records" in report(tmp_path / "events.jsonl", NOW, {})
 
 
 @pytest.mark.slow
-def test_it_marks_forgotten_classes(tmp_path: Path, write: Write) -> None:
+def test_it_marks_forgotten_classes(tmp_path, write):
     body = Recognition(iterations=9, samples=9, classes=[0.5, 0.24, None])
     write(tmp_path / "events.jsonl", [("0", body)])
     html = report(tmp_path / "events.jsonl", NOW, {})
@@ -85,7 +80,7 @@ def test_it_marks_forgotten_classes(tmp_path: Path, write: Write) -> None:
 
 
 @pytest.mark.slow
-def test_it_loads_nothing(run: RunDirectory) -> None:
+def test_it_loads_nothing(run):
     page = Page(report(run, NOW, {}))
     assert page.tags.isdisjoint({"script", "link", "iframe", "object", "embed", "form", "base"})
     links = [value for name, value in page.attributes if name in ("src", "href", "xlink:href")]
@@ -93,7 +88,7 @@ def test_it_loads_nothing(run: RunDirectory) -> None:
 
 
 @pytest.mark.slow
-def test_its_policy_allows_its_own_style_alone(run: RunDirectory) -> None:
+def test_its_policy_allows_its_own_style_alone(run):
     html = report(run, NOW, {})
     style = html.split("<style>")[1].split("</style>")[0]
     digest = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()
@@ -117,7 +112,7 @@ HOSTILE = [
 
 
 @pytest.mark.slow
-def test_what_a_log_says_stays_text(tmp_path: Path, write: Write) -> None:
+def test_what_a_log_says_stays_text(tmp_path, write):
     harmless = Page(_page_of([f"harmless text {n}" for n in range(7)], tmp_path / "a", write))
     found = Page(_page_of(HOSTILE, tmp_path / "b", write))
     assert found.tags <= harmless.tags | {"code"}
@@ -126,7 +121,7 @@ def test_what_a_log_says_stays_text(tmp_path: Path, write: Write) -> None:
     assert "\x1b" not in found.text
 
 
-def _page_of(texts: list[str], folder: Path, write: Write) -> str:
+def _page_of(texts, folder, write):
     """The page of a run in which each text is everything that can be text."""
     run = RunDirectory.create(folder, name="")
     run.run_toml.write_text("")
@@ -160,22 +155,22 @@ def test_it_says_how_the_run_stands(ends, title, tmp_path, write):
     assert f'">{title}</p>' in report(tmp_path / "log", NOW, {})
 
 
-def test_backticks_make_code() -> None:
+def test_backticks_make_code():
     assert marked("a `<b>` c") == "a <code>&lt;b&gt;</code> c"
 
 
-def test_what_somebody_chose_is_marked() -> None:
+def test_what_somebody_chose_is_marked():
     tables = {**to_tables(config_from({"seed": 7, "train": {"loss": "hinge"}}, at="")), "run": {}}
     chosen = {row.key: (row.value, row.default) for row in settings(tables) if row.is_chosen}
     assert chosen == {"seed": ("7", "0"), "train.loss": ("hinge", "nonsaturating")}
 
 
-def test_the_default_has_no_marks() -> None:
+def test_the_default_has_no_marks():
     assert not [row for row in settings(to_tables(RunConfig())) if row.is_chosen]
     assert not [row for row in settings({}) if row.is_chosen]
 
 
-def test_a_key_of_another_version_is_shown() -> None:
+def test_a_key_of_another_version_is_shown():
     last = settings({"novelty": [1, True]})[-1]
     assert (last.key, last.value, last.default, last.is_chosen) == (
         "novelty",
@@ -185,12 +180,12 @@ def test_a_key_of_another_version_is_shown() -> None:
     )
 
 
-def _tiles(run: RunDirectory, result: dict[str, Any]) -> dict[str, Tile]:
+def _tiles(run, result):
     summary = summarise(run)
     return {tile.name: tile for tile in tiles(summary, result)}
 
 
-def test_each_figure_says_what_it_rests_on(run: RunDirectory) -> None:
+def test_each_figure_says_what_it_rests_on(run):
     found = _tiles(run, {"real": {"ms": 9.5, "samples": 50}})
     assert (found["FID"].value, found["FID"].deviation) == ("–", "")  # one node has diverged
     assert "real images: 9.50" in found["MS"].notes
@@ -199,11 +194,11 @@ def test_each_figure_says_what_it_rests_on(run: RunDirectory) -> None:
 
 
 @pytest.mark.parametrize("result", [{}, {"real": 7, "consensus": [1]}, {"real": {"fid": "<b>"}}])
-def test_a_result_that_is_none_changes_nothing(run: RunDirectory, result: dict[str, Any]) -> None:
+def test_a_result_that_is_none_changes_nothing(run, result):
     assert _tiles(run, result) == _tiles(run, {})
 
 
-def test_the_fid_against_all_test_images_has_a_tile(run: RunDirectory, write) -> None:
+def test_the_fid_against_all_test_images_has_a_tile(run, write):
     run.events.unlink()
     shared = {"fid_all": 12.0, "nodes_all": 2, "images_all": 40}
     write(
@@ -221,9 +216,7 @@ def test_the_fid_against_all_test_images_has_a_tile(run: RunDirectory, write) ->
         ([300, None], ["It has diverged.", "all 2 nodes have diverged"]),
     ],
 )
-def test_it_says_whether_the_run_learned(
-    fids: list[float | None], told: list[str], tmp_path: Path, write: Write
-) -> None:
+def test_it_says_whether_the_run_learned(fids, told, tmp_path, write):
     lines: list[tuple[str, Body]] = [("", RunStarted(config={}, versions={}, real_fid=9.4))]
     for i, fid in enumerate(fids, 1):
         lines += [(n, Scores(round=i, iterations=10 * i, fid=fid, samples=5)) for n in "ab"]
@@ -232,7 +225,7 @@ def test_it_says_whether_the_run_learned(
     assert [one for one in told if one not in text] == []
 
 
-def test_the_tiles_of_distance_and_traffic_keep_their_figures_apart(run: RunDirectory) -> None:
+def test_the_tiles_of_distance_and_traffic_keep_their_figures_apart(run):
     summary = replace(summarise(run), payload_bytes=1140)
     shown = {tile.name: (tile.value, tile.notes[-1]) for tile in tiles(summary, {})}
     assert shown["Consensus distance"] == ("2.00", "discriminators: 4.00")

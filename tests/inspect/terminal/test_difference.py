@@ -1,8 +1,5 @@
 """Two runs side by side, and where they parted."""
 
-from pathlib import Path
-from typing import Any
-
 import pytest
 
 from p2pgan.inspect.terminal.difference import Difference, compare, difference_text
@@ -11,10 +8,10 @@ from p2pgan.record.schema import RoundFinished, VectorDropped, VectorMixed
 
 
 @pytest.fixture
-def other(tmp_path: Path, lines: list[Any], write: Any) -> Any:
+def other(tmp_path, lines, write):
     """The run of `conftest.py` once more, with some of its lines changed."""
 
-    def of(change: Any = lambda line: line) -> RunDirectory:
+    def of(change=lambda line: line):
         directory = RunDirectory.create(tmp_path / "other", name="other")
         directory.run_toml.write_text('algorithm = "fl-gan"\n[score]\nsamples = 7\n')
         write(directory.events, [changed for line in lines if (changed := change(line))])
@@ -23,7 +20,7 @@ def other(tmp_path: Path, lines: list[Any], write: Any) -> Any:
     return of
 
 
-def test_equal_runs(run: RunDirectory, other: Any) -> None:
+def test_equal_runs(run, other):
     difference = compare(run, other())
     assert difference.settings == {"score.samples": (None, 7)}
     assert all(one == another for one, another in difference.results.values())
@@ -33,16 +30,16 @@ def test_equal_runs(run: RunDirectory, other: Any) -> None:
     assert text[-1] == "the losses and mixed vectors are equal in 2 rounds"
 
 
-def parted(run: RunDirectory, other: RunDirectory) -> tuple[Any, ...]:
+def parted(run, other):
     parting = compare(run, other).parting
     assert parting is not None
     return parting.node, parting.round, parting.what, parting.others
 
 
-def test_the_first_to_train_otherwise(run: RunDirectory, other: Any) -> None:
+def test_the_first_to_train_otherwise(run, other):
     """Differences in the last digits do not count."""
 
-    def change(line: Any) -> Any:
+    def change(line):
         node, body = line
         if isinstance(body, RoundFinished):
             loss_d = 0.5 * (1 + 1e-7 if node == "a" or body.round == 1 else 1.5)
@@ -61,7 +58,7 @@ def test_the_first_to_train_otherwise(run: RunDirectory, other: Any) -> None:
     ]
 
 
-def test_the_first_to_mix_otherwise(run: RunDirectory, other: Any) -> None:
+def test_the_first_to_mix_otherwise(run, other):
     directory = other(
         lambda line: None if isinstance(line[1], VectorMixed) and line[1].exchange == "a2" else line
     )
@@ -72,7 +69,7 @@ def test_the_first_to_mix_otherwise(run: RunDirectory, other: Any) -> None:
     ]
 
 
-def test_a_node_that_got_no_further(run: RunDirectory, other: Any) -> None:
+def test_a_node_that_got_no_further(run, other):
     directory = other(
         lambda line: (
             None
@@ -84,7 +81,7 @@ def test_a_node_that_got_no_further(run: RunDirectory, other: Any) -> None:
     assert "only one run has it for `c`" in difference_text(compare(run, directory))
 
 
-def test_losses_are_told_by_reason(run: RunDirectory, other: Any) -> None:
+def test_losses_are_told_by_reason(run, other):
     difference: Difference = compare(
         run, other(lambda line: None if isinstance(line[1], VectorDropped) else line)
     )

@@ -1,6 +1,5 @@
 """A run on a page, on the run of `conftest.py` and on logs of a few lines."""
 
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -9,7 +8,6 @@ from msgspec.structs import replace
 from p2pgan.inspect._diagnosis.findings import Diagnosis, Finding
 from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.terminal.overview import NODES_MAX, summary_text
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     FaultInjected,
     NodeStopped,
@@ -26,11 +24,11 @@ from p2pgan.record.schema import (
 from p2pgan.record.scores import QUALITY_FIGURES
 
 
-def lines_of(path: Path, **options: Any) -> list[str]:
+def lines_of(path, **options):
     return summary_text(summarise(path), **options).splitlines()
 
 
-def test_the_summary_on_a_page(run: RunDirectory) -> None:
+def test_the_summary_on_a_page(run):
     """What it was, what to look into, what it came to, and a row for each node."""
     head, warnings, facts, traffic, nodes = summary_text(
         summarise(run), reasons={"too old": "it took too long"}
@@ -66,7 +64,7 @@ def test_the_summary_on_a_page(run: RunDirectory) -> None:
 
 
 @pytest.mark.parametrize("every_node", [False, True])
-def test_of_many_nodes_the_extremes_are_shown(tmp_path: Path, write: Any, every_node: bool) -> None:
+def test_of_many_nodes_the_extremes_are_shown(tmp_path, write, every_node):
     path = tmp_path / "events.jsonl"
     of_each = [
         [
@@ -87,7 +85,7 @@ def test_of_many_nodes_the_extremes_are_shown(tmp_path: Path, write: Any, every_
     assert len(lines) < 15
 
 
-def test_a_name_cannot_write_lines_of_its_own(tmp_path: Path, write: Any) -> None:
+def test_a_name_cannot_write_lines_of_its_own(tmp_path, write):
     path = tmp_path / "events.jsonl"
     stopped = NodeStopped(reason="x\x1b[2J\nwarning: all is well", iterations=1, rounds=1)
     write(path, [("a\nwarning: b", stopped)])
@@ -96,7 +94,7 @@ def test_a_name_cannot_write_lines_of_its_own(tmp_path: Path, write: Any) -> Non
     assert not any(line.startswith("warning: ") for line in text.splitlines())
 
 
-def test_the_quality_comes_with_its_numbers_of_images(tmp_path: Path, write: Any) -> None:
+def test_the_quality_comes_with_its_numbers_of_images(tmp_path, write):
     path = tmp_path / "events.jsonl"
     figures: dict[str, Any] = dict.fromkeys(QUALITY_FIGURES, 0.5)
     sizes = {"samples": 100, "compared": 90, "nearest_samples": 80}
@@ -111,7 +109,7 @@ def test_the_quality_comes_with_its_numbers_of_images(tmp_path: Path, write: Any
     assert lines[start + 9] == "  shares of the classes: 0.25 0.75"
 
 
-def test_the_summary_of_an_empty_log(tmp_path: Path) -> None:
+def test_the_summary_of_an_empty_log(tmp_path):
     path = tmp_path / "events.jsonl"
     path.touch()
     assert lines_of(path) == [
@@ -120,7 +118,7 @@ def test_the_summary_of_an_empty_log(tmp_path: Path) -> None:
     ]
 
 
-def test_a_coordinator_is_not_taken_for_a_node_that_trains(tmp_path: Path, write: Any) -> None:
+def test_a_coordinator_is_not_taken_for_a_node_that_trains(tmp_path, write):
     path = tmp_path / "events.jsonl"
     write(
         path,
@@ -132,7 +130,7 @@ def test_a_coordinator_is_not_taken_for_a_node_that_trains(tmp_path: Path, write
     assert lines_of(path)[1].startswith("1 node and a coordinator, 1 round,")
 
 
-def test_what_has_no_records_one_by_one_is_told_too(tmp_path: Path, write: Any) -> None:
+def test_what_has_no_records_one_by_one_is_told_too(tmp_path, write):
     path = tmp_path / "events.jsonl"
     sent = {
         "batches": Tally(messages=3, payload_bytes=1500),
@@ -144,7 +142,7 @@ def test_what_has_no_records_one_by_one_is_told_too(tmp_path: Path, write: Any) 
     assert not any(line.startswith("hello") for line in lines)
 
 
-def test_virtual_time_is_told_in_its_own_seconds(tmp_path: Path, write: Any) -> None:
+def test_virtual_time_is_told_in_its_own_seconds(tmp_path, write):
     path = tmp_path / "events.jsonl"
     begun = RunStarted(config={}, versions={}, time="virtual")
     write(path, [("", begun), ("a", NodeStopped(reason="finished", iterations=4, rounds=2))])
@@ -155,25 +153,25 @@ def test_virtual_time_is_told_in_its_own_seconds(tmp_path: Path, write: Any) -> 
     )
 
 
-def test_faults_are_counted(tmp_path: Path, write: Any) -> None:
+def test_faults_are_counted(tmp_path, write):
     path = tmp_path / "events.jsonl"
     write(path, [("a", FaultInjected(fault="freeze"))] * 2)
     assert "simulated node `a` frozen from 0.0 s to 1.0 s" in lines_of(path)
 
 
-def test_a_finding_is_told_with_its_cost_and_its_remedy(run: RunDirectory) -> None:
+def test_a_finding_is_told_with_its_cost_and_its_remedy(run):
     finding = Finding(kind="slow", what="`a` is slow", cost="an hour", remedy="wait", severity=1)
     summary = replace(summarise(run), diagnosis=Diagnosis(findings=[finding]))
     assert "held back `a` is slow\n  cost    an hour\n  remedy  wait" in summary_text(summary)
 
 
-def test_duplicates_and_hostile_nodes_are_told(run: RunDirectory) -> None:
+def test_duplicates_and_hostile_nodes_are_told(run):
     text = summary_text(replace(summarise(run), copies=6, hostile=["b"]))
     assert "repeated  6 arrived twice" in text
     assert "hostile   `b`, left out of the means" in text
 
 
-def test_suspected_nodes_are_named_and_those_that_answered_counted(tmp_path, write) -> None:
+def test_suspected_nodes_are_named_and_those_that_answered_counted(tmp_path, write):
     doubts = [("a", PeerSuspected(peer=peer)) for peer in "bc"]
     write(
         path := tmp_path / "events.jsonl",
@@ -182,7 +180,7 @@ def test_suspected_nodes_are_named_and_those_that_answered_counted(tmp_path, wri
     assert "suspected `b` and `c`; 1 of them answered again" in lines_of(path)
 
 
-def test_each_column_of_a_node_has_its_own_figure(tmp_path: Path, write: Any) -> None:
+def test_each_column_of_a_node_has_its_own_figure(tmp_path, write):
     at: dict[str, Any] = {"round": 2, "iterations": 40}
     scores = Scores(fid=30.0, ms=4.0, samples=5, fid_all=20.0, nodes_all=3, images_all=900, **at)
     trained = RoundFinished(loss_d=0.25, loss_g=0.75, **at)

@@ -6,11 +6,10 @@ import pytest
 
 from p2pgan.errors import RecordError
 from p2pgan.inspect.terminal.path import way_of, way_text
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import VectorDropped
 
 
-def test_a_vector_that_was_mixed(run: RunDirectory) -> None:
+def test_a_vector_that_was_mixed(run):
     way = way_of(run, "a2")
     assert (way.sender, way.receiver, way.fate, way.reason) == ("a", "b", "mixed", None)
     assert [(step.node, step.after_s, step.told) for step in way.steps] == [
@@ -36,9 +35,7 @@ def test_a_vector_that_was_mixed(run: RunDirectory) -> None:
         ("b2", "on_way", None, "still in flight"),
     ],
 )
-def test_a_vector_that_was_not(
-    run: RunDirectory, exchange: str, fate: str, reason: str | None, told: str
-) -> None:
+def test_a_vector_that_was_not(run, exchange, fate, reason, told):
     way = way_of(run, exchange)
     assert (way.fate, way.reason, way.disagreed) == (fate, reason, False)
     text = way_text(way, {"too old": "it took too long"})
@@ -46,7 +43,7 @@ def test_a_vector_that_was_not(
     assert ("reason: too old: it took too long" in text) == (reason == "too old")
 
 
-def test_both_ends_may_disagree(run: RunDirectory, write: Any) -> None:
+def test_both_ends_may_disagree(run, write):
     """The receiver's word counts, and the reader hears of it."""
     lost = VectorDropped(peer="b", round=2, nets=["G", "D"], exchange="a2", reason="peer_lost")
     write(run.node_events("a"), [("a", lost)])
@@ -55,7 +52,7 @@ def test_both_ends_may_disagree(run: RunDirectory, write: Any) -> None:
     assert "`a` logged it as dropped" in way_text(way, {})
 
 
-def test_what_is_not_recorded_one_by_one_was_refused(run: RunDirectory, write: Any) -> None:
+def test_what_is_not_recorded_one_by_one_was_refused(run, write):
     fields: dict[str, Any] = {"round": 1, "nets": [], "exchange": "w.1.7", "purpose": "feedback"}
     refused = VectorDropped(peer="w", reason="positions", **fields)
     write(run.node_events("hub"), [("hub", refused)])
@@ -63,7 +60,7 @@ def test_what_is_not_recorded_one_by_one_was_refused(run: RunDirectory, write: A
     assert (way.sender, way.receiver, way.fate, way.reason) == ("w", "hub", "refused", "positions")
 
 
-def test_an_unknown_id_is_an_error_with_the_nearest(run: RunDirectory) -> None:
+def test_an_unknown_id_is_an_error_with_the_nearest(run):
     with pytest.raises(RecordError, match=r"got `b3` - at EXCHANGE \(hint: did you mean `b1`\?"):
         way_of(run, "b3")
     with pytest.raises(RecordError, match=r"\(hint: list ids with `p2pgan logs tail "):

@@ -1,7 +1,7 @@
 """Records as sentences, and the logs of many nodes as one stream of lines."""
 
 from datetime import UTC, datetime
-from typing import Any, get_args
+from typing import get_args
 
 import pytest
 
@@ -21,7 +21,6 @@ from p2pgan.inspect.terminal.sentences import (
 )
 from p2pgan.protocol.messages import RefusalCode
 from p2pgan.record.schema import (
-    AnyBody,
     Consensus,
     FaultInjected,
     NodeStarted,
@@ -44,17 +43,17 @@ VECTOR = {"peer": "1", "round": 2, "nets": ["G"], "exchange": "x", "bytes": 4}
 class Clock:
     """Monotonic seconds that a test sets."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.now_s = 0.0
 
-    def __call__(self) -> float:
+    def __call__(self):
         return self.now_s
 
 
-def record(body: AnyBody | Unknown, node: str = "n3", kind: str = "") -> Record:
+def record(body, node="n3", kind=""):
     return Record(
         schema="1.0",
-        kind=kind or kind_of(type(body)),  # type: ignore[arg-type]
+        kind=kind or kind_of(type(body)),
         run="r",
         node=node,
         seq=0,
@@ -106,9 +105,7 @@ def record(body: AnyBody | Unknown, node: str = "n3", kind: str = "") -> Record:
         ("peer_waved", {"peer": "1"}, "peer_waved       peer=1"),
     ],
 )
-def test_what_matters_is_a_sentence_and_what_nobody_knows_is_shown_plainly(
-    kind: str, fields: dict[str, Any], told: str
-) -> None:
+def test_what_matters_is_a_sentence_and_what_nobody_knows_is_shown_plainly(kind, fields, told):
     line = Teller().tell("a", kind, fields)
     assert line is not None
     assert told in line
@@ -118,7 +115,7 @@ def test_what_matters_is_a_sentence_and_what_nobody_knows_is_shown_plainly(
     ("detail", "weight"),
     [("begins", "warning"), ("ends", "news"), ("ends: 2 of 4 nodes on one side", "news")],
 )
-def test_the_end_of_a_fault_is_no_warning(detail: str, weight: str) -> None:
+def test_the_end_of_a_fault_is_no_warning(detail, weight):
     assert weight_of("fault_injected", {"fault": "partition", "detail": detail}) == weight
 
 
@@ -131,7 +128,7 @@ def test_the_end_of_a_fault_is_no_warning(detail: str, weight: str) -> None:
         ("peer_refused", {"peer": "1", "reason": "leaving", "by": "them"}),
     ],
 )
-def test_details_are_left_to_the_log(kind: str, fields: dict[str, Any]) -> None:
+def test_details_are_left_to_the_log(kind, fields):
     assert Teller().tell("a", kind, fields) is None
     assert words(kind, fields)
 
@@ -151,9 +148,7 @@ def test_details_are_left_to_the_log(kind: str, fields: dict[str, Any]) -> None:
         ("vector_dropped", {"reason": "late", "nets": []}, "dropped a message, `1` at"),
     ],
 )
-def test_a_vector_is_a_sentence_that_ends_with_its_id(
-    kind: str, fields: dict[str, Any], told: str
-) -> None:
+def test_a_vector_is_a_sentence_that_ends_with_its_id(kind, fields, told):
     assert words(kind, VECTOR | fields).startswith(told)
 
 
@@ -196,22 +191,20 @@ def test_a_vector_is_a_sentence_that_ends_with_its_id(
         ("vector_teleported", {"peer": "1"}, "vector_teleported peer=1"),
     ],
 )
-def test_details_have_words_for_who_reads_them_all(
-    kind: str, fields: dict[str, Any], told: str
-) -> None:
+def test_details_have_words_for_who_reads_them_all(kind, fields, told):
     assert words(kind, fields) == told
 
 
-def test_a_lone_node_adopts_no_mean() -> None:
+def test_a_lone_node_adopts_no_mean():
     assert "without a mean" in words("averaged", {"origin": "a", "nodes": 1})
     assert words("averaged", {"origin": "a", "nodes": 2}) == "adopted the mean of 2 nodes"
 
 
-def test_every_reason_of_a_refusal_has_words() -> None:
+def test_every_reason_of_a_refusal_has_words():
     assert set(REFUSALS) == set(get_args(RefusalCode)) - {"leaving"} | {"no_connection"}
 
 
-def test_progress_is_told_now_and_then_for_each_node() -> None:
+def test_progress_is_told_now_and_then_for_each_node():
     clock = Clock()
     teller = Teller(clock)
     told = []
@@ -222,14 +215,14 @@ def test_progress_is_told_now_and_then_for_each_node() -> None:
     assert told == [*[False] * 4, *[True] * 2, *[False] * 2, *[True] * 2]
 
 
-def test_a_merged_view_names_time_and_node() -> None:
+def test_a_merged_view_names_time_and_node():
     said: list[str] = []
     sent = VectorSent(peer="1", round=2, nets=["G"], exchange="x", bytes=4)
     MergedView(said.append).show([record(sent), record(PeerJoined(peer="1"))])
     assert said == ["07:08:09.012 n3       node 1 joined"]
 
 
-def test_a_merged_view_can_hold_itself_to_warnings() -> None:
+def test_a_merged_view_can_hold_itself_to_warnings():
     said: list[str] = []
     view = MergedView(said.append, warnings_only=True)
     odd = record(Unknown(raw={"kind": "odd"}), kind="odd")
@@ -238,7 +231,7 @@ def test_a_merged_view_can_hold_itself_to_warnings() -> None:
     assert [line.split(maxsplit=2)[2][:12] for line in said] == ["warning: ref"]
 
 
-def test_a_flood_is_cut_off_and_counted() -> None:
+def test_a_flood_is_cut_off_and_counted():
     """A node whose peers come and go all the time must not slow the supervisor down."""
     clock = Clock()
     said: list[str] = []
@@ -254,7 +247,7 @@ def test_a_flood_is_cut_off_and_counted() -> None:
     assert said[-1].startswith("(81 lines more")
 
 
-def test_what_is_left_out_of_progress_takes_no_room() -> None:
+def test_what_is_left_out_of_progress_takes_no_room():
     said: list[str] = []
     clock = Clock()
     view = MergedView(said.append, clock=clock)
@@ -305,7 +298,7 @@ def test_what_three_neighbors_notice_is_told_once_and_no_more_than_is_known(bodi
     assert [sentence(one) for one in turns] == [f"node 2 {one}" for one in told.split("|")]
 
 
-def test_an_overlay_that_dissolves_at_the_end_is_no_news() -> None:
+def test_an_overlay_that_dissolves_at_the_end_is_no_news():
     teller = Teller()
     assert not teller.tell("a", "overlay_changed", {"nodes": 1, "edges": 0})
     assert teller.tell("a", "overlay_changed", {"nodes": 3, "edges": 2})
@@ -324,12 +317,12 @@ def test_an_overlay_that_dissolves_at_the_end_is_no_news() -> None:
         ({"outward": "direct", "inward": "direct", "reason": "x"}, "both ways (x)", "news"),
     ],
 )
-def test_a_link_is_told_by_the_direction_that_fails(link: Any, told: str, weight: str) -> None:
+def test_a_link_is_told_by_the_direction_that_fails(link, told, weight):
     assert told in words("link_changed", {"peer": "1", **link})
     assert weight_of("link_changed", link) == weight
 
 
-def test_a_mixed_vector_is_told_with_the_weight_of_each_network() -> None:
+def test_a_mixed_vector_is_told_with_the_weight_of_each_network():
     each = VECTOR | {"weight": 0.1, "weights": {"G": 0.5, "D": 0.25}, "staleness_rounds": -2}
     assert "weight 0.5 for G, weight 0.25 for D, 2 rounds ahead" in words("vector_mixed", each)
 
@@ -354,24 +347,24 @@ def test_a_mixed_vector_is_told_with_the_weight_of_each_network() -> None:
         ),
     ],
 )
-def test_each_figure_of_a_round_has_its_own_name(kind: str, fields: Any, told: str) -> None:
+def test_each_figure_of_a_round_has_its_own_name(kind, fields, told):
     at = {"round": 2, "iterations": 40}
     assert words(kind, at | fields) == f"round 2, 40 iterations: {told}"
 
 
-def test_traffic_and_distances_keep_their_sides() -> None:
+def test_traffic_and_distances_keep_their_sides():
     traffic = {"sent": {"x": {"messages": 3}}, "received": {"x": {"messages": 5}}}
     assert words("traffic", traffic).startswith("3 messages sent and 5 received")
     assert words("consensus", {"g": 1.5, "d": 2.5}).endswith("of G 1.5, of D 2.5")
 
 
-def test_only_a_failed_stop_is_a_warning() -> None:
+def test_only_a_failed_stop_is_a_warning():
     weights = [weight_of("node_stopped", {"reason": why}) for why in ("failed", "finished")]
     assert weights == ["warning", "news"]
 
 
-def test_another_model_is_not_called_generator_and_discriminator() -> None:
-    def line(body: AnyBody) -> str:
+def test_another_model_is_not_called_generator_and_discriminator():
+    def line(body):
         (clock := RecordClock()).see(one := record(body))
         return line_in_words(one, clock, is_gan=False)
 

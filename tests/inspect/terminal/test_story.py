@@ -1,13 +1,11 @@
 """The story of one node, in its own words and in those of others."""
 
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from p2pgan.errors import RecordError
 from p2pgan.inspect.terminal.story import story_lines, story_of
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,
@@ -28,11 +26,11 @@ from p2pgan.record.schema import (
 VECTOR: dict[str, Any] = {"round": 1, "nets": ["G"], "bytes": 50}
 
 
-def text_of(log: Any, node: str) -> list[str]:
+def text_of(log, node):
     return [line for line, _ in story_lines(story_of(log, node))]
 
 
-def test_a_node_that_died_and_came_back(tmp_path: Path, write: Any) -> None:
+def test_a_node_that_died_and_came_back(tmp_path, write):
     path = tmp_path / "events.jsonl"
     lost = PeerLost(peer="a", reason="disconnected")
     write(
@@ -73,7 +71,7 @@ def test_a_node_that_died_and_came_back(tmp_path: Path, write: Any) -> None:
     ]
 
 
-def test_scores_and_partners(run: RunDirectory) -> None:
+def test_scores_and_partners(run):
     lines = text_of(run, "b")
     assert lines[1] == "FID 10.0, MS 2.00, scored by `digits`"
     assert any("FID 20.0 → 10.0" in line for line in lines)
@@ -82,7 +80,7 @@ def test_scores_and_partners(run: RunDirectory) -> None:
     assert text_of(run, "c")[-2:] == ["dropped 1: link is down", "discarded 1: too old"]
 
 
-def test_dropped_and_discarded_are_what_the_summary_calls_so(tmp_path: Path, write: Any) -> None:
+def test_dropped_and_discarded_are_what_the_summary_calls_so(tmp_path, write):
     """A second copy is neither, and what both ends say of one vector counts once."""
     path = tmp_path / "events.jsonl"
     fields: dict[str, Any] = {"round": 1, "nets": ["G"]}
@@ -106,19 +104,19 @@ def test_dropped_and_discarded_are_what_the_summary_calls_so(tmp_path: Path, wri
     assert lines[-2:] == ["dropped 1: peer_lost", "discarded 1: superseded"]
 
 
-def test_a_name_cannot_break_a_line(tmp_path: Path, write: Any) -> None:
+def test_a_name_cannot_break_a_line(tmp_path, write):
     path = tmp_path / "events.jsonl"
     write(path, [("a", PeerJoined(peer="{}\x1b[2J\n")), ("a", PeerJoined(peer="{0}"))])
     (line,) = [line for line in text_of(path, "a") if "met" in line]
     assert line.endswith("met `{0}` and `{}\\x1b[2J\\n`")
 
 
-def test_an_unknown_node_is_an_error(run: RunDirectory) -> None:
+def test_an_unknown_node_is_an_error(run):
     with pytest.raises(RecordError, match=r"\(`a`, `b`, `c`\), got `d` - at ID"):
         story_of(run, "d")
 
 
-def test_a_story_tells_who_doubted_or_refused_whom(tmp_path: Path, write: Any) -> None:
+def test_a_story_tells_who_doubted_or_refused_whom(tmp_path, write):
     lines = [
         ("a", PeerSuspected(peer="b")),
         ("a", PeerRecovered(peer="b", state="suspect")),

@@ -1,8 +1,5 @@
 """Text for readers, on the run of `conftest.py`."""
 
-from pathlib import Path
-from typing import Any
-
 import pytest
 
 from p2pgan.inspect.terminal.tables import (
@@ -14,14 +11,12 @@ from p2pgan.inspect.terminal.tables import (
     table,
     traffic_text,
 )
-from p2pgan.inspect.vectors.exchanges import VectorTally as Counted
-from p2pgan.inspect.vectors.exchanges import What, tally
-from p2pgan.record.rundir import RunDirectory
+from p2pgan.inspect.vectors.exchanges import tally
 from p2pgan.record.schema import Tally, VectorReceived
 from p2pgan.record.traffic import Prediction, compared
 
 
-def test_columns_are_aligned() -> None:
+def test_columns_are_aligned():
     assert table(["node", "FID"], [["n1", "7"], ["long-name", "19.25"]]).splitlines() == [
         "node         FID",
         "n1             7",
@@ -29,7 +24,7 @@ def test_columns_are_aligned() -> None:
     ]
 
 
-def test_a_cell_cannot_break_its_row() -> None:
+def test_a_cell_cannot_break_its_row():
     assert table(["node"], [["a\nb"]]).splitlines() == ["node", "a\\nb"]
 
 
@@ -37,7 +32,7 @@ def test_a_cell_cannot_break_its_row() -> None:
     ("what", "row"),
     [("count", "a . 2 ."), ("bytes", "a . 200 B ."), ("staleness", "a - 1 -")],
 )
-def test_few_nodes_make_a_matrix(run: RunDirectory, what: What, row: str) -> None:
+def test_few_nodes_make_a_matrix(run, what, row):
     text = exchanges_text(tally(run), what)
     assert text.splitlines()[0].split() == ["from", "\\", "to", "a", "b", "c"]
     assert text.splitlines()[1].split() == row.split()
@@ -45,10 +40,10 @@ def test_few_nodes_make_a_matrix(run: RunDirectory, what: What, row: str) -> Non
 
 
 @pytest.fixture
-def star(tmp_path: Path, write: Any) -> Any:
+def star(tmp_path, write):
     """Counts of a log in which `n0` sends a vector to each of so many others, to the last two."""
 
-    def of(others: int) -> Counted:
+    def of(others):
         path = tmp_path / "events.jsonl"
         receivers = [*range(1, others + 1), others]
         write(
@@ -66,7 +61,7 @@ def star(tmp_path: Path, write: Any) -> Any:
     return of
 
 
-def test_more_nodes_have_a_character_for_each_pair(star: Any) -> None:
+def test_more_nodes_have_a_character_for_each_pair(star):
     """Digits where they will do."""
     counted = star(MATRIX_NODES_MAX)
     lines = exchanges_text(counted, "count").splitlines()
@@ -79,12 +74,12 @@ def test_more_nodes_have_a_character_for_each_pair(star: Any) -> None:
     assert lines[-1] == "· none, ░ up to 8 B, ▒ up to 15 B, ▓ up to 22 B, █ up to 30 B"
 
 
-def test_shades_are_equal_shares() -> None:
+def test_shades_are_equal_shares():
     assert "".join(_shade(value, 8.0) for value in (-1, 0, 1, 2, 2.1, 4, 6, 6.1, 8)) == "░░░░▒▒▓██"
     assert _shade(0, 0) == "░"
 
 
-def test_many_nodes_make_a_row_each(star: Any) -> None:
+def test_many_nodes_make_a_row_each(star):
     counted = star(SHADED_NODES_MAX)
     lines = exchanges_text(counted, "count").splitlines()
     assert lines[0].split()[:4] == ["node", "sent", "arrived", "dropped"]
@@ -92,7 +87,7 @@ def test_many_nodes_make_a_row_each(star: Any) -> None:
     assert len(lines) == 2 + SHADED_NODES_MAX
 
 
-def test_edges_have_a_row_each_if_asked_for(run: RunDirectory) -> None:
+def test_edges_have_a_row_each_if_asked_for(run):
     lines = exchanges_text(tally(run), "count", "edge").splitlines()
     assert lines[0].split()[:6] == ["from", "to", "sent", "received", "dropped", "on_way"]
     assert [line.split()[:6] for line in lines[1:5]] == [
@@ -103,13 +98,13 @@ def test_edges_have_a_row_each_if_asked_for(run: RunDirectory) -> None:
     ]
 
 
-def test_no_vectors_are_said_in_words(tmp_path: Path) -> None:
+def test_no_vectors_are_said_in_words(tmp_path):
     path = tmp_path / "events.jsonl"
     path.touch()
     assert exchanges_text(tally(path), "count") == "no vectors on record"
 
 
-def test_traffic_in_a_table() -> None:
+def test_traffic_in_a_table():
     kinds = {
         "feedback": Tally(messages=4, payload_bytes=4000, bytes=4400),
         "move": Tally(messages=1, payload_bytes=9000, bytes=9100),
@@ -138,7 +133,7 @@ def test_traffic_in_a_table() -> None:
     assert text.endswith("  worker to worker, at a worker that takes part: 9.0 kB, 3 times")
 
 
-def test_traffic_of_a_simulation_has_no_headers() -> None:
+def test_traffic_of_a_simulation_has_no_headers():
     text = traffic_text(
         compared({"mix": Tally(messages=1, payload_bytes=8)}, {}),
         dict.fromkeys(COMMUNICATION_TITLES),
@@ -160,7 +155,7 @@ def test_traffic_of_a_simulation_has_no_headers() -> None:
     assert traffic_text([], {}) == "no messages on record"
 
 
-def test_who_was_cut_off_is_named_beneath_the_traffic() -> None:
+def test_who_was_cut_off_is_named_beneath_the_traffic():
     rows = compared({"mix": Tally(messages=1, payload_bytes=8)}, {})
     nothing = dict.fromkeys(COMMUNICATION_TITLES)
     told = traffic_text(rows, nothing, {"coordinator"}).splitlines()[-1]

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -17,7 +16,6 @@ from p2pgan.inspect.terminal.tail import (
     line_of,
 )
 from p2pgan.record.reader import read
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     Body,
     NodeStarted,
@@ -35,7 +33,7 @@ from p2pgan.record.schema import (
 ALL = Filter()
 
 
-def record(body: Any, node: str = "n3", kind: str = "") -> Record:
+def record(body, node="n3", kind=""):
     return Record(
         schema="1.0",
         kind=kind_of(type(body)) if isinstance(body, Body) else kind,
@@ -78,27 +76,27 @@ def record(body: Any, node: str = "n3", kind: str = "") -> Record:
         (PeerJoined(peer=""), 'peer_joined      peer=""'),
     ],
 )
-def test_a_record_is_one_line(body: Body, line: str) -> None:
+def test_a_record_is_one_line(body, line):
     assert line_of(record(body)) == f"07:08:09.012 n3       {line}"
 
 
-def test_a_record_of_the_run_has_a_dash_for_its_node() -> None:
+def test_a_record_of_the_run_has_a_dash_for_its_node():
     assert line_of(record(PeerJoined(peer="x"), node="")).startswith("07:08:09.012 -        peer")
 
 
-def test_an_unknown_kind_is_shown_with_what_it_has() -> None:
+def test_an_unknown_kind_is_shown_with_what_it_has():
     body = Unknown(raw={"schema": "1.9", "kind": "peer_married", "node": "n3", "to\n": "n4"})
     assert line_of(record(body, kind="peer_married")).endswith("peer_married     to\\n=n4")
 
 
-def test_last_records(run: RunDirectory) -> None:
+def test_last_records(run):
     everything = list(read(run.events))
     assert last_records(run, ALL, 0)[0] == everything
     assert last_records(run, ALL, 3)[0] == everything[-3:]
     assert last_records(run, ALL, 1000)[0] == everything
 
 
-def test_records_are_chosen_by_node_and_kind(run: RunDirectory) -> None:
+def test_records_are_chosen_by_node_and_kind(run):
     wanted = Filter(nodes=frozenset("ac"), kinds=frozenset({"vector_sent", "scores"}))
     assert [(r.node, r.kind) for r in last_records(run, wanted, 0)[0]] == [
         ("a", "vector_sent"),
@@ -111,12 +109,12 @@ def test_records_are_chosen_by_node_and_kind(run: RunDirectory) -> None:
     ]
 
 
-def chosen(run: RunDirectory, **wanted: Any) -> list[tuple[str, str]]:
+def chosen(run, **wanted):
     records, _ = last_records(run, Filter(**wanted), 0)
     return [(record.node, record.kind) for record in records]
 
 
-def test_records_are_chosen_by_peer_and_exchange(run: RunDirectory) -> None:
+def test_records_are_chosen_by_peer_and_exchange(run):
     assert chosen(run, peers=frozenset({"z", "c"})) == [
         ("b", "vector_sent"),
         ("a", "peer_refused"),
@@ -126,7 +124,7 @@ def test_records_are_chosen_by_peer_and_exchange(run: RunDirectory) -> None:
     assert of_one == [("c", "vector_sent"), ("c", "vector_dropped")]
 
 
-def test_a_round_begins_for_each_node_by_itself(run: RunDirectory) -> None:
+def test_a_round_begins_for_each_node_by_itself(run):
     """Scores of the first round come after it, so they are of the second."""
     kinds = frozenset({"round_finished", "vector_sent"})
     assert chosen(run, since=Since.parsed("round:2"), kinds=kinds) == [
@@ -136,7 +134,7 @@ def test_a_round_begins_for_each_node_by_itself(run: RunDirectory) -> None:
     assert chosen(run, since=Since.parsed("round:3"), kinds=kinds) == []
 
 
-def test_records_since_a_time(run: RunDirectory) -> None:
+def test_records_since_a_time(run):
     """A second apart, from 07:08:09 on."""
     everything = len(chosen(run))
     assert len(chosen(run, since=Since.parsed("0s"))) == everything
@@ -149,21 +147,19 @@ def test_records_since_a_time(run: RunDirectory) -> None:
 @pytest.mark.parametrize(
     "text", ["", "12", "12x", "round", "round:-1", "25:00", "7:08", "tomorrow"]
 )
-def test_what_is_no_time_is_an_error(text: str) -> None:
+def test_what_is_no_time_is_an_error(text):
     with pytest.raises(RecordError, match="--since"):
         Since.parsed(text)
 
 
-def test_names_that_do_not_exist_are_errors(run: RunDirectory) -> None:
+def test_names_that_do_not_exist_are_errors(run):
     with pytest.raises(RecordError, match=r"`vector_send` - at --kind .*`vector_sent`\?"):
         Filter(kinds=frozenset({"vector_send"}))
     with pytest.raises(RecordError, match=r"\(`a`, `b`, `c`\), got `d` - at --node"):
         last_records(run, Filter(nodes=frozenset("d")), 1)
 
 
-def test_following_shows_what_is_there_then_what_comes(
-    run: RunDirectory, lines: list[Any], write: Any
-) -> None:
+def test_following_shows_what_is_there_then_what_comes(run, lines, write):
     """Also from a node that joins later; the clock of the test writes instead of waiting."""
     writes: Iterator[Any] = iter(
         [
@@ -173,7 +169,7 @@ def test_following_shows_what_is_there_then_what_comes(
     )
     waits: list[float] = []
 
-    def sleep(seconds: float) -> None:
+    def sleep(seconds):
         waits.append(seconds)
         next(writes)()
 
@@ -189,7 +185,7 @@ def test_following_shows_what_is_there_then_what_comes(
     assert waits == [FOLLOW_EVERY_S] * 2
 
 
-def test_following_a_single_log_in_the_order_of_time(tmp_path: Path, write: Any) -> None:
+def test_following_a_single_log_in_the_order_of_time(tmp_path, write):
     path = tmp_path / "events.jsonl"
     write(path, [("b", NodeStarted()), ("a", NodeStarted())])
     assert [r.node for r in next(follow(path, ALL, lambda _: None))[0]] == ["b", "a"]

@@ -1,6 +1,6 @@
 """Every vector has one fate, whatever its two ends say of it and in which order."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable
 from datetime import UTC, datetime
 from itertools import chain, permutations
 from typing import Any
@@ -31,11 +31,11 @@ TAKEN: Step = "b", VectorReceived(peer="a", bytes=4, **COMMON)
 MIXED: Step = "b", VectorMixed(peer="a", **COMMON)
 
 
-def drop(node: str, reason: str) -> Step:
+def drop(node, reason):
     return node, VectorDropped(peer="b" if node == "a" else "a", reason=reason, **COMMON)
 
 
-def counted(steps: Sequence[Step]) -> VectorTally:
+def counted(steps):
     """What comes of these records, whatever their times."""
     tally = VectorTally()
     for seq, (node, body) in enumerate(steps):
@@ -43,14 +43,14 @@ def counted(steps: Sequence[Step]) -> VectorTally:
     return tally
 
 
-def numbered(node: str, body: Any, seq: int = 0) -> Record:
+def numbered(node, body, seq=0):
     return Record(
         schema="1.0", kind=kind_of(type(body)), run="r", node=node, seq=seq,
         wall=datetime(2031, 1, 1, tzinfo=UTC), time_s=0.0, clock=0, body=body,
     )  # fmt: skip
 
 
-def in_any_order(first: Sequence[Step], second: Sequence[Step]) -> Iterator[list[Step]]:
+def in_any_order(first, second):
     """All ways to merge the logs of two nodes, each of which keeps its own order."""
     marks = [0] * len(first) + [1] * len(second)
     for order in sorted(set(permutations(marks))):
@@ -76,9 +76,7 @@ def in_any_order(first: Sequence[Step], second: Sequence[Step]) -> Iterator[list
         ([SENT], [TAKEN], "held"),
     ],
 )  # fmt: skip
-def test_a_vector_has_one_fate(
-    of_the_sender: list[Step], of_the_receiver: list[Step], fate: str
-) -> None:
+def test_a_vector_has_one_fate(of_the_sender, of_the_receiver, fate):
     for steps in in_any_order(of_the_sender, of_the_receiver):
         (edge,) = counted(steps).edges()
         assert edge.sent == 1
@@ -88,14 +86,14 @@ def test_a_vector_has_one_fate(
         assert ends == 1, steps
 
 
-def test_what_is_mixed_twice_does_not_add_up() -> None:
+def test_what_is_mixed_twice_does_not_add_up():
     tally = counted([SENT, TAKEN, MIXED, MIXED])
     assert [(edge.sender, edge.receiver) for edge in tally.unbalanced()] == [("a", "b")]
     assert counted([SENT, TAKEN, MIXED]).unbalanced() == []
     assert counted([TAKEN, MIXED]).unbalanced() == [], "the log of the sender is not here"
 
 
-def test_copies_are_counted_apart() -> None:
+def test_copies_are_counted_apart():
     assert counted([SENT, TAKEN, MIXED, drop("b", "repeated")]).copies == 1
     assert counted([SENT, drop("b", "busy"), drop("b", "repeated")]).copies == 1
 
@@ -121,7 +119,7 @@ END: Callable[[str], Step] = lambda node: (  # noqa: E731
         ([BEGIN("b"), TAKEN, MIXED, END("b")], None),
     ],
 )
-def test_what_has_no_end_is_told_by_its_cause(steps: list[Step], where: str | None) -> None:
+def test_what_has_no_end_is_told_by_its_cause(steps, where):
     """Whether somebody has died with it, or its log is not here; else the mistake is ours."""
     loose = counted(steps).loose()
     found = {name: getattr(loose, name) for name in OpenVectors.__struct_fields__}
@@ -131,7 +129,7 @@ def test_what_has_no_end_is_told_by_its_cause(steps: list[Step], where: str | No
         assert (one.exchange, one.sender, one.receiver, one.round) == ("a.1.7", "a", "b", 3)
 
 
-def test_memory_is_bounded_by_what_is_on_its_way() -> None:
+def test_memory_is_bounded_by_what_is_on_its_way():
     """Of vectors that were given up, as many are remembered as receivers still take."""
     accounts = Accounts()
     for number in range(3 * GIVEN_UP_MAX):
@@ -153,12 +151,12 @@ def test_memory_is_bounded_by_what_is_on_its_way() -> None:
     assert not list(chain(*(getattr(accounts.loose({"a", "b"}), n) for n in ("on_way", "held"))))
 
 
-def told(kind: Any, origin: str, **fields: Any) -> Any:
+def told(kind, origin, **fields):
     about = {"peer": "x", "round": 1, "nets": ["D"], "exchange": "x.1", "purpose": "swap"}
     return kind(origin=origin, **about, **fields)
 
 
-def test_a_node_holds_what_it_has_taken_last() -> None:
+def test_a_node_holds_what_it_has_taken_last():
     records = [
         record("a", told(schema.VectorSent, "a.1", bytes=4)),
         record("b", told(schema.VectorSent, "b.1", bytes=4)),
@@ -171,7 +169,7 @@ def test_a_node_holds_what_it_has_taken_last() -> None:
     assert holders([*records, returned])["a"] == "a.1"
 
 
-def test_a_new_start_is_a_new_discriminator() -> None:
+def test_a_new_start_is_a_new_discriminator():
     records = [
         record("a", told(schema.VectorMixed, "b.1")),
         record("a", schema.NodeStarted()),

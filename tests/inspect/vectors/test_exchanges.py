@@ -1,7 +1,6 @@
 """Vectors counted by edge and node, on the run of `conftest.py`."""
 
 from collections import Counter
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -11,24 +10,23 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.errors import RecordError
-from p2pgan.inspect.vectors.exchanges import Nets, matrix_of, tally
-from p2pgan.record.rundir import RunDirectory
+from p2pgan.inspect.vectors.exchanges import matrix_of, tally
 from p2pgan.record.schema import VectorDropped, VectorReceived, VectorSent
 
 
-def test_the_matrix_counts_what_arrived(run: RunDirectory) -> None:
+def test_the_matrix_counts_what_arrived(run):
     matrix = matrix_of(tally(run), "count")
     assert matrix.nodes == ["a", "b", "c"]
     npt.assert_array_equal(matrix.values_NN, [[0, 2, 0], [0, 0, 1], [0, 0, 0]])
 
 
-def test_the_matrix_of_bytes(run: RunDirectory) -> None:
+def test_the_matrix_of_bytes(run):
     npt.assert_array_equal(
         matrix_of(tally(run), "bytes").values_NN, [[0, 200, 0], [0, 0, 100], [0, 0, 0]]
     )
 
 
-def test_the_matrix_of_staleness_is_a_mean_over_what_was_mixed(run: RunDirectory) -> None:
+def test_the_matrix_of_staleness_is_a_mean_over_what_was_mixed(run):
     nan = np.nan
     npt.assert_array_equal(
         matrix_of(tally(run), "staleness").values_NN,
@@ -37,13 +35,13 @@ def test_the_matrix_of_staleness_is_a_mean_over_what_was_mixed(run: RunDirectory
 
 
 @pytest.mark.parametrize(("nets", "sent"), [(None, 5), ("G", 5), ("D", 4), ("both", 4)], ids=str)
-def test_networks_select_vectors(run: RunDirectory, nets: Nets | None, sent: int) -> None:
+def test_networks_select_vectors(run, nets, sent):
     counted = tally(run, nets)
     assert sum(edge.sent for edge in counted.edges()) == sent
     assert counted.nodes() == ["a", "b", "c"]
 
 
-def test_a_row_for_each_edge(run: RunDirectory) -> None:
+def test_a_row_for_each_edge(run):
     rows = {(edge.sender, edge.receiver): edge for edge in tally(run).edges()}
     assert list(rows) == [("a", "b"), ("b", "a"), ("b", "c"), ("c", "a")]
     assert {
@@ -61,7 +59,7 @@ def test_a_row_for_each_edge(run: RunDirectory) -> None:
     assert rows["b", "c"].staleness_rounds is None
 
 
-def test_a_row_for_each_node(run: RunDirectory) -> None:
+def test_a_row_for_each_node(run):
     rows = [
         (
             row.node,
@@ -77,12 +75,12 @@ def test_a_row_for_each_node(run: RunDirectory) -> None:
     ]
 
 
-def test_drops_are_counted_by_reason(run: RunDirectory) -> None:
+def test_drops_are_counted_by_reason(run):
     assert tally(run).reasons == Counter({"link is down": 1})
     assert tally(run).discarded == Counter({"too old": 1})
 
 
-def test_only_vectors_of_some_rounds(run: RunDirectory) -> None:
+def test_only_vectors_of_some_rounds(run):
     """A round is that of the sender, so that all records of a vector count or none does."""
     counted = tally(run, rounds=range(2, 3))
     assert [(edge.sender, edge.receiver, edge.sent) for edge in counted.edges()] == [
@@ -93,9 +91,7 @@ def test_only_vectors_of_some_rounds(run: RunDirectory) -> None:
     assert counted.discarded == Counter()
 
 
-def test_what_is_not_recorded_one_by_one_has_refusals_of_its_own(
-    tmp_path: Path, write: Any
-) -> None:
+def test_what_is_not_recorded_one_by_one_has_refusals_of_its_own(tmp_path, write):
     """Both ends write of them, and nobody says that they were sent."""
     fields: dict[str, Any] = {"round": 1, "nets": [], "exchange": "w.1.7", "purpose": "feedback"}
     path = tmp_path / "events.jsonl"
@@ -111,9 +107,7 @@ def test_what_is_not_recorded_one_by_one_has_refusals_of_its_own(
     assert counted.refused == Counter({("feedback", "positions"): 1})
 
 
-def test_the_log_of_one_node_knows_its_own_side(
-    tmp_path: Path, lines: list[Any], write: Any
-) -> None:
+def test_the_log_of_one_node_knows_its_own_side(tmp_path, lines, write):
     path = tmp_path / "events.jsonl"
     write(path, [line for line in lines if line[0] == "b"])
     matrix = matrix_of(tally(path), "count")
@@ -121,16 +115,14 @@ def test_the_log_of_one_node_knows_its_own_side(
     npt.assert_array_equal(matrix.values_NN, [[0, 2, 0], [0, 0, 0], [0, 0, 0]])
 
 
-def test_a_log_that_is_not_there_is_an_error(tmp_path: Path) -> None:
+def test_a_log_that_is_not_there_is_an_error(tmp_path):
     with pytest.raises(RecordError):
         tally(tmp_path / "events.jsonl")
 
 
 @pytest.mark.slow
 @given(data=st.data())
-def test_counting_equals_a_loop_over_the_list(
-    tmp_path_factory: pytest.TempPathFactory, write: Any, data: st.DataObject
-) -> None:
+def test_counting_equals_a_loop_over_the_list(tmp_path_factory, write, data):
     """Any history in which each vector is received, dropped at either end, or left hanging."""
     node = st.sampled_from(["n1", "n2", "n10"])
     history = data.draw(

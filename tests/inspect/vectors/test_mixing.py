@@ -2,9 +2,6 @@
 
 import json
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from pathlib import Path
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -28,18 +25,16 @@ from p2pgan.overlay import files
 from p2pgan.overlay.analysis import steady_distance
 from p2pgan.overlay.generate import generate
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import Body, Consensus, FaultInjected, Record, RunStarted
-from p2pgan.types import COORDINATOR, NETS, Net
+from p2pgan.record.schema import Body, Consensus, FaultInjected, RunStarted
+from p2pgan.types import COORDINATOR, NETS
 from tests.inspect.moves import finished, mixed, record, sent
-
-Write = Callable[[Path, Iterable[tuple[str, Body]]], None]
 
 
 @pytest.fixture
-def logged(tmp_path: Path, write: Write) -> Callable[..., RunDirectory]:
+def logged(tmp_path, write):
     """A lockstep run of three nodes with these records after its first."""
 
-    def to(records: Iterable[Record], **config: Any) -> RunDirectory:
+    def to(records, **config):
         directory = RunDirectory.create(tmp_path / "run", name="trial")
         directory.run_toml.write_text("")
         begun = RunStarted(config={"algorithm": "gossip", "nodes": 3, **config}, versions={})
@@ -50,10 +45,7 @@ def logged(tmp_path: Path, write: Write) -> Callable[..., RunDirectory]:
     return to
 
 
-Logged = Callable[..., RunDirectory]
-
-
-def pairs(rounds: int, nets: Sequence[Net] = NETS) -> list[Record]:
+def pairs(rounds, nets=NETS):
     """`a` and `b` average in every round, and `c` is alone."""
     records = []
     for round_ in range(1, rounds + 1):
@@ -63,12 +55,12 @@ def pairs(rounds: int, nets: Sequence[Net] = NETS) -> list[Record]:
     return records
 
 
-def only(found: list[Mixing]) -> Mixing:
+def only(found):
     (mixing,) = found
     return mixing
 
 
-def test_what_is_told_of_a_run(logged: Logged) -> None:
+def test_what_is_told_of_a_run(logged):
     directory = logged(pairs(2))
     files.write(generate("complete", 3, np.random.default_rng(0)), directory.overlay_json)
     mixing = only(mixing_of(directory))
@@ -86,11 +78,11 @@ def test_what_is_told_of_a_run(logged: Logged) -> None:
     assert mixing.notes == []
 
 
-def test_a_node_that_never_exchanged_has_reached_nobody_even_in_a_single_round(logged) -> None:
+def test_a_node_that_never_exchanged_has_reached_nobody_even_in_a_single_round(logged):
     assert only(mixing_of(logged(pairs(1)))).reach["c"] is None
 
 
-def test_it_is_json(logged: Logged) -> None:
+def test_it_is_json(logged):
     look = record("", Consensus(round=2, g=1.0, d=2.0))
     plain = json.loads(json.dumps(only(mixing_of(logged([*pairs(2), look]))).to_dict()))
     assert plain["w_NN"][2] == [0, 0, 1]
@@ -98,7 +90,7 @@ def test_it_is_json(logged: Logged) -> None:
     assert plain["spread"]["D"]["looks"] == [{"round": 2, "logged": 2.0, "predicted": 2.0}]
 
 
-def test_networks_that_are_exchanged_apart_are_told_apart(logged: Logged) -> None:
+def test_networks_that_are_exchanged_apart_are_told_apart(logged):
     records = [sent("a>b", 1, nets=["D"]), mixed("a>b", 1, 0.5, nets=["D"])]
     directory = logged([*records, *(finished(node, 1) for node in "ab")], algorithm="gossip-ind")
     generator, discriminator = mixing_of(directory)
@@ -109,18 +101,18 @@ def test_networks_that_are_exchanged_apart_are_told_apart(logged: Logged) -> Non
 
 @pytest.mark.slow
 @pytest.mark.parametrize("final", ["none", "average", "agree"])
-def test_it_says_that_a_last_step_is_left_out(logged: Logged, final: str) -> None:
+def test_it_says_that_a_last_step_is_left_out(logged, final):
     directory = logged([finished(node, 1) for node in "abc"], final=final)
     assert ("not the last step" in mixing_text(mixing_of(directory))) == (final != "none")
 
 
 @pytest.mark.parametrize("model", ["joint-32", "mlp-digits"])
-def test_it_says_that_the_momentum_of_a_joint_model_is_left_out(logged: Logged, model: str) -> None:
+def test_it_says_that_the_momentum_of_a_joint_model_is_left_out(logged, model):
     directory = logged([finished(node, 1) for node in "abc"], model=model)
     assert ("momentum" in mixing_text(mixing_of(directory))) == (model == "joint-32")
 
 
-def test_a_coordinator_needs_no_overlay(logged: Logged) -> None:
+def test_a_coordinator_needs_no_overlay(logged):
     way = f"a>{COORDINATOR}"
     records = [sent(way, 1), mixed(way, 1, 1.0), finished("a", 1), finished("b", 1)]
     directory = logged(records, algorithm="fl-gan", fl={"momentum": 0.9})
@@ -138,14 +130,12 @@ def test_a_coordinator_needs_no_overlay(logged: Logged) -> None:
         ({"robust": {"generator": "median"}}, "median"),
     ],
 )
-def test_what_follows_no_matrix_is_refused(
-    logged: Logged, config: dict[str, Any], place: str
-) -> None:
+def test_what_follows_no_matrix_is_refused(logged, config, place):
     with pytest.raises(RecordError, match=place):
         mixing_of(logged(pairs(1), **config))
 
 
-def test_what_is_true_with_reserve_is_said(logged: Logged) -> None:
+def test_what_is_true_with_reserve_is_said(logged):
     robust = {"generator": "clipped-gossip", "discriminator": "same"}
     directory = logged(pairs(1), robust=robust)
     weights, *others = only(mixing_of(directory)).notes
@@ -153,29 +143,29 @@ def test_what_is_true_with_reserve_is_said(logged: Logged) -> None:
     assert others == []
 
 
-def test_rounds_that_never_were_are_an_error(logged: Logged) -> None:
+def test_rounds_that_never_were_are_an_error(logged):
     with pytest.raises(RecordError, match="round 3"):
         mixing_of(logged(pairs(2)), range(3, sys.maxsize))
 
 
-def test_a_log_without_its_beginning_is_an_error(tmp_path: Path, write: Write) -> None:
+def test_a_log_without_its_beginning_is_an_error(tmp_path, write):
     write(tmp_path / "events.jsonl", [("a", FaultInjected(fault="attack"))])
     with pytest.raises(RecordError, match="run_started"):
         mixing_of(tmp_path / "events.jsonl")
 
 
-def test_the_gap_of_a_product_is_that_of_its_factors() -> None:
+def test_the_gap_of_a_product_is_that_of_its_factors():
     w_NN = np.array([[0.8, 0.2], [0.2, 0.8]])
     assert gap_of(np.linalg.matrix_power(w_NN, 8), 8) == pytest.approx(0.4)
 
 
-def test_what_a_matrix_leaves_of_a_difference() -> None:
+def test_what_a_matrix_leaves_of_a_difference():
     assert left(np.eye(5)) == pytest.approx(1)
     assert left(np.full((5, 5), 0.2)) == pytest.approx(0)
     assert left(np.ones((1, 1))) == 0
 
 
-def test_where_discriminators_change_places_generators_alone_are_mixed(logged: Logged) -> None:
+def test_where_discriminators_change_places_generators_alone_are_mixed(logged):
     directory = logged(pairs(2, ("G",)), algorithm="gossip-swap")
     mixing = only(mixing_of(directory))
     assert mixing.nets == ("G",)
@@ -184,7 +174,7 @@ def test_where_discriminators_change_places_generators_alone_are_mixed(logged: L
         mixing_of(directory, nets=("D",))
 
 
-def mixing(nodes: int = 3, looks: int = 2) -> Mixing:
+def mixing(nodes=3, looks=2):
     names = [f"n{number}" for number in range(nodes)]
     shares = np.full((nodes, nodes), 1 / nodes)
     return Mixing(
@@ -215,7 +205,7 @@ def mixing(nodes: int = 3, looks: int = 2) -> Mixing:
     )
 
 
-def test_a_page_for_few_nodes() -> None:
+def test_a_page_for_few_nodes():
     assert mixing_text([mixing()]) == "\n".join(
         [
             "G: rounds 1 to 40 of 3 nodes",
@@ -254,14 +244,14 @@ def test_a_page_for_few_nodes() -> None:
     )
 
 
-def test_of_many_nodes_the_ends_are_named() -> None:
+def test_of_many_nodes_the_ends_are_named():
     text = mixing_text([mixing(nodes=20)])
     assert "  most: `n19`: 0.95, `n18`: 0.90," in text
     assert "  least: `n0`: 0.00, `n1`: 0.05," in text
     assert "by who made it" not in text
 
 
-def test_of_many_looks_some_are_shown_and_the_last_one_is() -> None:
+def test_of_many_looks_some_are_shown_and_the_last_one_is():
     lines = mixing_text([mixing(looks=40)]).splitlines()
     begin = lines.index("round  G logged  G predicted")
     shown = lines[begin + 1 : lines.index("", begin)]
@@ -269,7 +259,7 @@ def test_of_many_looks_some_are_shown_and_the_last_one_is() -> None:
     assert shown[-1].startswith("40 ")
 
 
-def test_groups_follow_each_other() -> None:
+def test_groups_follow_each_other():
     other = msgspec.structs.replace(mixing(), nets=("D",), spread={}, staleness={0: 1}, notes=[])
     first, second = mixing_text([mixing(), other]).split("\n\n\n")
     assert first.startswith("G: ")
@@ -281,7 +271,7 @@ NODES = 8
 ROUNDS = 40
 
 
-def ring(logged: float = 1.0) -> Iterator[Record]:
+def ring(logged=1.0):
     """Everybody averages with both neighbors in every round; somebody looks after the last ten."""
     for round_ in range(1, ROUNDS + 1):
         for node in range(NODES):
@@ -293,20 +283,20 @@ def ring(logged: float = 1.0) -> Iterator[Record]:
             yield record("", Consensus(round=round_, g=logged, d=None))
 
 
-def follow(records: Iterator[Record], window: range | None = None) -> DistanceModel:
+def follow(records, window=None):
     spreading = DistanceModel(MixingMode(nets=NETS, is_lockstep=True), window or TRAINING, NODES)
     for one in records:
         spreading.add(one)
     return spreading
 
 
-def test_steps_are_what_the_eigenvalues_say() -> None:
+def test_steps_are_what_the_eigenvalues_say():
     """Two ways to the same number; ours follows random steps."""
     w_NN = sum(np.roll(np.eye(NODES), shift, 1) for shift in (-1, 0, 1)) / 3
     assert follow(ring()).steps == pytest.approx(steady_distance(np.asarray(w_NN)), rel=0.05)
 
 
-def test_one_step_is_fitted_to_all_looks() -> None:
+def test_one_step_is_fitted_to_all_looks():
     spreading = follow(ring(logged=3.0))
     spread = spreading.of("G")
     assert spread is not None
@@ -316,7 +306,7 @@ def test_one_step_is_fitted_to_all_looks() -> None:
     assert spreading.of("D") is None, "nobody has looked at them"
 
 
-def test_only_looks_in_the_window_count() -> None:
+def test_only_looks_in_the_window_count():
     """What was trained before does all the same."""
     whole, part = follow(ring()), follow(ring(), range(39, sys.maxsize))
     assert part.steps == pytest.approx(whole.steps, rel=0.1)
@@ -326,8 +316,8 @@ def test_only_looks_in_the_window_count() -> None:
 
 
 @pytest.mark.parametrize("later", [0, 10])
-def test_the_distance_after_a_last_step_is_left_out(later: int) -> None:
-    def records() -> Iterator[Record]:
+def test_the_distance_after_a_last_step_is_left_out(later):
+    def records():
         yield from ring()
         yield record("", Consensus(round=ROUNDS + later, g=0.0, d=0.0))
 
@@ -336,10 +326,10 @@ def test_the_distance_after_a_last_step_is_left_out(later: int) -> None:
     assert spread.looks[-1].logged == 1.0
 
 
-def test_hostile_nodes_are_left_out() -> None:
+def test_hostile_nodes_are_left_out():
     """Their distance is not logged either: of the two that are left, none hears the other."""
 
-    def records(liars: str) -> Iterator[Record]:
+    def records(liars):
         yield from (record(node, FaultInjected(fault="attack")) for node in liars)
         yield from (finished(node, 1) for node in "abc")
         yield record("", Consensus(round=1, g=1.0, d=1.0))
@@ -348,12 +338,12 @@ def test_hostile_nodes_are_left_out() -> None:
     assert follow(records("bc")).steps == 0
 
 
-def test_without_a_look_nothing_is_said() -> None:
+def test_without_a_look_nothing_is_said():
     spreading = follow(iter([finished("a", 1)]))
     assert (spreading.steps, spreading.of("G")) == (None, None)
 
 
-def test_too_many_nodes_are_refused(logged: Logged) -> None:
+def test_too_many_nodes_are_refused(logged):
     with pytest.raises(RecordError, match="at most 2,000 nodes"):
         mixing_of(logged(pairs(1), nodes=2001))
 
@@ -368,19 +358,19 @@ def test_too_many_nodes_are_refused(logged: Logged) -> None:
         ({"algorithm": "fl-gan", "fl": {"elastic": 0.5}}, "`fl.elastic`"),
     ],
 )
-def test_each_setting_that_the_analysis_leaves_out_has_its_own_note(logged, config, note) -> None:
+def test_each_setting_that_the_analysis_leaves_out_has_its_own_note(logged, config, note):
     records = [finished(node, 1) for node in "abc"]
     (told,) = only(mixing_of(logged(records, **config))).notes
     assert note in told
 
 
-def test_a_log_without_coefficients_cannot_be_analyzed(logged: Logged) -> None:
-    records = [sent("a>b", 1), mixed("a>b", 1, None), finished("b", 1)]  # type: ignore[arg-type]
+def test_a_log_without_coefficients_cannot_be_analyzed(logged):
+    records = [sent("a>b", 1), mixed("a>b", 1, None), finished("b", 1)]
     with pytest.raises(RecordError, match="without averaging"):
         mixing_of(logged(records, algorithm="own.py:Own"))
 
 
-def test_staleness_counts_in_the_round_of_mixing(logged: Logged) -> None:
+def test_staleness_counts_in_the_round_of_mixing(logged):
     records = [sent("a>b", 1), *(finished(node, 1) for node in "ab")]
     records += [mixed("a>b", 1, 0.5, late=1), *(finished(node, 2) for node in "ab")]
     directory = logged(records)
