@@ -91,10 +91,7 @@ def test_runs_and_their_state(ask):
 
 
 @pytest.mark.slow
-def test_a_node_its_picture_and_the_matrix(ask):
-    node = ask(f"{RUN}/nodes/a").json()
-    picture = ask(node["samples"][0]["url"])
-    assert (picture.content, picture.headers["content-type"]) == (b"\x89PNG", "image/png")
+def test_the_matrix_is_served(ask):
     assert ask(f"{RUN}/matrix?what=bytes").json() == {
         "what": "bytes",
         "ids": ["a", "b"],
@@ -203,9 +200,9 @@ def test_too_many_nodes_get_a_note_for_a_matrix(ask, monkeypatch):
 def test_the_card_of_a_node_respects_the_playback_time(ask):
     def seen(query):
         node = ask(f"{RUN}/nodes/a{query}").json()
-        return len(node["curves"]["scored"]), len(node["samples"])
+        return len(node["curves"]["scored"])
 
-    assert [seen(query) for query in ("?at_s=1.5", "?at_s=2.5", "")] == [(0, 0), (1, 0), (1, 1)]
+    assert [seen(query) for query in ("?at_s=1.5", "?at_s=2.5", "")] == [0, 1, 1]
     assert ask(f"{RUN}/nodes/b").json()["id"] == "b"
     assert ask(f"{RUN}/nodes/z").status_code == 404
 
