@@ -62,7 +62,7 @@ def run_charts(summary: RunSummary, *, by_time: bool = False) -> list[Chart]:
         charts.append(chart)
     if curves.consensus and len(summary.nodes) > 1:
         lines = [
-            Line(name, [(at(one), *[getattr(one, net)] * 3) for one in curves.consensus])
+            Line.plain(name, ((at(one), getattr(one, net)) for one in curves.consensus))
             for net, name in networks_of(curves.scorer).items()
         ]
         charts.append(Chart(x, "consensus distance", lines, faults=faults, from_zero=True))

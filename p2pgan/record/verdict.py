@@ -79,7 +79,7 @@ UNEVEN_SIZE: Final = 2
 """Shards are also uneven above this ratio of the largest to the smallest."""
 
 SWAP_HINT: Final = "the shards are uneven: try `--set algorithm=gossip-swap`"
-_FOR_UNEVEN: Final = ("gossip-swap", "gossip-samples", "gossip-sites", "md-gan", "centralised")
+FOR_UNEVEN: Final = ("gossip-swap", "gossip-samples", "gossip-sites", "md-gan", "centralised")
 
 
 class Ranked(msgspec.Struct, frozen=True):
@@ -238,7 +238,7 @@ def remedy(
             "good networks"
         )
     can_swap = minds_skew(str(settings.get("model"))) and scorer_of(settings) not in OF_SINGLE
-    if can_swap and settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
+    if can_swap and settings.get("algorithm") not in FOR_UNEVEN and are_uneven(shards):
         return SWAP_HINT
     length = "--minutes" if settings.get("minutes") else "--iterations"
     if tendency == "unknown" or (tendency == "learning" if is_young else _has_lately_gained(fids)):

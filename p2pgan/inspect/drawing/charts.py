@@ -2,7 +2,7 @@
 
 import io
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final, Self
 
 import msgspec
@@ -105,6 +105,11 @@ class Line(msgspec.Struct, frozen=True):
     name: str
     points: list[tuple[Number, Number, Number, Number]]
     """The points, each as (x, mean, minimum, maximum). Those that are not finite are skipped."""
+
+    @classmethod
+    def plain(cls, name: str, points: Iterable[tuple[Number, Number]]) -> Self:
+        """Returns a line without a band, through points of (x, y)."""
+        return cls(name, [(x, y, y, y) for x, y in points])
 
 
 class Chart(Drawing, frozen=True):

@@ -85,8 +85,7 @@ class Figures:
         for net, name in networks_of(summary.scorer).items():
             known = ([getattr(one, f"loss_{net}") for one in of.values()] for _, of in rounds)
             means = [spread([x for x in each if x is not None] or [None]).mean for each in known]
-            points = zip((made for made, _ in rounds), means, means, means, strict=True)
-            losses.append(Line(name, [*points]))
+            losses.append(Line.plain(name, zip((made for made, _ in rounds), means, strict=True)))
         charts = run_charts(summary, by_time=self._state.history.is_virtual)
         charts.append(Chart("iterations", "loss", losses))
         return [
@@ -190,10 +189,9 @@ class Figures:
         for net, fit in group.spread.items():
             if net.lower() in names:
                 lines = [
-                    Line("logged", [(one.round, *[one.logged] * 3) for one in fit.looks]),
-                    Line(
-                        "by the mixing alone",
-                        [(one.round, *[one.predicted] * 3) for one in fit.looks],
+                    Line.plain("logged", ((one.round, one.logged) for one in fit.looks)),
+                    Line.plain(
+                        "by the mixing alone", ((one.round, one.predicted) for one in fit.looks)
                     ),
                 ]
                 chart = Chart("rounds", f"distance of {names[net.lower()]}", lines, from_zero=True)

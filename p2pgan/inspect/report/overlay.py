@@ -3,7 +3,7 @@
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, cast
 
 import numpy as np
 
@@ -67,7 +67,8 @@ def nodes_map(
     nodes = [
         MapNode(
             node,
-            *xy,
+            x,
+            y,
             radius=radius,
             state=(state := states.get(node, "no records")),
             corners=_CORNERS.get(state),
@@ -75,7 +76,7 @@ def nodes_map(
             share=shares.get(node),
             label=labels.get(node),
         )
-        for node, xy in zip(overlay.nodes, where_N2.tolist(), strict=True)
+        for node, (x, y) in zip(overlay.nodes, where_N2.tolist(), strict=True)
     ]
     links = _link_looks(overlay, carried, summary.diagnosis.troubled_links())
     ends_E22 = where_N2[np.array([*links], dtype=np.intp).reshape(-1, 2)]
@@ -84,7 +85,7 @@ def nodes_map(
     bent = bends(form, where_N2, ends_E22, SIDE / 2)
     for look, ends, bend in zip(links.values(), ends_E22, bent, strict=True):
         pieces = curves(ends, bend)
-        edges += [tuple(piece.ravel().tolist()) for piece in pieces]
+        edges += [cast("Curve", tuple(piece.ravel().tolist())) for piece in pieces]
         looks += [look] * len(pieces)
     title = shown_metrics(summary.scorer, summary.metrics)["fid"].title if span else None
     return Map(SIDE, SIDE, nodes, edges, [*links], by=title, span=span, looks=looks)
@@ -127,7 +128,7 @@ def _labels(
         text, xy = short(node, 12), places[node]
         half_2 = np.array([_LETTER * len(text), _LINE]) / 2
         if max(half_2) <= 0.85 * radius and states.get(node) != "dead":
-            labels[node] = Label(text, *xy, inside=True)
+            labels[node] = Label(text, xy[0], xy[1], inside=True)
             continue
         centers, halves = np.hsplit(np.array(boxes), 2)
         for side_2 in _sides(xy):

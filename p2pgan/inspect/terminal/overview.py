@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from p2pgan.config._metrics import main_metric, shown_metrics
 from p2pgan.config._sites import dataset_text, names_by_node
 from p2pgan.config.run import partition_of
-from p2pgan.config.scorers import OF_SINGLE, networks_of, titles_of
+from p2pgan.config.scorers import DINO, OF_SINGLE, RANDOM, RESNET, networks_of, titles_of
 from p2pgan.inspect._diagnosis.findings import Diagnosis
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.result import Result, coverage_text, details
@@ -30,6 +30,14 @@ OUTAGES_MAX: Final = 12
 
 WARNING: Final = "warning: "
 _INDENT: Final = " " * 10
+
+_SCORERS: Final = {
+    RANDOM: ", an untrained network: FID shows large differences only; a new run with "
+    f"`--set score.scorer={DINO}` sees more",
+    DINO: ", a pretrained network that the discriminators do not use",
+    RESNET: ", a network trained on photographs",
+}
+"""What a reader must know of each scorer that was not trained on the run's own data set."""
 
 
 class Column(NamedTuple):
@@ -187,7 +195,7 @@ def _scores(summary: RunSummary) -> Iterator[str]:
     if summary.scores and summary.hostile:
         yield f"{'hostile':<10}{names_text(summary.hostile)}, left out of the means"
     if summary.scores and samples and summary.scorer:
-        yield f"{'scorer':<10}{printable(summary.scorer)}"
+        yield from _labeled("scorer", printable(summary.scorer) + _SCORERS.get(summary.scorer, ""))
     if summary.curves.consensus:
         last = summary.curves.consensus[-1]
         both = f"of G {figure_text(last.g)}, of D {figure_text(last.d)}"

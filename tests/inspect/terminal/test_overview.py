@@ -188,3 +188,7 @@ def test_each_column_of_a_node_has_its_own_figure(tmp_path, write):
     lines = lines_of(path)
     assert lines[-1].split()[:7] == ["a", "2", "30.0", "20.0", "4.00", "0.250", "0.750"]
     assert "FID (all) 20.0 of each node (against 900 test images of 3 nodes)" in lines
+
+
+def test_an_untrained_scorer_has_its_caveat(run):
+    assert "an untrained network" in summary_text(replace(summarise(run), scorer="random"))

@@ -106,6 +106,17 @@ def test_the_summary_has_the_rest():
     }
 
 
+def test_nodes_that_have_learned_little_from_each_other_are_told_so():
+    def is_told(fid, algorithm="gossip"):
+        more = {"together": {"fid": fid}, "consensus": {"g": 0.5}, "traffic": {"messages": 9}}
+        return "apart" in dict(details(RESULT | more | {"algorithm": algorithm}))
+
+    mean = RESULT["scores"]["fid"]["mean"]
+    assert is_told(mean / 2)
+    assert not is_told(0.9 * mean)
+    assert not is_told(mean / 2, "gossip-swap")
+
+
 def test_each_share_of_a_site_stands_under_its_heading_unless_a_site_is_too_small():
     north = {"name": "north", "due": 0.1, "share": 0.2, "coverage": 0.3, "real_coverage": 0.4}
     small = north | {"name": "south", "tests": 3}
