@@ -149,9 +149,8 @@ class Map(Drawing, frozen=True):
         axes.set(xlim=(left, left + width), ylim=(top + height, top))
         axes.set_axis_off()
         if keys := self._keys():
-            marks = [
-                stroke(**{"color": INK, "style": "", "ms": 5} | look) for look in keys.values()
-            ]
+            usual: dict[str, Any] = {"color": INK, "style": "", "ms": 5}
+            marks = [stroke(**usual | look) for look in keys.values()]
             figure.legend(marks, list(keys), loc="lower center", ncols=3, handlelength=1.4)
         if self.span and self.span[0] != self.span[1]:
             place = figure.add_axes((0.3, foot - 0.14 * inch, 0.4, 0.07 * inch))
