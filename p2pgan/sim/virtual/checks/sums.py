@@ -142,8 +142,12 @@ class Masses(Invariant):
         }
 
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
-        mixes = dict.fromkeys((do.Mix, do.GuardedMix), self._mixes)
-        return {do.SendVector: self._sends, do.Forget: self._forgets, **mixes}
+        return {
+            do.SendVector: self._sends,
+            do.Forget: self._forgets,
+            do.Mix: self._mixes,
+            do.GuardedMix: self._mixes,
+        }
 
     def records(self) -> Mapping[str, Read]:
         return handlers(
