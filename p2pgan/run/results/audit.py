@@ -310,6 +310,10 @@ def attack_on_discriminator(
 # Audits the masks that a generator makes, by the checks for images in pixels.
 
 
+_COPIED_MASKS_MIN: Final = 5
+"""The fewest patients whose duplicated masks can prove a leak."""
+
+
 class MaskAuditor(Auditor):
     """An auditor whose images are one site's masks. Features of masks would mean nothing."""
 
@@ -339,20 +343,22 @@ class MaskAuditor(Auditor):
 
     @cached_property
     def _copied(self) -> int:
-        """The patients whose mask a sample duplicates, or 0 if chance explains their number.
+        """The samples that duplicate a training mask, or 0 if chance explains their number.
 
         Most masks are simple, so one duplicate proves nothing. Real masks show how often one equals
-        another patient's.
+        another patient's. One lucky mode of a generator reaches only a few patients.
         """
 
         def duplicated(found: Matches) -> Tensor:
             places_K = found.places_K[found.ratios_K < DUPLICATE_MAX]
             return places_K[~self._search.are_blank_M[places_K]]
 
-        copied = len(self._patients[duplicated(self._matches["samples"])].unique())
+        places_K = duplicated(self._matches["samples"])
+        if len(self._patients[places_K].unique()) < _COPIED_MASKS_MIN:
+            return 0
         by_chance = sum(len(duplicated(self._matches[name])) for name in ("training", "tests"))
-        chance = chance_of(len(self.samples), 1 + by_chance, len(self._real))[copied]
-        return copied if chance < FALSE_ALARM / self._sites else 0
+        chance = chance_of(len(self.samples), 1 + by_chance, len(self._real))[len(places_K)]
+        return len(places_K) if chance < FALSE_ALARM / self._sites else 0
 
     def attacks_on_samples(self) -> Iterator[tuple[str, Attack, Attack]]:
         _, found, planted = next(super().attacks_on_samples())
