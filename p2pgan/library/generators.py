@@ -26,7 +26,8 @@ from p2pgan.library.paths import check_free
 from p2pgan.pixels import Floats, to_uint8
 from p2pgan.run.results.best_node import ensemble, taken
 from p2pgan.run.results.saved import Run
-from p2pgan.text.wording import count_text, printable
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text
 
 ANIMATED: Final = 16
 """Default number of images in a frame, which gives a GIF of a few megabytes."""

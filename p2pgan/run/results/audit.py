@@ -354,7 +354,7 @@ class MaskAuditor(Auditor):
             return places_K[~self._search.are_blank_M[places_K]]
 
         places_K = duplicated(self._matches["samples"])
-        if len(self._patients[places_K].unique()) < _COPIED_MASKS_MIN:
+        if len(torch.unique(self._patients[places_K])) < _COPIED_MASKS_MIN:
             return 0
         by_chance = sum(len(duplicated(self._matches[name])) for name in ("training", "tests"))
         chance = chance_of(len(self.samples), 1 + by_chance, len(self._real))[len(places_K)]

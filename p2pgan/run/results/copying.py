@@ -106,7 +106,9 @@ class CopyCheck:
 
     def _nearest(self, thumbnails_KCHW: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the plain distance to the nearest training image, and its place."""
-        return nearest_neighbors(thumbnails_KCHW, self._training.split(2000), torch.device("cpu"))
+        return nearest_neighbors(
+            thumbnails_KCHW, torch.split(self._training, 2000), torch.device("cpu")
+        )
 
     @cached_property
     def _copy_distance(self) -> float:
@@ -122,7 +124,7 @@ class CopyCheck:
             return 0.0
         least = float(distances_M.quantile(NEAR, interpolation="lower"))
         samples_KCHW, count = thumbnails(self.samples), len(self._patients)
-        both = [*self._training.split(2000), tests_MCHW]
+        both = [*torch.split(self._training, 2000), tests_MCHW]
         distances_K, places_K = nearest_neighbors(samples_KCHW, both, torch.device("cpu"))
         others_M = self._patients.max() + 1 + torch.arange(len(tests_MCHW))
         both_M = torch.cat([self._patients, others_M])
@@ -205,7 +207,7 @@ class CopyCheck:
         """Narrows a mask of samples to those whose training image is one of a kind."""
         found = self._matches["samples"]
         are_telling_K = are_asked_K & found.are_telling_K
-        shared = self._shared(found.places_K[are_telling_K].unique())
+        shared = self._shared(torch.unique(found.places_K[are_telling_K]))
         return are_telling_K & ~torch.isin(found.places_K, shared)
 
     def _shared(self, places_M: Tensor) -> Tensor:
@@ -253,7 +255,7 @@ class CopyCheck:
         both = chain(in_parts(data.images), in_parts(data.test_images[are_new]))
         found = Search(both, both_M).matches(in_parts(self.samples))
         places_K = found.places_K[found.ratios_K < threshold]
-        places_K = places_K[~torch.isin(places_K, self._common(places_K.unique()))]
+        places_K = places_K[~torch.isin(places_K, self._common(torch.unique(places_K)))]
         return chance_of_preference(places_K, both_M, len(self._patients))
 
     def _common(self, places_M: Tensor) -> Tensor:

@@ -155,7 +155,7 @@ class Memorisation:
     def copied(self) -> int:
         """The number of training images that have a near copy among the samples."""
         found = self.generated.aligned
-        return len(found.places_K[found.ratios_K < self._judged.threshold].unique())
+        return len(torch.unique(found.places_K[found.ratios_K < self._judged.threshold]))
 
 
 def memorisation(

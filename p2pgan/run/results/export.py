@@ -287,7 +287,7 @@ def _all_iterations(run: Run, checkpoint: Checkpoint) -> int:
     while start is not None:
         total += start.iterations
         before = earlier.pop((start.run, start.sha256), None)
-        start = before and about_of(before.start)
+        start = about_of(before.start) if before else None
     return total
 
 
