@@ -274,7 +274,7 @@ def with_agreed_classes(
     classes = waiting.earlier_classes() if waiting is not None else ()
     if not classes:
         overlay = listed_in(config.overlay)
-        keys = overlay and _keyring_for(config, options, overlay, options.id)
+        keys = _keyring_for(config, options, overlay, options.id) if overlay else None
         classes = joining.classes_of_neighbors(config.overlay, options.id, keys)
     if not classes and _names_own_classes(
         config
@@ -415,7 +415,7 @@ def _keyring_for(
     folder = key_folder(
         config, options.out, overlay, node, address=options.address, is_insecure=options.insecure
     )
-    return folder and Keyring(folder, node, overlay.public_keys, say, _old=old_keys)
+    return Keyring(folder, node, overlay.public_keys, say, _old=old_keys) if folder else None
 
 
 def _surveys(findings: Findings, named: Collection[str]) -> list[Survey]:

@@ -49,6 +49,7 @@ from p2pgan.library.planning import is_stored, resolved
 from p2pgan.library.sources import Sources
 from p2pgan.library.terms import tell_terms
 from p2pgan.node import roles
+from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.overlay import files
 from p2pgan.overlay._group import dials_out, is_group, listed_in, settings_in
 from p2pgan.overlay.graph import composed
@@ -96,7 +97,7 @@ def plan_node(
 
 def _brief(plan: Experiment, node: str, say: Say, *, resumes: bool) -> None:
     """Tells the node's plan, and for a user's own images the expected time and traffic."""
-    neighbors = roles.neighbors_of(plan, roles.whole_overlay(plan), node)
+    neighbors = neighbors_of(plan, roles.whole_overlay(plan), node)
     for line in (*plan._place.lines(), plan_line(plan, node, neighbors)):
         say(line)
     if node in plan.shards and not resumes and plan.data_name not in DATASETS:

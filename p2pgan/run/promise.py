@@ -14,6 +14,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run._guarantee import NAME, Guarantee, has_open_start, promised, stored
 from p2pgan.run._reading import has_secrets
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
 from p2pgan.run.splits import record_split
 from p2pgan.stored.privacy import continued
 
@@ -76,13 +77,13 @@ def recorded_in(folder: Path, plan: Experiment, node: str | None) -> Guarantee |
     return record
 
 
-def shared_sums(plan: Experiment, node: str, folder: Path) -> bytes:
+def shared_sums(plan: RunPlan, node: str, folder: Path) -> bytes:
     """Returns what `node` sends. New noise at each start would spend the test images' ε again.
 
     Raises:
         CheckpointError: if its first statistics cannot be stored in its `folder`, or read there.
     """
-    if not has_secrets(plan.config):
+    if not (isinstance(plan, Experiment) and has_secrets(plan.config)):
         return plan.sums(node)
     scorer = repr((plan.scorer_name, plan.scoring.scorer.features))
     path = folder / SUMS_FILES.replace("*", hashlib.sha256(scorer.encode()).hexdigest()[:8])

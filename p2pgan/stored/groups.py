@@ -34,7 +34,7 @@ def edition_in(run: RunDirectory) -> Overlay | None:
 def study_as_edition(folder: Path) -> Overlay | None:
     """Returns the study in a folder as a first edition, or `None` if it holds none."""
     study = study_in(folder)
-    return study and _first_edition(study, folder)
+    return _first_edition(study, folder) if study else None
 
 
 def is_unmarked_first(run: RunDirectory, group: Overlay, first_code: str) -> bool:

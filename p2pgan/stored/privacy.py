@@ -118,7 +118,7 @@ def _limited(config: RunConfig, spent: float, unit: Unit, revision: int) -> Guar
         return described(config, spent, unit)
     # The pages of a file without an id may have been units of their own.
     today = described(config, spent, "image" if unit == "file" else unit)
-    lines = []
+    lines: list[str] = []
     if config.dataset not in DATASETS or config.data is not None:
         lines += _OF_THE_READER
     if model_kind(config.model).traits.is_private and config.algorithm == "gossip":

@@ -240,9 +240,10 @@ def _read(path: Path, kind: type[Content]) -> Content:
 
 
 def _decoded(data: bytes, kind: type[Content], path: Path) -> Content:
-    form = msgspec.json if path.suffix == ".json" else msgspec.msgpack
     try:
-        return form.decode(data, type=kind)
+        if path.suffix == ".json":
+            return msgspec.json.decode(data, type=kind)
+        return msgspec.msgpack.decode(data, type=kind)
     except (ValueError, msgspec.DecodeError) as error:
         message = f"this file of the study is damaged: {error}"
         raise RecordError(message=message, at=str(path)) from None
