@@ -7,6 +7,9 @@ theme:
   name: readthedocs
   highlightjs: false  # it would be loaded from another host
 
+extra_css:
+  - manual.css
+
 plugins:
   - search
 

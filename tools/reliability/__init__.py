@@ -1,1 +1,1 @@
-"""What becomes of runs of real daemons that are killed, frozen, cut off or kept short."""
+"""Searches for faults in how runs end, resume and agree."""

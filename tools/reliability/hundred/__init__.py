@@ -1,1 +1,0 @@
-"""Many real daemons on one machine, and the same scenario in virtual time."""
