@@ -173,6 +173,11 @@ def _final_traffic(experiment: Experiment) -> str:
     return f", and at the end {whole} in each of the rounds that make all nodes agree"
 
 
+def is_instant(config: RunConfig) -> bool:
+    """Returns whether the model is fitted in seconds, so that any time limit is met."""
+    return model_kind(config.model).is_fitted
+
+
 def survey_run(config: RunConfig, say: Say) -> Forecast:
     """Reads the images of all nodes, reports their counts, and measures the training speed.
 
@@ -210,7 +215,7 @@ def brief(config: RunConfig, say: Say, *, is_virtual: bool = False) -> RunConfig
                 lines += too_short(config.minutes, fitting, is_virtual=True)
         else:
             lines = forecast.lines()
-    elif model_kind(config.model).is_fitted:
+    elif is_instant(config):
         experiment = prepare_all(config, data_dir())
         lines = notice(experiment)
     else:

@@ -9,7 +9,7 @@ from p2pgan.config.toml import RUN_TABLE, flat, read_tables
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.data.types import Say
 from p2pgan.gan.scoring import resnet
-from p2pgan.library.briefing import brief
+from p2pgan.library.briefing import brief, is_instant
 from p2pgan.library.paths import data_dir
 from p2pgan.library.remarks import only_warnings
 from p2pgan.library.sources import Layer, Sources, check_clock
@@ -64,7 +64,7 @@ def plan_run(
     config, given = new_config(config, sources, clock, say), flat(sources.given())
     if clock == "daemons":
         config = daemons_in_time(config, given)
-    if minutes and not model_kind(config.model).is_fitted:  # fitting takes only seconds
+    if minutes and not is_instant(config):
         tell = briefing or only_warnings
         return NewRun(brief_in_time(config, minutes, given, tell, start_s), minutes)
     if briefing is not None:

@@ -85,7 +85,8 @@ def run_virtual(
 
     `out` is the path for a new run, or a `RunDirectory` to resume.
     """
-    from p2pgan.sim.virtual import replay, run
+    from p2pgan.sim.virtual import replay
+    from p2pgan.sim.virtual.run import simulate
 
     if isinstance(config, Experiment) or config.virtual.train == "networks":
         _tell_device(config, "virtual", is_shown)
@@ -93,7 +94,7 @@ def run_virtual(
         if isinstance(out, RunDirectory):
             assert isinstance(config, RunConfig), "a stored run is prepared from its directory"
             return replay.resume(config, data_dir(), out, on_progress, on_interrupt)
-        return run.simulate(config, data_dir(), out, on_progress, on_interrupt, name)
+        return simulate(config, data_dir(), out, on_progress, on_interrupt, name)
 
 
 _REMARKS: Final = ("young", "lagging", "unknown_classes", "small_share")
