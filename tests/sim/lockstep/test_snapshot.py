@@ -14,6 +14,7 @@ from p2pgan.run.start import begin
 from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.parallel import workers
+from p2pgan.stored.settings import FORMAT
 from tests.sim.lockstep.untrained import small_plan
 
 pytestmark = pytest.mark.slow
@@ -178,6 +179,7 @@ def test_each_process_reads_its_own_pieces_in_order(stored):
     ],
 )
 def test_a_state_that_does_not_fit_the_run_is_refused(stored, settings, ranks, said):
+    stored.run_toml.write_text(f"[run]\nformat = {FORMAT}\n")
     opened = snapshot.opened(stored, small_plan(settings), 0, ranks)
     with pytest.raises(CheckpointError, match=said), opened as (_, pieces):
         list(pieces)
