@@ -6,14 +6,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, Unpack
 
-from p2pgan.config._model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
 from p2pgan.library.arguments import read_arguments, with_settings
-from p2pgan.library.briefing import survey_run
+from p2pgan.library.briefing import is_instant, survey_run
 from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.library.planning import plan_run
 from p2pgan.library.progress import stderr_lines
@@ -130,7 +129,7 @@ def _continued(old: Resumed, say: Say, start_s: float) -> tuple[Experiment, floa
     """Prepares a stored run, and returns it with its time limit, of which `say` is told."""
     config = old.config
     _check_generates(config)
-    if not old.minutes or model_kind(config.model).traits.is_private:
+    if not old.minutes or is_instant(config):
         return survey_run(config, say).experiment, None
     check_open_length(config)
     forecast = survey_run(config, say)
