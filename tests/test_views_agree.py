@@ -13,6 +13,7 @@ from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.inspect.report.page import report
 from p2pgan.inspect.summary import summarise
+from p2pgan.record._closing import traffic_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.wording import bytes_text, duration_text, figure_text
 from tests.docs.terminal import p2pgan
@@ -34,11 +35,13 @@ def command_of(seed):
     rng = random.Random(seed)
     clock = [*FAULTS][seed % 2]
     algorithm = rng.choice(["gossip", "gossip", "gosgd", "fl-gan", "md-gan"])
-    return (
+    command = (
         f"{clock} --algorithm {algorithm} -n {rng.randint(2, 4)} -i 30 --exchange-every 5 "
         f"--seed {seed} --no-pictures --set score.samples=32 --set score.times=3 "
         f"--set engine.threads=1 {rng.choice(FAULTS[clock])}"
     )
+    # MD-GAN refuses to lose single messages.
+    return command.replace("loss=0.2", "crash=0.01") if algorithm == "md-gan" else command
 
 
 def assert_views_agree(run, ending):
@@ -53,8 +56,9 @@ def assert_views_agree(run, ending):
     assert (opened.outcome, opened.summary["iterations"]) == (outcome, summary.iterations)
     assert watched.advice() == summary.advice
     assert seen.spent_s == summary.spent_s
-    assert seen.traffic.startswith(bytes_text(summary.payload_bytes))
-    figures = [bytes_text(summary.payload_bytes), duration_text(summary.spent_s)]
+    assert seen.traffic == traffic_text(summary.payload_bytes, len(summary.workers))
+    figures = [duration_text(summary.spent_s)]
+    figures += [bytes_text(summary.payload_bytes)] if summary.payload_bytes else []
     figures.append(f"{outcome.state}, after {outcome.iterations:,} of")
     if seen.fid is not None:
         assert summary.curves.scores[-1].fid.mean == seen.fid == summary.scores["fid"]["mean"]
