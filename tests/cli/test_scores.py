@@ -73,4 +73,4 @@ def test_a_small_site_is_named_below_the_table_of_the_others(tmp_path):
     said("simulate", *data, *SHORT, "--out", tmp_path / "run")
     text = said("logs", "summary", tmp_path / "run")
     assert "covered by real images large" in text
-    assert "too few test images to say how well `small` are covered" in text
+    assert "too few test images to say how well the generator covers `small`" in text

@@ -189,5 +189,7 @@ def coverage_text(result: Result) -> str:
     ]
     lines = [table(["site", *(_SHARES[key] for key in keys)], rows)] if rows else []
     if small:
-        lines.append(f"too few test images to say how well {names_text(small)} are covered")
+        lines.append(
+            f"too few test images to say how well the generator covers {names_text(small)}"
+        )
     return "\n".join(lines)

@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.record.reference import records_page
 from p2pgan.record.schema import KINDS, Envelope
+from tools.make_records import records_page
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "records.md"
 
 
 def test_the_page_is_up_to_date() -> None:
-    """If not: `python -m p2pgan.record.reference > docs/reference/records.md`."""
+    """If not: `python -m tools.make_records > docs/reference/records.md`."""
     assert PAGE.read_text(encoding="utf-8") == records_page()
 
 

@@ -17,7 +17,7 @@ ignores fields and kinds that it does not know, refuses another major version, a
 line that was cut short. Fields that do not apply are left out; a number that is not finite is
 `null`.
 
-This page is generated from `p2pgan/record/schema.py` by `python -m p2pgan.record.reference`.
+This page is generated from `p2pgan/record/schema.py` by `python -m tools.make_records`.
 
 """
 
