@@ -4,7 +4,7 @@ import base64
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,6 +15,7 @@ import torch
 from p2pgan import __version__
 from p2pgan.config.training import SiteConfig
 from p2pgan.daemon.network.keys import Keyring, folder_of
+from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.images.cache import private
 from p2pgan.data.sheets import png_sheet
@@ -100,6 +101,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     sampler = run.sampler([node], run.config.seed)
     subject = audited_sites(run, node, sampler, evaluation.data, data_dir())
     run.say("comparing samples with the real images, and training small classifiers")
+    subject = replace(subject, classes=_shown_classes(subject, sampler))
     left = _what_left(run, node, subject.names)
     is_split = run.config.algorithm in ALGORITHMS and algorithm(run.config.algorithm).is_split
     sent = " ".join(row["what"] for row in left)
@@ -166,6 +168,13 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     write_atomic(out.with_suffix(".json"), to_json(document).encode(), RecordError)
     _store(run, node, verdict)
     return document
+
+
+def _shown_classes(subject: Subject, sampler: Sampler) -> tuple[str, ...]:
+    """Numbers the classes that the generator does not name. Their folders may be patients'."""
+    learned = (sampler.class_names[label] for label in known_classes(sampler))
+    shown = {*learned, *LABELS.get(subject.data.name, ())}
+    return tuple(name if name in shown else str(k) for k, name in enumerate(subject.classes))
 
 
 def _severity(row: Row) -> int:

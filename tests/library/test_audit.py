@@ -99,3 +99,14 @@ def test_the_page_of_a_leak_shows_no_samples_unless_real_images_are_asked_for(
     for page, option, pictures in (("safe.html", "", 0), ("real.html", "--show-real", 2)):
         assert "Do not release" in done(f"audit run --out {page} {option}")
         assert Path(page).read_text().count("data:image/png") == pictures
+
+
+@pytest.mark.usefixtures("rough_audits")
+def test_the_audit_of_an_unconditional_generator_names_no_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    images = np.random.default_rng(0).integers(256, size=(80, 8, 8), dtype=np.uint8)
+    np.savez("scans.npz", images=images, labels=["secret_a", "secret_b"] * 40)
+    quick = "-i 2 --set score.samples=20 --set score.scorer=random"
+    done(f"train scans.npz --out run --set train.conditional=false {quick}")
+    done("audit run")
+    assert "secret_" not in Path("audit.html").read_text() + Path("audit.json").read_text()

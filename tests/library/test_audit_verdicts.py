@@ -19,7 +19,7 @@ from p2pgan.run.results._audited_sites import Site, Subject
 from p2pgan.types import COORDINATOR
 
 IMAGES = np.zeros((32, 1, 4, 4), np.uint8)
-DATA = SimpleNamespace(images=IMAGES, test_images=IMAGES[:5], patients=None)
+DATA = SimpleNamespace(name="own", images=IMAGES, test_images=IMAGES[:5], patients=None)
 CLEAR, UNSURE, LEAK = "no leak found", "inconclusive", "leak"
 
 
@@ -179,7 +179,7 @@ def run(tmp_path):
         directory=SimpleNamespace(path=tmp_path),
         model=SimpleNamespace(kind=model_kind("mlp-digits"), name="mlp-digits"),
         overlay=SimpleNamespace(nodes=["0", "1", COORDINATOR]),
-        sampler=lambda *_: None,
+        sampler=lambda *_: SimpleNamespace(class_names=()),
         checkpoint=lambda _: SimpleNamespace(generator=torch.ones(2), vectors={"D": torch.ones(2)}),
         file=lambda _: tmp_path / "checkpoint.safetensors",
         say=print,
