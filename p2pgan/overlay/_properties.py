@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Mapping
 from functools import cached_property, lru_cache
 from itertools import pairwise
 from statistics import median
-from typing import Final
+from typing import Any, Final
 
 import networkx as nx
 
@@ -64,6 +64,8 @@ _SPELLINGS: Final = (
 _OF_MAPS: Final = ("LinkSpeedRaw", "LinkSpeed", "LinkSpeedUnits")
 """A map's speed of a link in bit/s, and the two attributes that repeat it."""
 
+_WITH_UNIT: Final = re.compile(r"(?P<number>\d+(\.\d+)?) ?(?P<unit>%|[^\W\d_]+(/s)?)")
+
 _EARTH_RADIUS_KM: Final = 6371.0
 _FIBER_KM_PER_S: Final = 200_000.0
 
@@ -106,7 +108,8 @@ def link_values(overlay: Overlay, name: str) -> dict[Ends, float]:
         OverlayError: if a value is no number or out of range.
     """
     values: dict[Ends, float] = {}
-    for source, target, attributes in overlay.graph.edges(data=True):
+    for source, target, stated in overlay.graph.edges(data=True):
+        attributes = with_units_in_names(stated)
         at = f"overlay `{overlay.name}`: edge `{source}` - `{target}`"
         others = sorted(key for key in attributes if _meaning(key)[0] == name)
         numbers = (_number(attributes, key, at, *_meaning(key)) for key in (name, *others))
@@ -162,6 +165,18 @@ def property_of(key: str) -> str:
     return _meaning(key)[0]
 
 
+def with_units_in_names(attributes: Attributes) -> dict[str, Any]:
+    """Restates an edge's values with a unit, so that `delay="10ms"` becomes `latency_s=0.01`."""
+    restated = dict(attributes)
+    for key, value in attributes.items():
+        if isinstance(value, str) and (match := _WITH_UNIT.fullmatch(value.strip())):
+            name, divisor = _meaning(f"{key}_{match['unit']}")
+            if name and (name == key or name not in attributes):
+                del restated[key]
+                restated[name] = float(match["number"]) / divisor
+    return restated
+
+
 def with_bytes(name: str) -> str:
     """Spells out the bytes in a unit such as `MBps`, which lower case would turn into bits."""
     return re.sub("(?<=[kKMG])B(ps|/s)", "byteps", name)
@@ -184,7 +199,7 @@ def unread_attributes(overlay: Overlay) -> list[str]:
 
     If no edge states any property, that may be any number but the weight.
     """
-    edges = [attributes for *_, attributes in overlay.graph.edges(data=True)]
+    edges = [with_units_in_names(one) for *_, one in overlay.graph.edges(data=True)]
     keys = {key for attributes in edges for key in attributes} - {*_OF_MAPS[1:]}
     unread = {key for key in keys if not _meaning(key)[0]}
     numeric = {key for one in edges for key, value in one.items() if type(value) in (int, float)}
@@ -198,10 +213,14 @@ def check_units(overlay: Overlay, names: Collection[str]) -> None:
     for key in unread_attributes(overlay):
         for unit in ("ms", "mbps"):
             name = property_of(f"{key}_{unit}")
-            is_number = any(type(one.get(key)) in (int, float) for one in edges)
-            if name in names and is_number and not link_values(overlay, name):
+            is_number = any(str(one.get(key))[:1].isdecimal() for one in edges)
+            # A value in an unknown unit must not pass because other edges have a known one.
+            is_partly_read = any(
+                key in one and key not in with_units_in_names(one) for one in edges
+            )
+            if name in names and is_number and (is_partly_read or not link_values(overlay, name)):
                 raise OverlayError(
-                    message=f"the attribute `{key}` of the edges has no unit",
+                    message=f"the attribute `{key}` of the edges has no unit that p2pgan knows",
                     at=f"overlay `{overlay.name}`",
                     hint=f"add the unit to its name, as in `{key}_{unit}`, or set `virtual.{name}`",
                 )

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 import networkx as nx
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay._properties import link_values, property_of
+from p2pgan.overlay._properties import link_values, property_of, with_units_in_names
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph
 
 Topology: TypeAlias = nx.Graph
@@ -36,9 +36,9 @@ def without_parallel_links(parts: RawGraph) -> RawGraph:
 
 def _together(links: Sequence[RawEdge]) -> dict[str, Any]:
     """Returns the links' summed bandwidth, their least delay and loss, and else the first's."""
-    merged = {}
-    for name in dict.fromkeys(name for link in links for name in link.attributes):
-        values = [link.attributes[name] for link in links if name in link.attributes]
+    merged, stated = {}, [with_units_in_names(link.attributes) for link in links]
+    for name in dict.fromkeys(name for one in stated for name in one):
+        values = [one[name] for one in stated if name in one]
         meaning = property_of(name) if all(type(one) in (int, float) for one in values) else ""
         if meaning == "bandwidth_mbps":
             merged[name] = sum(values)

@@ -168,3 +168,32 @@ def test_a_property_without_a_unit_is_asked_for(column, tmp_path):
         settings(str(path))
     config, _ = settings(str(path), "virtual.latency_s=0.5", "virtual.bandwidth_mbps=10")
     assert float(config.virtual.latency_s) == 0.5
+
+
+@pytest.mark.parametrize(
+    ("key", "text", "name", "value"),
+    [
+        ("delay", "10ms", "latency_s", 0.01),
+        ("RTT", "0.5 s", "latency_s", 0.25),
+        ("bw", "2 Gbit/s", "bandwidth_mbps", 2000),
+        ("bandwidth", "1MB/s", "bandwidth_mbps", 8),
+        ("loss", "5%", "loss", 0.05),
+    ],
+)
+def test_a_value_may_carry_its_unit(key, text, name, value, tmp_path):
+    graph = nx.MultiGraph([("a", "b"), ("b", "c"), ("b", "c")])
+    nx.set_edge_attributes(graph, text, key)
+    nx.write_graphml(graph, tmp_path / "parallel.graphml")
+    nx.write_graphml(nx.Graph(graph), tmp_path / "simple.graphml")
+    for file, links in (("simple.graphml", 1), ("parallel.graphml", 2)):
+        config, said = settings(str(tmp_path / file))
+        assert (getattr(config.virtual, name), said) == ("overlay", "")
+        expected = value * links if name == "bandwidth_mbps" else value
+        assert link_values(files.read(tmp_path / file), name)["b", "c"] == pytest.approx(expected)
+
+
+@pytest.mark.parametrize("other", ["3 ticks", "3ms"])
+def test_a_value_in_an_unknown_unit_is_refused(other, tmp_path):
+    graph = nx.Graph([("a", "b", {"delay": "10 ticks"}), ("b", "c", {"delay": other})])
+    with pytest.raises(OverlayError, match="has no unit"):
+        settings(written(graph, tmp_path / "net.json"))
