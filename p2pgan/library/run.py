@@ -189,6 +189,7 @@ class Run:
         """
         for name, value in (("start_s", start_s), ("end_s", end_s)):
             check(isinstance(plain(name, value), int | float), name, "a number of seconds", value)
+        check(start_s <= end_s, "end_s", f"`start_s` ({start_s:g}) or more", end_s)
         return log_tables.exchanges(self._saved.directory, start_s, end_s)
 
     @property
