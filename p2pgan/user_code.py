@@ -79,6 +79,12 @@ def identity(name: str) -> str:
     return name if match is None else f"{OWN}-{match['digest']}"
 
 
+def label_in(name: str) -> str:
+    """Reduces a user-code name `own-LABEL-DIGEST` to `LABEL`; other names are unchanged."""
+    match = _OWN_NAME.fullmatch(name)
+    return name if match is None else match["label"]
+
+
 def one_line(text: str) -> str:
     """Escapes and truncates untrusted text, so that it is safe in a terminal or a message."""
     return ascii(text)[1:-1][:LINE_MAX]

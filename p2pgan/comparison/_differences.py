@@ -96,8 +96,11 @@ def _name(one: Difference, differences: Sequence[Difference]) -> str:
         alike = (other for other in own if rest.items() <= _axes(other).items())
         return any(other.settings != one.settings for other in alike)
 
-    axes = [f"{key}={value}" for key, value in _axes(one).items() if matters(key)]
-    return ", ".join([one.group.name, *axes])
+    axes = {key: value for key, value in _axes(one).items() if matters(key)}
+    namesakes = (other for other in own if axes.items() <= _axes(other).items())
+    if any(other.settings != one.settings for other in namesakes):  # axes that change together
+        axes = _axes(one)
+    return ", ".join([one.group.name, *(f"{key}={value}" for key, value in axes.items())])
 
 
 def _axes(one: Difference) -> dict[str, Any]:

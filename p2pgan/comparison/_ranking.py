@@ -120,8 +120,6 @@ class _Ranking:
             )
         if self._is_judged and len(comparison.axis("seed")) == 1:
             yield "With one seed, this order may be chance."
-        for label, why in comparison.manifest.left_out.items():
-            yield f"{label} is left out: {why}."
         for row in comparison.rows:
             if warnings := row.settings.get("warnings"):
                 yield markdown_text(f"{row.cell.run}: {warnings[0]}.".replace("`", ""))

@@ -6,6 +6,7 @@ DIR/jobs/           logs of jobs, if a cluster has run the cells
 DIR/table.md, table.csv, table.json, figures/    the results
 """
 
+import hashlib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import IO, Any, Literal
@@ -36,6 +37,12 @@ def decides_runs(key: str, clock: Clock) -> bool:
     is_rounding = key == "engine.precision"  # it may round to 10 bits
     is_timing = clock == "virtual" and key.startswith(_OF_VIRTUAL_NODES)
     return is_rounding or is_timing or key.partition(".")[0] not in MACHINE_TABLES
+
+
+def fitted(name: str, most: int) -> str:
+    """Returns an ASCII name with at most `most` characters. A digest stands for what is cut off."""
+    digest = hashlib.blake2b(name.encode(), digest_size=4).hexdigest()
+    return name if len(name) <= most else f"{name[: most - len(digest) - 1]}-{digest}"
 
 
 class Cell(msgspec.Struct, frozen=True, kw_only=True):

@@ -15,7 +15,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from p2pgan.comparison.directory import Cell, Clock, Manifest
+from p2pgan.comparison.directory import Cell, Clock, Manifest, fitted
+from p2pgan.config import scenario
 from p2pgan.config._aliases import canonical
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, keys, merge, nested, unknown_key, value_of
@@ -268,7 +269,7 @@ def _planned(
     if chosen.is_pooled and clock == "virtual":  # one machine has no links to simulate
         config, clock = msgspec.structs.replace(config, virtual=VirtualConfig()), "lockstep"
     normal = {key: value_of(config, key) for key in kept}
-    varied_parts = (f"{key}-{_plain(value)}" for key, value in normal.items())
+    varied_parts = (f"{key}-{_plain(value, key)}" for key, value in normal.items())
     cell = Cell(
         run="-".join([_plain(method.name), f"n{nodes}", *varied_parts, f"s{seed}"]),
         algorithm=chosen.name,
@@ -295,9 +296,11 @@ def varied(base: RunConfig, values: Mapping[str, Any]) -> RunConfig:
     return config_from(merge(tables, *(nested(k, v) for k, v in values.items())), at="grid")
 
 
-def _plain(value: Any) -> str:
+def _plain(value: Any, key: str = "") -> str:
     """Returns the value as part of a folder's name."""
     text = re.sub(r"[^A-Za-z0-9._]+", "-", str(value)).strip("-")
+    if key == scenario.KEY:  # timelines may differ anywhere, and paths mostly at their end
+        return fitted(text, VALUE_CHARACTERS_MAX) or "none"
     return text[-VALUE_CHARACTERS_MAX:]
 
 

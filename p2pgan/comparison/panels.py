@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from p2pgan.comparison.curves import Curve, Curves, SeedRange
+from p2pgan.comparison.directory import fitted
 from p2pgan.comparison.read import FinalRecord, GridResults, Group, fits
 from p2pgan.inspect.pictures import COLORS, NOTHING, finish, in_lines, logarithmic, stroke
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, marker, new_figure, publish
@@ -71,6 +72,9 @@ LAST_STEP = "after the last step"
 DIAMOND = "D"
 """The marker for a value after the last step."""
 HOLLOW: Mapping[str, Any] = {"marker": DIAMOND, "fillstyle": "none", "markersize": 6.5}
+
+NAME_CHARACTERS_MAX = 200
+"""File systems allow 255 bytes per name, which includes suffixes."""
 
 
 @dataclass(frozen=True)
@@ -136,8 +140,9 @@ def series_of(color: str) -> int:
 
 def file_name(what: str, combination: Mapping[str, Any]) -> str:
     """Returns a safe file name for the figure of one combination of varied values."""
-    parts = [what, *(f"{key}-{value}" for key, value in combination.items())]
-    return re.sub(r"[^A-Za-z0-9._+]+", "-", "-".join(parts)).strip("-") + ".png"
+    whole = "-".join([what, *(f"{key}-{value}" for key, value in combination.items())])
+    name = re.sub(r"[^A-Za-z0-9._+]+", "-", whole).strip("-")
+    return fitted(name, NAME_CHARACTERS_MAX) + ".png"
 
 
 def caption_of(what: str, combination: Mapping[str, Any]) -> str:

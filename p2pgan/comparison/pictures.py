@@ -120,7 +120,7 @@ def _scores(
         styles: dict[str, tuple[Group, str]] = {}
         for value, style in zip(values, STYLES, strict=False):
             if key:
-                explain(column[0], _label(key, value), style)
+                explain(column[0], str(value), style)
             for group in drawn.groups(nodes, {**combination, key: value}):
                 styles.setdefault(group.key, (group, style))  # once, if it ignores the setting
         groups = [group for group, _ in styles.values()]
@@ -334,11 +334,6 @@ def _splits(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Iterator[
         yield _scores(drawn, rest, what, key, values[start : start + most])
 
 
-def _label(key: str, value: object) -> str:
-    """Returns a varied value as a figure names it; an overlay's file without its folder."""
-    return Path(str(value)).name if key == "overlay" else str(value)
-
-
 def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | None:
     """Plots final FID against the values of the setting `key`, with the other settings at `rest`.
 
@@ -365,9 +360,10 @@ def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | No
                 _tell_diverged(axes, at + aside, group, drawn.colors[name])
         finish_panel(axes, "FID", nodes, spared, x=key, log=True)
         axes.xaxis.set_visible(True)
-        axes.set_xticks(range(len(values)), [short(_label(key, value), 24) for value in values])
+        axes.set_xticks(range(len(values)), [short(str(value), 24) for value in values])
         if max(len(str(value)) for value in values) * len(values) > 30:
-            axes.tick_params(axis="x", rotation=25)
+            for label in axes.get_xticklabels():
+                label.set(rotation=25, horizontalalignment="right", rotation_mode="anchor")
         axes.set_xlim(-0.4, len(values) - 0.6)
     if not any(key in group.vary and drawn.of(group) for group in drawn.comparison.of(rest)):
         return None

@@ -16,10 +16,12 @@ from typing import Any, Literal
 import msgspec
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
+from p2pgan.config.scenario import missed
 from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
 from p2pgan.config.toml import flat
 from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import ConfigError, RecordError
+from p2pgan.run.resume import stored_config
 from p2pgan.text.wording import count_text
 
 State = Literal["finished", "diverged", "interrupted", "missing"]
@@ -120,6 +122,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     """The number of nodes whose quality was measured at the end."""
     made_by: Mapping[str, str] = {}
     """Commit and versions of the code."""
+    missed: tuple[str, ...] = ()
+    """The entries of its scenario that were due after its end."""
 
     @property
     def is_whole(self) -> bool:
@@ -339,12 +343,15 @@ def _is_practical(manifest: Manifest) -> bool:
 
 def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str]) -> Row:
     made_by: dict[str, str] = {}
+    scenario: Iterable[str] = ()
     try:
         summary = directory.run(cell).read_summary()
     except RecordError:
         return Row(cell=cell, state="missing")
     with suppress(ConfigError):  # drawing works without `run.toml`
         made_by = directory.run(cell).made_by()
+        if cell.clock == "virtual":
+            scenario = stored_config(directory.run(cell)).virtual.scenario
     traffic = summary.get("traffic") or {}
     if "messages" in traffic:
         traffic["messages_per_node"] = traffic["messages"] / max(cell.nodes, 1)
@@ -361,6 +368,7 @@ def _row(cell: Cell, directory: ComparisonDirectory, paths: Iterable[str]) -> Ro
         figures=figures,
         measured=len((summary.get("quality") or {}).get("nodes") or ()),
         made_by=made_by,
+        missed=missed(scenario, figures.get("virtual.duration_s") or math.inf),
         settings={key: value for key, value in summary.items() if not isinstance(value, dict)},
     )
 

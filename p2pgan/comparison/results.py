@@ -11,8 +11,9 @@ from p2pgan.comparison._ranking import ranking_text
 from p2pgan.comparison.costs import costs_document, costs_text
 from p2pgan.comparison.curves import Curve, read_curve, read_virtual_curve
 from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.labels import labeled
 from p2pgan.comparison.read import FinalRecord, GridResults, Group, Row, read
-from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
+from p2pgan.comparison.tables import omissions_text, overview, to_csv, to_document, to_markdown
 from p2pgan.config._uncertainty import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.inspect._named import site_names
@@ -59,8 +60,8 @@ def write_results(directory: ComparisonDirectory) -> Results:
     summary, texts = _tables(comparison, readable, directory)
     for suffix, text in texts.items():
         write_text_atomic(directory.table(suffix), text)
-    figures = draw(comparison, readable.curves, directory.figures)
-    figures += _draw_samples(comparison, readable, directory)
+    figures = draw(readable.shown, readable.shown_curves, directory.figures)
+    figures += _draw_samples(readable.shown, readable, directory)
     paths = [*(directory.table(suffix) for suffix in texts), *figures]
     return Results(texts["json"], summary, paths, comparison.mixed, [*readable.damaged.values()])
 
@@ -84,23 +85,22 @@ def _tables(
     comparison: GridResults, readable: "_Readable", directory: ComparisonDirectory
 ) -> tuple[str, dict[str, str]]:
     """Returns the overview for a terminal, and the content of each table's file by its suffix."""
-    costs = costs_text(comparison, readable.curves)
-    differences = differences_of(comparison, directory)
-    pooled = with_pools(comparison)
-    decided, scores = contests(pooled), ranking_text(comparison)
+    shown = readable.shown
+    costs = costs_text(shown, readable.shown_curves)
+    pooled, scores = with_pools(shown), ranking_text(shown)
     if lacks_tests(comparison):
         parts = [f"No scores: there are {FEW_TESTS}.", scores]
     else:
-        parts = [scores or overview(comparison), contests_text(pooled, decided)]
-    parts.append(differences_text(differences))
+        parts = [scores or overview(shown), contests_text(pooled, contests(pooled))]
+    parts += [omissions_text(shown), differences_text(differences_of(shown, directory))]
     first = "\n\n".join(filter(None, parts))
     more = {
         "costs": costs_document(comparison, readable.curves),
-        "differences": [one.to_dict() for one in differences],
-        "contests": [one.to_dict() for one in decided],
+        "differences": [one.to_dict() for one in differences_of(comparison, directory)],
+        "contests": [one.to_dict() for one in contests(with_pools(comparison))],
     }
     texts = {
-        "md": comparison.titled(to_markdown(comparison, costs, first)),
+        "md": comparison.titled(to_markdown(shown, costs, first)),
         "csv": to_csv(comparison),
         "json": to_document(comparison, **more),
     }
@@ -121,6 +121,10 @@ class _Readable:
         for group in comparison.groups:
             for row in group.whole:
                 self._read(group, row, comparison.judged_by_node)
+        self.shown = labeled(comparison)
+        """The results under the names that people read."""
+        renamed = zip(self.shown.groups, self.curves.values(), strict=True)
+        self.shown_curves = {group.key: curves for group, curves in renamed}
 
     def _read(self, group: Group, row: Row, judged: FinalRecord) -> None:
         run = self._directory.run(row.cell)

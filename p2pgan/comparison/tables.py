@@ -30,7 +30,7 @@ from p2pgan.config.toml import flat, keys, merge, nested, value_of
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record.rundir import to_json
 from p2pgan.text.escaping import csv_cell, markdown_code, markdown_text
-from p2pgan.text.wording import count_text, number_text
+from p2pgan.text.wording import count_text, names_text, number_text
 
 ALWAYS = (
     *("recognition.mean", "recognition.least", "recognition.forgotten"),
@@ -140,6 +140,21 @@ def overview(comparison: GridResults) -> str:
         return "\n\n".join(_pivots(comparison))
     _, table = islice(_side_by_side(comparison, varied[0]), 2)
     return f"## FID at the end by `{varied[0]}`{_on_samples(comparison)}\n\n{table}"
+
+
+def omissions_text(comparison: GridResults) -> str:
+    """Lists the runs that were left out, and those that ended before a part of their scenario."""
+    lines = [f"{label} is left out: {why}." for label, why in comparison.manifest.left_out.items()]
+    early: dict[str, list[str]] = {}
+    for row in comparison.rows:
+        if row.missed:
+            early.setdefault(row.missed[0], []).append(row.cell.run)
+    for entry, runs in early.items():
+        lines.append(
+            f"The scenario's {markdown_code(entry)} never happened in {names_text(runs)}, which "
+            "ended earlier. `virtual.iteration_s` sets the seconds of an iteration."
+        )
+    return "\n".join(f"- {line}" for line in lines)
 
 
 def _parts(comparison: GridResults, costs: str, first: str) -> Iterator[str]:

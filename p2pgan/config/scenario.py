@@ -43,6 +43,11 @@ def changes(entries: Iterable[str]) -> list[Change]:
     return sorted(map(_change, entries), key=lambda change: change.at_s)
 
 
+def missed(entries: Iterable[str], end_s: float) -> tuple[str, ...]:
+    """Returns the entries that never happen in a run that ends at `end_s`, by time."""
+    return tuple(change.text for change in changes(entries) if change.at_s > end_s)
+
+
 def _change(text: str) -> Change:
     try:
         time, verb, *names = shlex.split(text)
@@ -51,9 +56,14 @@ def _change(text: str) -> Change:
     except (ValueError, IndexError):
         raise _wrong(text, "") from None
     counts = {"cut": len({*names}) == 2, "heal": True}
-    is_sound = 0 <= at_s < math.inf and 0 < factor < math.inf
-    if not (verb in _FORMS and is_sound and counts.get(verb, bool(names))):
+    if not (verb in _FORMS and counts.get(verb, bool(names))):
         raise _wrong(text, verb)
+    if not 0 <= at_s < math.inf:
+        expected = f"0 seconds or more, then `{_FORMS[verb]}`"
+        raise ConfigError(expected=expected, got=f"`{text}`", at=KEY)
+    if not 0 < factor < math.inf:
+        expected, hint = f"`{_FORMS[verb]}` with a factor above 0", "`sleep` halts a node"
+        raise ConfigError(expected=expected, got=f"`{text}`", at=KEY, hint=hint)
     return Change(at_s, verb, frozenset(names), factor, text)
 
 

@@ -1,5 +1,6 @@
 """Plans the runs of a comparison, each with the settings that `simulate` would give it."""
 
+import dataclasses
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -26,7 +27,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.library._comparing_time import checked_minutes, length_line, shortness_lines, timed
 from p2pgan.library.paths import data_dir
 from p2pgan.library.planning import is_stored, resolved
-from p2pgan.library.sources import Sources, check_clock
+from p2pgan.library.sources import Sources, check_clock, check_clock_applies
 from p2pgan.run import compatibility
 from p2pgan.run._known_failures import foreseen_failure
 from p2pgan.run._overlay_defaults import with_overlay_properties
@@ -100,6 +101,7 @@ class Planner:
         new, left_out = self._scored_alike(new), dict[str, str]()
         if makes_own_images(base) or grid.clock == "virtual":
             new, left_out = _possible(new, [*cells.values()], grid)
+        self._check_effects(base, [*new.values()], grid)
         self._tell([*new.values()], grid, left_out, minutes)
         for group, run in new.items():
             cells[group] = timed(run, minutes).cell if minutes else run.cell
@@ -146,6 +148,21 @@ class Planner:
                     at="--minutes",
                     hint="leave it out of `--algorithms`, or use `--iterations`",
                 )
+
+    def _check_effects(self, base: RunConfig, new: Sequence[PlannedRun], grid: Grid) -> None:
+        """Raises `ConfigError` for settings that the tables would name although no run has them."""
+        for name in grid.variants:
+            if runs := [run for run in new if run.cell.variant == name]:
+                _check_variant(name, runs, grid)
+        if self._stored.cells:
+            return
+        for key in grid.vary:
+            _check_effect(key, new, grid)
+        if is_stored(self.sources):  # a stored run lists every key, also those of its own clock
+            chosen = [*flat(dataclasses.replace(self.sources, file=None).given())]
+        else:
+            chosen = [key for key in keys() if value_of(base, key) != value_of(RunConfig(), key)]
+        check_clock_applies([*chosen, *grid.vary], _on_clock(new, grid), grid.clock)
 
     def _warn_once(self, line: str) -> None:
         if line not in self._warned:
@@ -223,10 +240,7 @@ class Planner:
             self.warn(f"warning: {label} is left out: {why}")
         if self._stored.cells:
             return
-        for key in grid.vary:
-            _check_effect(key, new, grid)
-        on_clock = [run.config for run in new if run.cell.clock == grid.clock]
-        if unread := self.sources.unread_by_all(on_clock or [new[0].config], grid.clock):
+        if unread := self.sources.unread_by_all(_on_clock(new, grid), grid.clock):
             self.warn(f"warning: {unread}")
         shown = max(new, key=lambda run: (run.cell.is_default, run.cell.nodes))
         if self.say is not None and makes_own_images(shown.config):
@@ -240,6 +254,23 @@ class Planner:
 def _group_of(cell: Cell) -> str:
     """Returns the name of a run without its seed."""
     return cell.run.removesuffix(f"-s{cell.seed}")
+
+
+def _on_clock(runs: Sequence[PlannedRun], grid: Grid) -> list[RunConfig]:
+    """Returns the settings of the runs on the comparison's clock, or else those of the first."""
+    return [run.config for run in runs if run.cell.clock == grid.clock] or [runs[0].config]
+
+
+def _check_variant(name: str, runs: Sequence[PlannedRun], grid: Grid) -> None:
+    """Raises `ConfigError` if a setting of the variant cannot change any of its runs."""
+    for key in sorted(flat(grid.variants[name]).keys() - {"algorithm", TOTAL_BATCH}):
+        reasons = [[*compatibility.idle(run.config, run.cell.clock, [key])] for run in runs]
+        if all(reasons):
+            raise ConfigError(
+                message=f"`{key}` cannot change the runs of this variant, as {reasons[0][0]}",
+                at=f"variant `{name}`",
+                hint="leave it out, or choose an algorithm or a `--clock` that uses it",
+            )
 
 
 def _check_effect(key: str, runs: Sequence[PlannedRun], grid: Grid) -> None:

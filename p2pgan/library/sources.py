@@ -5,7 +5,7 @@ file, the environment, options, `--set`, and arguments in Python.
 """
 
 import functools
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -122,46 +122,22 @@ class Sources:
         from p2pgan.run.compatibility import idle
 
         if clock is not None:
-            self._check_clock_applies([config], clock)
+            # A file or the environment may serve several commands, so theirs are only reported.
+            typed = merge(*(tables for tables, at in self._typed if at != "environment"))
+            check_clock_applies(flat(typed), [config], clock)
         return "; ".join(
             f"without effect, as {reason}: {', '.join(f'`{key}`' for key in keys)}"
             for reason, keys in idle(config, clock, flat(self.given())).items()
         )
 
     def unread_by_all(self, configs: Sequence[RunConfig], clock: "Clock") -> str:
-        """Returns a line that names the given settings that no run of a comparison reads.
-
-        Raises:
-            ConfigError: for a typed setting that only another clock can apply.
-        """
+        """Returns a line that names the given settings that no run of a comparison reads."""
         from p2pgan.run.compatibility import idle
 
-        self._check_clock_applies(configs, clock)
         given = flat(self.given())
         unread = [set().union(*idle(one, clock, given).values()) for one in configs]
         keys = ", ".join(f"`{key}`" for key in given if all(key in one for one in unread))
         return keys and f"without effect in every run: {keys}"
-
-    def _check_clock_applies(self, configs: Sequence[RunConfig], clock: "Clock") -> None:
-        """Refuses a typed setting that `clock` would ignore in all `configs`, unlike another clock.
-
-        A file or the environment may serve several commands, so their settings are only reported.
-        """
-        from p2pgan.run.compatibility import idle
-
-        def is_read(key: str, by: "Clock") -> bool:
-            return any(not idle(config, by, [key]) for config in configs)
-
-        typed = flat(merge(*(tables for tables, at in self._typed if at != "environment")))
-        for key in typed:
-            if key.startswith(_OF_MACHINES) or is_read(key, clock):
-                continue
-            if places := [words for other, words in _WHERE.items() if is_read(key, other)]:
-                raise ConfigError(
-                    message=f"this run cannot apply `{key}`, which needs {' or '.join(places)}",
-                    at=key,
-                    hint="leave it out",
-                )
 
     @functools.cached_property
     def _typed(self) -> list[Layer]:
@@ -281,3 +257,21 @@ def check_clock(config: RunConfig, clock: str) -> None:
             message=f"`virtual.*` settings need `--clock virtual`, but the clock is `{clock}`",
             at="--clock",
         )
+
+
+def check_clock_applies(keys: Iterable[str], configs: Sequence[RunConfig], clock: "Clock") -> None:
+    """Refuses a key that `clock` would ignore in all `configs`, unlike another clock."""
+    from p2pgan.run.compatibility import idle
+
+    def is_read(key: str, by: "Clock") -> bool:
+        return any(not idle(config, by, [key]) for config in configs)
+
+    for key in keys:
+        if key.startswith(_OF_MACHINES) or is_read(key, clock):
+            continue
+        if places := [words for other, words in _WHERE.items() if is_read(key, other)]:
+            raise ConfigError(
+                message=f"this run cannot apply `{key}`, which needs {' or '.join(places)}",
+                at=key,
+                hint="leave it out",
+            )

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scenario import missed
 from p2pgan.data.types import Say
 from p2pgan.library.paths import data_dir
 from p2pgan.library.progress import round_progress, stderr_lines, virtual_progress
@@ -18,6 +19,7 @@ from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import unheard
 from p2pgan.run.prepare import prepare, with_model
+from p2pgan.text.notes import note
 
 if TYPE_CHECKING:
     from p2pgan.sim.lockstep.simulation import Simulation
@@ -93,8 +95,21 @@ def run_virtual(
     with virtual_progress(is_shown=is_shown, tracking=tracking) as (on_progress, on_interrupt):
         if isinstance(out, RunDirectory):
             assert isinstance(config, RunConfig), "a stored run is prepared from its directory"
-            return replay.resume(config, data_dir(), out, on_progress, on_interrupt)
-        return simulate(config, data_dir(), out, on_progress, on_interrupt, name)
+            done = replay.resume(config, data_dir(), out, on_progress, on_interrupt)
+        else:
+            done = simulate(config, data_dir(), out, on_progress, on_interrupt, name)
+    _tell_missed(config.config if isinstance(config, Experiment) else config, done)
+    return done
+
+
+def _tell_missed(config: RunConfig, done: "Finished") -> None:
+    """Reports the first entry of a scenario that was due after the run's end."""
+    if not config.virtual.scenario or done.summary.get("interrupted"):
+        return
+    end_s = done.summary["virtual"]["duration_s"]
+    if late := missed(config.virtual.scenario, end_s):
+        text = f"the scenario's `{late[0]}` never happened, as the run ended after {end_s:.3g} s"
+        note(f"{text}; `virtual.iteration_s` sets the seconds of an iteration", str(done.directory))
 
 
 _REMARKS: Final = ("young", "lagging", "unknown_classes", "small_share")

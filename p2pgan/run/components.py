@@ -379,7 +379,7 @@ def readers(run: Choices) -> list[Reader]:
     )
     is_attacked = run.reads("attack.")
     faults = {"pauses": "pause_s", "partitions": "partition_s"}
-    faults |= {"freezes": "freeze_s", "full_disks": "full_disk_s"}
+    faults |= {"freezes": "freeze_s", "full_disks": "full_disk_s", "crash": "restart_s"}
     return [
         Reader(
             "virtual time and daemons",

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import networkx as nx
+import numpy as np
 import pytest
 import tomli_w
 from msgspec import inspect
@@ -17,6 +18,9 @@ from p2pgan.cli.app import app
 from p2pgan.cli.compare import _overlays
 from p2pgan.comparison.curves import read_virtual_curve
 from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.grid import plan
+from p2pgan.comparison.panels import file_name
+from p2pgan.comparison.recipes import names, recipe
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import nested, read_tables, value_of
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
@@ -121,10 +125,21 @@ def test_no_command_drops_a_setting_that_another_clock_applies(clock):
         ("simulate", "membership.preset=wan"),
         ("compare", "membership.preset=wan"),
         ("up", "virtual.loss=0.3"),
+        ("node start --id 0 --insecure", "virtual.loss=0.3"),
     ],
 )
 def test_a_command_refuses_a_setting_of_another_clock(tmp_path, command, setting):
-    words = [command, "-n", "2", "-i", "2", "--set", setting, "--out", str(tmp_path / "run")]
+    words = [
+        *command.split(),
+        "-n",
+        "2",
+        "-i",
+        "2",
+        "--set",
+        setting,
+        "--out",
+        str(tmp_path / "run"),
+    ]
     error = CliRunner().invoke(app, words).exception
     assert isinstance(error, ConfigError)
     assert f"cannot apply `{setting.partition('=')[0]}`" in str(error)
@@ -248,3 +263,88 @@ def test_scenarios_are_an_axis_that_can_be_resumed(tmp_path):
     assert cells == vary["virtual.scenario"]
     assert p2pgan.compare(**grid, **SMALL).scores == found.scores
     assert p2pgan.compare(out=tmp_path, progress=False).scores == found.scores
+
+
+@pytest.mark.parametrize("source", ["file", "recipe", "variant", "one value"])
+def test_a_setting_of_the_other_clock_is_refused_from_any_source(tmp_path, source):
+    setting, file = {"membership": {"preset": "wan"}}, tmp_path / "mine.toml"
+    grid = {"algorithms": ["mine"], "variants": {"mine": {"algorithm": "gossip", **setting}}}
+    tables, arguments = {
+        "file": (setting, {"config": file}),
+        "recipe": ({**setting, "recipe": {"about": ""}}, {"recipe": file}),
+        "variant": ({"recipe": {"about": "", "grid": grid}}, {"recipe": file}),
+        "one value": ({}, {"vary": {"membership.preset": ["wan"]}}),
+    }[source]
+    file.write_text(tomli_w.dumps(tables))
+    with pytest.raises(ConfigError, match=r"`membership\.preset`"):
+        p2pgan.compare(**arguments, **SMALL, nodes=2)
+
+
+def test_a_variant_with_a_setting_that_its_algorithm_ignores_is_refused(tmp_path):
+    variants = {"half": {"algorithm": "gossip", "fl": {"fraction": 0.5}}}
+    table = {"about": "", "grid": {"algorithms": ["gossip", "half"], "variants": variants}}
+    (tmp_path / "mine.toml").write_text(tomli_w.dumps({"recipe": table}))
+    with pytest.raises(ConfigError, match=r"`fl\.fraction` cannot change .* variant `half`"):
+        p2pgan.compare(tmp_path / "mine.toml", **SMALL, nodes=2)
+
+
+@pytest.mark.filterwarnings("ignore::UserWarning")
+@pytest.mark.parametrize("name", names())
+def test_the_built_in_recipes_apply_their_settings(tmp_path, name):
+    named = recipe(name)
+    planner = Planner(Sources({}), ComparisonDirectory(tmp_path / "new"), unheard, None)
+    runs = plan(named.config, named.grid)
+    assert runs
+    planner._check_effects(named.config, runs, named.grid)
+
+
+def test_the_time_until_a_restart_is_no_axis_without_crashes(tmp_path):
+    vary = {"virtual.restart_s": [1.0, 50.0]}
+    with pytest.raises(ConfigError, match=r"only for `virtual\.crash`"):
+        planned(tmp_path, {}, vary=vary, clock="virtual")
+    assert len(planned(tmp_path, {"virtual": {"crash": 0.01}}, vary=vary, clock="virtual")) == 2
+
+
+def test_long_scenarios_that_differ_in_any_entry_get_their_own_short_names(tmp_path):
+    usual = [f"{second} speed 2 0" for second in range(30)]
+    scenarios = [[*usual[:at], f"{at} speed 3 0", *usual[at + 1 :]] for at in (0, 15, 29)]
+    runs = planned(tmp_path, {}, vary={"virtual.scenario": scenarios}, clock="virtual")
+    made = {cell.run for cell, _ in runs} | {file_name("time", cell.vary) for cell, _ in runs}
+    assert len(made) == 6
+    assert max(map(len, made)) < 220
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:.*left out")
+def test_the_table_names_runs_that_are_left_out_and_faults_that_came_too_late(tmp_path):
+    found = p2pgan.compare(
+        algorithms=["gossip", "fl-gan"],
+        nodes=2,
+        clock="virtual",
+        vary={"virtual.loss": [0.0, 0.1]},
+        virtual={"scenario": ["0.1 speed 2 0", "9000 stop 1"]},
+        out=tmp_path,
+        **SMALL,
+    )
+    for text in (str(found), (tmp_path / "table.md").read_text()):
+        assert "`fl-gan` with `virtual.loss=0.1` is left out" in text
+        assert "`9000 stop 1` never happened" in text
+        assert "`0.1 speed 2 0` never" not in text
+
+
+def test_a_simulation_tells_of_a_fault_that_came_too_late(caplog):
+    virtual = {"train": "none", "scenario": ["0.1 speed 2 0", "9000 stop 1"]}
+    p2pgan.simulate(clock="virtual", nodes=2, iterations=40, virtual=virtual, progress=False)
+    assert "`9000 stop 1` never happened" in caplog.text
+
+
+@pytest.mark.parametrize("setting", ["virtual.loss=0.3", "membership.preset=wan"])
+def test_training_refuses_a_setting_of_another_clock(tmp_path, setting):
+    images = np.random.default_rng(0).integers(256, size=(2, 40, 8, 8), dtype=np.uint8)
+    paths = [str(tmp_path / f"{site}.npy") for site in range(2)]
+    for path, own in zip(paths, images, strict=True):
+        np.save(path, own)
+    words = ["train", *paths, "-i", "2", "--set", setting, "--out", str(tmp_path / "run")]
+    error = CliRunner().invoke(app, words).exception
+    assert isinstance(error, ConfigError)
+    assert setting.partition(".")[0] in str(error)
