@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+from ipaddress import IPv4Address
 from typing import Final
 
 from p2pgan.errors import OverlayError
@@ -24,6 +25,8 @@ _IPC = re.compile(r"ipc://\S+")
 _ANY_HOST = re.compile(r"tcp://\*(?=:)")
 _PORT = re.compile(r"(?<!:):[0-9]+$|\]:[0-9]+$")
 _ANY_PORT = re.compile(r":[*0]$")
+_NUMERIC = re.compile(r"([^:]*\.)?[0-9]+\.?")
+"""Matches a host whose last part is a number. No name has one, so it must be an IPv4 address."""
 
 
 def check_address(address: object, at: str) -> str:
@@ -114,12 +117,30 @@ def address_at(host: str, at: str) -> str:
     Raises:
         OverlayError: if the result is invalid.
     """
-    if host.startswith(("tcp://", "ipc://")):
-        return check_address(host, at)
+    address = host if host.startswith(("tcp://", "ipc://")) else f"tcp://{_with_port(host)}"
+    if _is_reachable(address) and not _is_mistyped(host_of(address) or ""):
+        return address
+    raise OverlayError(
+        expected=f"a host name or IP address, and perhaps `:PORT` (1 to {PORT_MAX})",
+        got=f"`{host}`",
+        at=at,
+        hint="write it like `10.0.0.3:5550`, `lab.example.org` or `[fd00::3]:5550`",
+    )
+
+
+def _with_port(host: str) -> str:
     if host.count(":") > 1 and re.fullmatch(_IPV6, host):
         host = f"[{host}]"
-    has_port = _PORT.search(host) is not None
-    return check_address(f"tcp://{host}" if has_port else f"tcp://{host}:{USUAL_PORT}", at)
+    return host if _PORT.search(host) else f"{host}:{USUAL_PORT}"
+
+
+def _is_mistyped(host: str) -> bool:
+    """Returns whether a host is a wrong IPv4 address, such as `10.0.3` or `10.0.0.3.5550`."""
+    try:
+        IPv4Address(host)
+    except ValueError:
+        return _NUMERIC.fullmatch(host) is not None
+    return False
 
 
 def numbered_addresses(base: str, nodes: Iterable[str], at: str) -> dict[str, str]:

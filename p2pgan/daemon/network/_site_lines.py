@@ -27,6 +27,10 @@ _LABEL: Final = "public-"
 _KEY_BYTES, _CHECK_BYTES = 32, 3
 
 _DIALS_OUT: Final = "(dials-out)"
+_RETYPED_DIALS_OUT: Final = re.compile(r"(?<!\S)[(\[-]*dials?[ _-]?out[)\]]?(?=\s+public-)", re.I)
+
+_SWAPPED: Final = re.compile(r"(?:\S+:\d+|dials-out\)) (?!\(dials-out\))[^:]+")
+"""Matches an address that is followed by a name."""
 
 _BEFORE: Final = re.compile(
     r"""^(?:
@@ -144,7 +148,8 @@ def _site(line: str, at: str) -> RawNode:
             at=at,
             hint=f"{_AGAIN}; if the key came from a `.key_secret` file, {_REPLACE}",
         )
-    words = _bare(_LINK.sub(lambda link: link["text"] or "", line)).rsplit(maxsplit=2)
+    line = _RETYPED_DIALS_OUT.sub(_DIALS_OUT, _LINK.sub(lambda link: link["text"] or "", line))
+    words = _bare(line).rsplit(maxsplit=2)
     words[1:] = [word.strip(_CLOSING) for word in words[1:]]
     if len(words) < 3 or not words[2].startswith(_LABEL) or f" {_LABEL}" in words[0]:
         message = f"the line does not have the form `NAME HOST:PORT {_LABEL}KEY`"
@@ -154,6 +159,8 @@ def _site(line: str, at: str) -> RawNode:
     if _SPLIT_ADDRESS.search(f"{_name_in(node)} {host}"):
         message = "the address seems to have a space in it"
         raise OverlayError(message=message, at=at, hint=f"write it as HOST:PORT; {_AGAIN}")
+    if _SWAPPED.fullmatch(f"{node} {host}"):
+        raise OverlayError(message="the address stands before the name", at=at, hint=_AGAIN)
     address = caller_address(key) if host == _DIALS_OUT else site_address(host, at)
     return RawNode(composed(_name_in(node)), {"address": address, "public_key": key}, at)
 
