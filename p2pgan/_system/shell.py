@@ -1,10 +1,24 @@
 """Suits what a command prints to the shells of this system."""
 
 import io
+import os
 import re
 import shlex
 import sys
 from collections.abc import Mapping
+from pathlib import Path
+
+
+def open_closed_streams() -> None:
+    """Points each standard stream that was closed at the start, as by `>&-`, to the null device.
+
+    The next file or socket would otherwise get its number, and with it all that a library prints.
+    """
+    for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
+        if getattr(sys, name) is None:
+            stream = Path(os.devnull).open(mode, encoding="utf-8")  # noqa: SIM115 - it stays open
+            os.set_inheritable(stream.fileno(), True)
+            setattr(sys, name, stream)
 
 
 def encode_any_text(environment: Mapping[str, str]) -> None:

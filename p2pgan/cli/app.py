@@ -15,7 +15,7 @@ import typer
 
 from p2pgan import __version__
 from p2pgan._system.limits import limit_threads
-from p2pgan._system.shell import encode_any_text
+from p2pgan._system.shell import encode_any_text, open_closed_streams
 from p2pgan.cli import (
     compare,
     config,
@@ -149,6 +149,7 @@ def main() -> None:
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
     limit_threads(os.environ)
     os.environ.update(rejoined(os.environ))
+    open_closed_streams()
     encode_any_text(os.environ)
     if sys.stderr is sys.__stderr__ and sys.stderr and _takes_bytes(sys.stderr):
         raw, encoding = _Remarks(2, "w", closefd=False), sys.stderr.encoding
