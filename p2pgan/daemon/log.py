@@ -72,7 +72,10 @@ class Log:
         if isinstance(body, schema.NodeStopped):
             self.outcome = outcome = self._assessed(body)
             self._write(outcome, record.clock)
-            body = msgspec.structs.replace(body, warnings=warnings_of(outcome.problems) or None)
+            # Readers take warnings without a list of problems for the node's own notes.
+            warnings = warnings_of(outcome.problems) or None
+            problems = body.problems or ([] if warnings else None)
+            body = msgspec.structs.replace(body, warnings=warnings, problems=problems)
         if isinstance(body, schema.CheckpointSaved | schema.SamplesSaved | CheckpointRestored):
             body = msgspec.structs.replace(
                 body, path=os.path.relpath(body.path, self._directory.path)

@@ -145,7 +145,7 @@ class NodeLoop:
         """
         if not self._transport.relayed[0]:
             return
-        say(f"done; relaying for up to {most_s:g} s more, since neighbors are still training")
+        say(f"done; relaying between neighbors until they leave, for up to {most_s:g} s")
         self._timers.clear()
         until_s = self._clock() + most_s
         while self._transport.relayed[0] and not self._requests and self._clock() < until_s:

@@ -125,7 +125,11 @@ class NodeFacts:
                 self.shares, self.left_out = body.shares or {}, body.left_out or ()
             case schema.Confirmed():
                 self.shares = {} if body.is_fetched else self.shares
-                self.confirmed = body
+                # A node that has once asked in vain is no surer because nobody answers now.
+                has_asked = (
+                    self.has_ended_before and self.confirmed and not self.confirmed.is_unasked
+                )
+                self.confirmed = replace(body, is_unasked=None) if has_asked else body
         if isinstance(body, schema.PeerJoined):  # the last step can now be repeated
             self.earlier = [one for one in self.earlier if one.code != "apart"]
         if self._late is None:
@@ -387,8 +391,12 @@ def _problems_of_node(node: str, facts: NodeFacts, run: Facts) -> Iterator[Probl
 
 def _problems_with_neighbors(node: str, facts: NodeFacts, run: Facts) -> Iterator[Problem]:
     yield from facts.earlier
+    # These have lost nothing by a crash: they are in the mean, and have confirmed it since.
+    complete = facts.shares.keys() & (facts.confirmed.nodes if facts.confirmed else ())
     for problem in facts.absences.problems():
         (peer,) = problem.nodes
+        if problem.code == "died" and peer in complete:
+            continue
         if problem.code == "absent" and peer in facts.refusals:
             text = f"`{peer}` never took part, because {facts.refusals[peer]}"
             yield replace(problem, text=text, remedy="start the wrong node anew")

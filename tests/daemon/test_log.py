@@ -2,6 +2,8 @@
 
 import random
 from collections.abc import Callable
+from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -14,6 +16,7 @@ from p2pgan.errors import RecordError
 from p2pgan.protocol.instructions import Record
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.writer import RecordWriter
 from p2pgan.sim.virtual.standin import stand_in
 
 VECTOR = {"peer": "1", "round": 1, "nets": ["G", "D"], "exchange": "0.x.1"}
@@ -198,3 +201,38 @@ def test_a_flush_that_fails_is_a_warning(log):
     write, said = log(Mock(**{"flush.side_effect": RecordError(message="no room", at="disk")}))
     write.settle()
     assert said[0].startswith("warning: no room")
+
+
+def vote(*nodes, **fields):
+    return schema.Confirmed(
+        fingerprint="f", holders=len(nodes), members=2, nodes=[*nodes], **fields
+    )
+
+
+@pytest.mark.parametrize(
+    ("second", "state", "codes"),
+    [
+        ([schema.PeerJoined(peer="1"), vote("0", "1")], "finished", []),
+        ([vote("0", is_unasked=True)], "failed", ["apart", "died"]),
+    ],
+)
+def test_a_failed_vote_is_mended_only_by_a_neighbor_and_then_leaves_no_warning(
+    tmp_path, second, state, codes
+):
+    directory, plan = RunDirectory(tmp_path), stand_in(RunConfig(nodes=2))
+    first = [
+        schema.PeerJoined(peer="1"),
+        schema.VectorReceived(**VECTOR, bytes=4),
+        schema.Averaged(origin="0", nodes=2, shares={"0": 0.5, "1": 0.5}),
+        schema.PeerLost(peer="1", reason="silent"),
+        vote("0"),
+    ]
+    stop = schema.NodeStopped(reason="finished", iterations=1, rounds=1)
+    for bodies in (first, second):
+        path, now = directory.node_events("0"), partial(datetime.now, UTC)
+        with RecordWriter(path, "run", "0", wall=now, time_s=lambda: 0.0) as writer:
+            write = Log(writer, directory, lambda line: None)
+            write.expect(["1"], Mock(node="0", directory=tmp_path, resume=True), plan)
+            for body in (schema.NodeStarted(pid=1, address="a", control="c"), *bodies, stop):
+                write(Record.of(body, 1))
+    assert (write.outcome.state, [one.code for one in write.outcome.problems]) == (state, codes)
