@@ -70,7 +70,7 @@ def keep_local(directory: RunDirectory, node: str, local: Local, say: Say) -> No
     try:
         write_text_atomic(_path(directory, node), msgspec.json.encode(local).decode())
     except (OSError, RecordError) as error:
-        say(f"`--resume` will need this node's options again: {error}")
+        say(f"warning: `--resume` will need this node's options again: {error}")
 
 
 def _path(directory: RunDirectory, node: str) -> Path:

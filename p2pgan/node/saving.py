@@ -191,7 +191,11 @@ def _write(folder: Path, iterations: int, png: bytes) -> Path:
     for number in itertools.count(1):
         path = folder / (f"{iterations}.png" if number == 1 else f"{iterations}-{number}.png")
         if not path.exists():
-            path.write_bytes(png)
+            try:
+                path.write_bytes(png)
+            except OSError:  # a full disk leaves an empty file
+                path.unlink(missing_ok=True)
+                raise
             inherit_privacy(path)
             return path
         if path.read_bytes() == png:

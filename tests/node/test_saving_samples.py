@@ -1,5 +1,6 @@
 """Images that a node's generator makes on its way."""
 
+import errno
 from pathlib import Path
 from typing import Any
 
@@ -84,3 +85,14 @@ def test_saving_disturbs_nothing(tmp_path: Path) -> None:
 def test_too_many_images_are_refused() -> None:
     with pytest.raises(ConfigError, match=r"0 to 1,000, got `1001` - at samples\.images"):
         SamplesConfig(images=1001)
+
+
+def test_a_full_disk_leaves_no_broken_picture(tmp_path: Path, monkeypatch) -> None:
+    def write_nothing(path: Path, _data: bytes) -> None:
+        path.touch()
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    experiment = experiment_of(tmp_path)
+    monkeypatch.setattr(Path, "write_bytes", write_nothing)
+    assert save_samples(experiment, "0", experiment.first_vectors["G"], tmp_path, 20) is None
+    assert not [*tmp_path.glob("samples/*")]
