@@ -91,7 +91,6 @@ class Transport:
         self,
         address: str,
         neighbors: Mapping[str, str],
-        clock: Callable[[], float] = time.monotonic,
         say: Callable[[str], None] = lambda line: None,
         keys: Keyring | None = None,
         station: Station | None = None,
@@ -100,7 +99,7 @@ class Transport:
     ) -> None:
         self._control = ControlSocket()
         self._polled_control: dict[Any, bool] = {}
-        self._clock = clock
+        self._clock = clock = time.monotonic
         self._context = new_context()
         self._poller = zmq.Poller()
         self._wake_receive, self._wake_send = socket.socketpair()

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 import zmq
@@ -55,7 +56,8 @@ def open_party() -> Iterator[Callable[..., Party]]:
             address: str = ANY,
             clock: Callable[[], float] = time.monotonic,
         ) -> Party:
-            transport = Transport(address, neighbors or {}, clock)
+            with patch("p2pgan.daemon.network.transport.time", Mock(monotonic=clock)):
+                transport = Transport(address, neighbors or {})
             stack.callback(transport.close, 0)
             return Party(transport)
 
