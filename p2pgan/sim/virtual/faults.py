@@ -27,6 +27,7 @@ from p2pgan.errors import ConfigError, nearest
 from p2pgan.overlay.graph import Overlay
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.virtual.hardware import read_table
+from p2pgan.types import COORDINATOR
 
 _RandomKind = Literal["crash", "absence", "freeze", "pause", "partition", "full_disk", "late"]
 
@@ -444,6 +445,11 @@ def _check_names(change: Change, overlay: Overlay) -> None:
     for node in sorted(change.nodes - {*overlay.nodes}):
         raise change.error(f"the overlay has no node `{node}`", nearest(node, overlay.nodes))
     if change.verb == "cut" and max(change.nodes) not in overlay.neighbors(min(change.nodes)):
+        if COORDINATOR in overlay.nodes:
+            raise change.error(
+                "workers have links only to their coordinator",
+                f"use `split`, which suits every algorithm, or `cut {COORDINATOR} A`",
+            )
         raise change.error("the overlay has no such link", "`split` parts any nodes from the rest")
     if change.verb == "split" and len(change.nodes) == len(overlay.nodes):
         raise change.error("no node is left on the other side", "name the nodes of one side")

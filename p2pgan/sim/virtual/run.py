@@ -12,6 +12,8 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scenario import KEY as SCENARIO
+from p2pgan.config.scenario import changes
 from p2pgan.errors import ConfigError
 from p2pgan.files import natural
 from p2pgan.gan.checkpoint import Checkpoint, load
@@ -59,6 +61,7 @@ from p2pgan.sim.virtual.standin import StandIn, StandInCohort, rare_collections,
 from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
 from p2pgan.sim.virtual.world import MachineStep, NodeFactory, Observers, Physics, Watch, World
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.notes import note
 from p2pgan.types import COORDINATOR, NETS, Net
 
 LOOKS_PER_RUN: Final = 10
@@ -392,6 +395,8 @@ class VirtualRun:
                     self._scores, self._is_scored = {}, False
         if self.checkers is not None:
             self.checkers.finish()
+        if not is_interrupted:
+            self._note_unplayed()
         self._look_at_end()
         if self._scores:  # nodes that ended early count too
             self._scores = {n: self._latest[n] for n in self.survivors if n in self._latest}
@@ -399,6 +404,18 @@ class VirtualRun:
         on_progress(replace(self.progress(), share=1.0, living=len(self.survivors)))
         self.busy_s = time.monotonic() - begun_s - self._looked_s
         return is_interrupted
+
+    def _note_unplayed(self) -> None:
+        """Says if the run has ended before its scenario. Links and faults decide when it ends."""
+        config = self.design.config.virtual
+        end_s = min(self.world.timeline.now, config.duration_s or math.inf)
+        if late := [change.text for change in changes(config.scenario) if change.at_s > end_s]:
+            later = " and all later entries" if late[1:] else ""
+            note(
+                f"run `{self.name}` ended after {end_s:.3g} s of virtual time, without `{late[0]}`"
+                f"{later} (hint: give earlier times, or raise `virtual.iteration_s`)",
+                SCENARIO,
+            )
 
     def progress(self) -> Progress:
         world = self.world

@@ -62,6 +62,27 @@ def test_a_wrong_entry_is_quoted(entries, said):
     assert entries[-1] in str(error.value)
 
 
+def test_a_cut_between_workers_is_refused_for_its_true_cause():
+    star = LINE.with_hub("coordinator")
+    with pytest.raises(ConfigError, match="only to their coordinator"):
+        planned_outages(["1 cut a b"], star)
+    assert [one.kind for one in planned_outages(["1 cut coordinator a"], star)] == ["cut"]
+
+
+@pytest.mark.parametrize(
+    ("scenario", "said"),
+    [
+        (["0.1 split 0", "0.2 heal"], []),
+        (["0.1 speed 2 0", "900 speed 1 0"], ["without `900 speed 1 0` (hint"]),
+        (["990 heal", "930 split 0"], ["without `930 split 0` and all later entries"]),
+    ],
+)
+def test_a_run_that_ends_before_its_scenario_says_so(virtual, caplog, scenario, said):
+    virtual(made_up={"train": "none", "scenario": scenario})
+    notes = [text for text in caplog.messages if "virtual.scenario" in text]
+    assert all(part in text for part, text in zip(said, notes, strict=True))
+
+
 def test_nothing_crosses_a_cut_or_a_split_until_it_heals(tmp_path):
     log = records(tmp_path, "5 cut 0 1", "20 heal 1 0", "30 split 1 2", "45 heal")
     assert links_used(log, 5, 20) == {"12", "23", "03"}
