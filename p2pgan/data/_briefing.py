@@ -192,7 +192,7 @@ def mask_lines(rules: Rules, sites: Mapping[str, OwnImages]) -> tuple[list[str],
     ]
     doubts += _background_doubts(rules, sites, meaning)
     for site, own in sites.items():
-        doubts += [*_inverted(site, own), *_rims(site, own, labels)]
+        doubts += [*_inverted(rules, site, own, meaning), *_rims(site, own, labels)]
     common = marks.intersection(*(own.mask_marks for own in sites.values()))
     absent = {mark[1:] for mark in common if mark.startswith(ABSENT)}
     if REST in meaning.background or any(mark.startswith(SOFT) for mark in marks):
@@ -248,18 +248,28 @@ def _filled_shares(own: OwnImages) -> np.ndarray:
     return np.asarray(np.max([one / max(1, one.sum()) for one in counts], axis=0))
 
 
-def _inverted(site: str, own: OwnImages) -> Iterator[str]:
-    """Yields a warning if labels fill the edges of some masks, and hardly touch those of most."""
-    parts = (one for one in (own.dataset.masks, own.dataset.test_masks) if one is not None)
+def _inverted(rules: Rules, site: str, own: OwnImages, meaning: Meaning) -> Iterator[str]:
+    """Yields a warning if labels fill the edges of some masks, and hardly touch those of most.
+
+    Raises:
+        ChoiceError: if most of those enclose background, as a tile inside an object would not.
+    """
+    parts = [one for one in (own.dataset.masks, own.dataset.test_masks) if one is not None]
     edges_MN = np.vstack([np.hstack([m[:, 0], m[:, -1], m[..., 0], m[..., -1]]) for m in parts])
     shares_M = ((edges_MN > 0) & (edges_MN != VOID)).mean(axis=1)
     filled, free = (shares_M > _NEARLY_ALL).sum(), (shares_M < 1 - _NEARLY_ALL).sum()
     if 0 < filled < free and filled + free > _NEARLY_ALL * len(shares_M):
-        yield (
-            f"warning: labels fill the edges of {filled:,} of the {len(shares_M):,} masks"
-            f"{at_site(site)}, but hardly touch those of the others; if these masks are inverted "
-            "or should be empty, correct them"
+        doubt = (
+            f"labels fill the edges of {filled:,} of the {len(shares_M):,} masks{at_site(site)}, "
+            "but hardly touch those of the others"
         )
+        remedy = "if these masks are inverted or should be empty, correct them"
+        has_hole_M = np.concatenate([masks.min(axis=(1, 2)) == 0 for masks in parts])
+        holed = (has_hole_M & (shares_M == 1)).sum()
+        if 2 * holed > filled and holed > 1 and not meaning.background:
+            hint = f"{remedy}; if they are right, use `--set mask_background=0`"
+            rules.ask(ChoiceError(message=doubt, at="the masks", hint=hint))
+        yield f"warning: {doubt}; {remedy}"
 
 
 def _rims(site: str, own: OwnImages, labels: Sequence[str]) -> Iterator[str]:

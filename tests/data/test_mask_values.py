@@ -361,7 +361,7 @@ def test_binary_masks_of_any_depth_are_one_label_and_never_void():
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [
-        (lambda mask, n: 255 * ((mask > 0) ^ (n < 2)), "fill the edges of 2 of the 12"),
+        (lambda mask, n: 255 * ((mask > 0) | (n < 2)), "fill the edges of 2 of the 12"),
         (
             lambda mask, n: ndimage.uniform_filter(4.0 * (mask > 0), 2),
             "only between a lower and a higher",
@@ -378,6 +378,19 @@ def test_masks_that_a_tool_has_spoiled_get_a_warning(seed, spoil, words):
         save(f"a/masks/{n}.png", np.uint8(spoil(mask, n)))
     said = warnings_of("a")
     assert words in said if words else not said
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_some_inverted_masks_stop_the_run_unless_the_background_is_confirmed(seed):
+    rng = np.random.default_rng(seed)
+    for n in range(12):
+        image, mask = drawn(rng, (64, 64), labels=2)
+        mask[:3] = mask[-3:] = mask[:, :3] = mask[:, -3:] = 0
+        save(f"a/images/{n}.png", image)
+        save(f"a/masks/{n}.png", np.uint8(255 * ((mask > 0) ^ (n < 2 + seed))))
+    with pytest.raises(DataError, match=r"inverted.*mask_background=0"):
+        warnings_of("a")
+    assert "fill the edges" in warnings_of("a", mask_background=["0"])
 
 
 def test_two_neighboring_grays_are_two_labels_only_if_the_user_says_so():
