@@ -240,9 +240,9 @@ def test_a_file_of_a_split_that_is_not_understood_is_named(root, tests, name):
 def test_a_table_names_its_groups_and_a_folder_of_copies(root, rng):
     fill(root, rng, "all_part_1/x{}.png", "all_part_2/y{}.png")
     rows = (f"{x}{n // 2},{x}{n},{'ab'[n % 2]}" for x in "xy" for n in range(10))
-    text(root / "about.csv", "lesion_id,image_id,dx", *rows)
+    text(root / "about.csv", "plant_id,image_id,dx", *rows)
     said = Read(root).said
-    assert ("`site.patient_column=lesion_id`" in said, "are patients" in said) == (True, False)
+    assert ("`site.patient_column=plant_id`" in said, "are patients" in said) == (True, False)
     fill(root, rng, "copy_part_1/x{}.png", "copy_part_2/y{}.png")
     assert "`site.skip` leaves out copies" in Read(root).warnings
 

@@ -33,6 +33,8 @@ CERTAIN = (
     "{kind}/S{p}_x{n}00_y256.png",
     "{kind}/{id}_slice{n}.png",
     "{kind}/wsi{p}/{n}.png",
+    "{kind}/Patient.{p}.{n}.png",
+    "{kind}/paciente{p}_{n}.png",
     "{kind}/op{p}.mp4_{n:04}.png",
     "{kind}/{name}_MOV-{n}_jpg.rf.0a.png",
 )
@@ -44,6 +46,12 @@ DOUBTFUL = (
     "{kind}/{name}_tile_{n}.png",
     "{kind}/A{p}_{n}00_512.png",
     "{kind}/{id}_{n}.png",
+    "{kind}/{id}-{n:04}.png",
+    "{kind}/{id}.{n}.png",
+    "{kind}/P{p:03}_img{n}.png",
+    "{kind}/{kind}_pt{p}_left_{n}.png",
+    "{kind}/Patient {name} ({n}).png",
+    "{kind}/VID_20240501_{id}_{n:04}.png",
 )
 WAYS = {
     "a simulation": {"dataset": "folder:scans", "nodes": 2},
@@ -137,6 +145,53 @@ def test_other_names_make_no_patients(layout):
     assert {26, 27} <= trained(planned())[0]
 
 
+ORDINARY = (
+    "{kind}/IMG_{count:04}.jpg",
+    "{kind}/{kind}.{n}.jpg",
+    "{synset}/{synset}_{count}.JPEG",
+    "{kind}/{synset}_{n}.JPEG",
+    "{k:03}/{count}.png",
+    "{k:02}000/{count}.png",
+    "{k:05}/{k:05}_{half:05}_{n:05}.png",
+    "{kind}/c{k}_{n}.png",
+    "{kind}/r_{n}_100.jpg",
+    "{kind}/cam{half}_{n}.png",
+    "{kind}/{kind}_patch_{n}.png",
+    "{kind}/{kind}_1024_{n}.png",
+    "{kind}/Scan_2024-05-01_{n:03}.png",
+    "{kind}/1.2.826.0.1.3680043.{count}.png",
+    "{kind}/{kind}_photos/{n}.png",
+    "{kind}/1920x1080/{n}.png",
+    "{kind}/resized_256/{n}.png",
+    "{kind}/batch_000{half}/{n}.png",
+)
+
+
+def planned_unasked(path="scans"):
+    given = {"data": path, "nodes": 1, "batch_size": 2, "score.scorer": "random"}
+    config = with_settings(RunConfig(), given)
+    return prepare(with_settings(config, best_settings(config, given, "daemon", Path())), Path())
+
+
+@pytest.mark.parametrize("layout", ORDINARY)
+def test_ordinary_layouts_raise_no_question_and_lose_no_image(layout):
+    rng = np.random.default_rng(0)
+    for count in range(60):
+        k, n = divmod(count, 20)
+        names = {"kind": ("daisy", "iris", "rose")[k], "synset": f"n0{1440764 + 911 * k}"}
+        name = layout.format(k=k, n=n, half=n % 2, count=count, **names)
+        picture(Path("scans", name), rng.integers(256, size=(8, 8), dtype=np.uint8))
+    data = planned_unasked().dataset
+    assert (len(data.images) + len(data.test_images), data.patients) == (60, None)
+
+
+def test_the_question_offers_the_sign_that_ends_the_ids():
+    write("{kind}/P{p:03}_{n}.png", np.random.default_rng(0))
+    with pytest.raises(ChoiceError, match=r"site\.together=name:_`"):
+        planned()
+    assert max(trained(planned(**{"site.together": "name:_"}))[0]) < 26
+
+
 @pytest.mark.parametrize("layout", ["MRN{id}/{kind}{n}.png", "{name}^ADA/{kind}{n}.png"])
 def test_top_folders_are_patients_in_a_run_without_classes(layout):
     write(layout, np.random.default_rng(0))
@@ -216,17 +271,46 @@ def of_three_patients(key, values):
             picture(Path(path := "scans", f"{n}.png"), pixels)
         rows = (f"{n}.png,{values[n % 3]}" for n in range(75))
         Path("scans/labels.csv").write_text("\n".join([f"file,{key}", *rows]))
-    given = {"data": path, "nodes": 1, "batch_size": 2, "score.scorer": "random"}
-    config = with_settings(RunConfig(), given)
-    return prepare(with_settings(config, best_settings(config, given, "daemon", Path())), Path())
+    return planned_unasked(path)
 
 
 @pytest.mark.parametrize(
-    "key", ["patient_code", "Patient Identifier", "Record No", "patient_ids[]", "subjects[]"]
+    "key",
+    [
+        *("patient_code", "Patient Identifier", "Record No", "patient_ids[]", "subjects[]"),
+        *("pt_id", "donor", "slide_id", "video_id", "StudyInstanceUID", "mrn[]", "slide_ids[]"),
+    ],
 )
 def test_patients_are_found_under_the_names_that_people_give_them(key):
     with pytest.raises(DataError, match="at least 16 patients"):
         of_three_patients(key, ["a7", "b9", "c3"])
+
+
+@pytest.mark.parametrize("source", ["path", "column", "table"])
+def test_the_slides_of_one_patient_count_once(source):
+    write(
+        "{kind}/" + ("patient{p}_{n}.png" if source == "path" else "{p}-{n}.png"),
+        np.random.default_rng(0),
+    )
+    files = [path.relative_to("scans") for path in Path("scans").rglob("*.png")]
+    slides = ["file,slide_id", *(f"{file},q{n}" for n, file in enumerate(files))]
+    people = ["patient", *(file.name.split("-")[0] for file in files)]
+    if source == "column":
+        slides = [*map(",".join, zip(slides, people, strict=True))]
+    elif source == "table":
+        rows = map("{},{}".format, ["file", *files], people)
+        Path("scans/who.csv").write_text("\n".join(rows))
+    Path("scans/about.csv").write_text("\n".join(slides))
+    assert max(trained(planned())[0]) < 26
+
+
+def test_patients_in_merged_cells_raise_a_question():
+    write("{p}-{n}.png", np.random.default_rng(0))
+    names = sorted(path.stem.split("-") for path in Path("scans").iterdir())
+    rows = (f"{p}-{n}.png,{p * (n == '1')}" for p, n in names)
+    Path("scans/metadata.csv").write_text("\n".join(["file,patient", *rows]))
+    with pytest.raises(ChoiceError, match="patient above"):
+        planned_unasked()
 
 
 @pytest.mark.parametrize(

@@ -21,12 +21,22 @@ PATIENT: Final = re.compile(
 _PATIENT_LIKE: Final = re.compile(
     r"(patient(en)?|subject|participant)(s|ids|uid|code|key|hash|identifier|num|nummer)"
     r"|(medical)?record(id|no|number)"
+    r"|(pt|subj|donor|proband|pa[cz]iente?)(id|no|nr|number)?|(anon|pseudo|nhs)(id|no|number)"
+    r"|pseudonym"
+)
+_WHOLES: Final = (
+    re.compile(r"study(instance)?u?id|(exam|examination|visit)id|accession(no|number)?"),
+    re.compile(r"(slide|wsi)(id|no|name)?|video(id|no|name)"),
+    re.compile(r"series(instance)?u?id|(lesion|specimen|volume)id"),
 )
 _SPLIT_HEADER: Final = re.compile(
     r"(data|train(val)?test)?(split|set|subset|partition|usage|phase)(name)?"
 )
 _FLAG: Final = re.compile(r"is(train|training|test|val|valid|validation)(?:ing)?(?:set|image)?")
 """Patterns for column headers, matched in lower case without spaces or punctuation."""
+
+OF_A_PATIENT: Final = "part "
+"""Begins an id from a column of slides, videos or studies, of which a patient may have several."""
 
 SIDES: Final = {
     **dict.fromkeys(TRAINING, False),
@@ -67,8 +77,29 @@ def column_key(cell: str) -> str:
 
 def patient_header(header: Header) -> re.Pattern[str]:
     """Returns the pattern for a table's column of patients. Rare names yield to the usual ones."""
-    is_usual = any(PATIENT.fullmatch(column_key(name)) for name in header.values())
-    return PATIENT if is_usual else _PATIENT_LIKE
+    keys = [*map(column_key, header.values())]
+    kinds = (PATIENT, _PATIENT_LIKE, *_WHOLES)
+    return next((kind for kind in kinds if any(map(kind.fullmatch, keys))), PATIENT)
+
+
+def is_of_a_patient(name: str) -> bool:
+    """Returns whether a column holds the ids of slides, videos or studies, and not of patients."""
+    return any(kind.fullmatch(column_key(name)) for kind in _WHOLES)
+
+
+def check_not_merged(rules: Rules, name: str, cells: Sequence[str], at: str) -> None:
+    """Asks about a column that names each patient only once, as merged cells are saved."""
+    filled = [cell for cell in cells if cell]
+    is_merged = len(filled) == len({*filled}) <= len(cells) * 2 / 3 and all(cells[:1])
+    if is_merged and rules.together in ("auto", "patient"):
+        rules.ask(
+            ChoiceError(
+                message=f"cannot tell whether the empty cells of the column `{name}` belong to the "
+                "patient above them",
+                at=at,
+                hint="name the patient in every row, or write `n/a` where it is unknown",
+            )
+        )
 
 
 def check_not_patients(rules: Rules, name: str, cells: Sequence[str], at: str) -> None:

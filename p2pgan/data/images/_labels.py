@@ -287,7 +287,7 @@ def _applied(
         files[inside] = replace(
             file,
             label=file.label or entry.label,
-            patient=file.patient or entry.patient,
+            patient=_patient_of(file, entry),
             is_test=file.is_test if entry.is_test is None else entry.is_test,
         )
     if roles.label is not None and not roles.is_filling:
@@ -315,6 +315,12 @@ def _split(table: Table, known: _Known, notes: list[str]) -> tuple[int | None, b
     is_used = not (known.has_test_folder or known.is_elsewhere(split, table.others))
     rules = table.rules._replace(split=split if is_used else "none")
     return _columns.split_column(rules, table.others, table.columns, table.at, notes), is_used
+
+
+def _patient_of(*entries: ImageEntry) -> str:
+    """Returns the first id of a patient that the tables give, or else that of a slide or study."""
+    ids = [entry.patient for entry in entries if entry.patient]
+    return min(ids, key=lambda one: one.startswith(_columns.OF_A_PATIENT), default="")
 
 
 def _partial_roles(table: Table, known: _Known, notes: list[str]) -> _Roles:
@@ -449,6 +455,12 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
     strangers, conflict = [], None
     refusal = _error_kind(table.rules, split, has_patients=patient is not None)
     notes += table.remarks
+    mark = ""
+    if patient is not None:
+        name = table.others[patient]
+        _columns.check_not_merged(table.rules, name, columns[patient], table.at)
+        if _columns.is_of_a_patient(name) and not table.rules.patient_column:
+            mark = _columns.OF_A_PATIENT
     for row, (line, files) in enumerate(zip(table.lines, table.images, strict=True)):
         cell = columns[table.place][row]
         cells = ["" if n is None else visible(columns[n][row]) for n in (label, patient)]
@@ -457,6 +469,7 @@ def _listed(table: Table, roles: _Roles, notes: list[str]) -> _Entries:
             raise refusal(message=message, at=line, hint="remove the tab")
         kind, who = ("" if MISSING.fullmatch(one) else one for one in cells)
         kind, who = _whole(kind), number(_whole(unicodedata.normalize("NFKC", who)).casefold())
+        who = who and mark + who
         if len(files) > 1:
             raise refusal(**_ambiguous(table, row))
         if not files:

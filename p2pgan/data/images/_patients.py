@@ -7,10 +7,19 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from p2pgan.data.images._columns import OF_A_PATIENT
 from p2pgan.data.images._people import is_person
 from p2pgan.data.images._rules import ChoiceError, Rules
 from p2pgan.data.images._sequences import sequence_in
-from p2pgan.data.images._words import is_filler, is_id, is_part, may_be_patients, side_of, words_of
+from p2pgan.data.images._words import (
+    SYNSET,
+    is_filler,
+    is_id,
+    is_part,
+    may_be_patients,
+    side_of,
+    words_of,
+)
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import ImageEntry, plain
@@ -104,7 +113,8 @@ def _by_ids(found: FittedImages, *, guesses: bool) -> Ids:
         owners = owners_of(found.files, uses_classes=rules.needs_labels, guesses=guesses)
     names, sources = [], []
     for file, tag, owner in zip(found.files, tags, owners, strict=True):
-        if file.patient:
+        is_outranked = file.patient.startswith(OF_A_PATIENT) and (tag in ids or owner.is_certain)
+        if file.patient and not is_outranked:
             name, source = file.patient, "the table" if found.patients else "the array"
         elif tag in ids:
             name, source = tag, "DICOM tags"
@@ -146,13 +156,24 @@ def _with_guesses(path: Path | str, found: FittedImages, certain: Ids) -> Ids:
         min(at_stake).split("/")[-1] in map(plain, f.inside[:-1]) for f in found.files
     )
     if_so = "use `--set site.together=folder`" if are_folders else "name them with `--labels FILE`"
+    if ending := _ending(found.files, guessed[0]):
+        if_so = f"use `--set site.together=name:{ending}`"
+    what = "files in" if min(at_stake).endswith("/") else "files that begin with"
     other = "patient" if any(certain[1]) else "file" if any(certain[0]) else "none"
     raise ChoiceError(
-        message=f"cannot tell whether the {'folders' if are_folders else 'files that begin with'} "
+        message=f"cannot tell whether the {'folders' if are_folders else what} "
         f"{names_text(at_stake, 3)} are each of one patient, video or slide",
         at=str(path),
         hint=f"if they are, {if_so}; if not, use `--set site.together={other}`",
     )
+
+
+def _ending(files: Sequence[ImageEntry], names: Sequence[str]) -> str:
+    """Returns the sign that ends these names in all file names and is in none of them, if any."""
+    for sign in "_-.":
+        if [plain(file.inside[-1]).partition(sign)[0] for file in files] == [*names]:
+            return sign
+    return ""
 
 
 def _counts(rules: Rules, files: Sequence[ImageEntry], names: Sequence[str]) -> Counter[str]:
@@ -268,9 +289,11 @@ def tell(groups: Groups, is_test: Sequence[bool], say: Say) -> None:
         )
 
 
+_PATIENT_WORD: Final = "patient(?:in|e)?|pa[cz]iente?|participant|proband|subject|donor|患者"
+
 _PATIENT: Final = re.compile(
-    r"(?<![a-z])(patient|person|participant|subject|subj|sub|case|pat|pid|mrn)"
-    r"(?:[-_ ]?(?:id|no|nr))?[-_ ]?0*([0-9]+)",
+    rf"(?<![a-z])({_PATIENT_WORD}|person|subj|sub|case|pat|pid|mrn)"
+    r"(?:[-_ ]?(?:id|no|nr))?[-_ .#]{0,2}0*([0-9]+)",
     re.IGNORECASE,
 )
 """Matches a patient id in the name of a file or folder."""
@@ -310,27 +333,41 @@ _CUT_FROM: Final = re.compile(
 )
 """Matches a name that begins with that of a video, slide or scan, as `op7.mp4_0012` does."""
 
-_COUNTED: Final = re.compile(r"(.+?)[-_ ]+\(?[0-9]{1,3}\)?")
+_COUNTED: Final = re.compile(r"(.+?)[-_. ]+\(?[a-zA-Z]{0,5}[0-9]{1,6}\)?")
 _PLACED: Final = re.compile(r"(.*[0-9].*?)[-_][0-9]{1,6}[-_][0-9]{1,6}")
 """They match a name that ends in a counter, and in two coordinates."""
 
 _DATE: Final = re.compile(r"(?<![0-9])(19|20)[0-9]{2}([-_.]?[01][0-9][-_.]?[0-3][0-9])?(?![0-9])")
 
+_SIZE: Final = re.compile(r"[0-9]{2,4}[xX][0-9]{2,4}|(?<![0-9])(720p|1080p|1024|2048|4096)$")
+"""Matches the size of an image in pixels."""
+
+_UID: Final = re.compile(r"[0-9]+(\.[0-9]+){3}")
+
+_CODE: Final = re.compile(
+    r"(?<![a-z0-9])(?P<letters>[a-z]{1,3})([0-9]{1,4}|[-_][0-9]{2,4})(?![a-z0-9])"
+    rf"|(?<![a-z])({_PATIENT_WORD}|slide)([-_ ]\w|[a-z][0-9])"
+    r"|(?=[a-f]*[0-9])[0-9a-f]{8}-[0-9a-f]{4}-",
+    re.IGNORECASE,
+)
+"""Matches what is too short or too odd for a record's number, such as `P07` or `patient_Lund`."""
+
 _RECORD: Final = re.compile(r"[a-zA-Z].*[0-9]{4}|[0-9]{4}.*[a-zA-Z]|[0-9]{5}")
 """Matches a number that is long enough for a medical record."""
 
-_VISIT: Final = re.compile(r"(?i)study|series|visit|exam|^se?[0-9]|^[0-9]+(\.[0-9]+){3}")
+_VISIT: Final = re.compile(rf"(?i)study|series|visit|exam|^se?[0-9]|^{_UID.pattern}")
 """Matches the names of which one patient may have several."""
 
 _NOBODY: Final = re.compile(
     r"(subset|part|batch|shard|chunk|fold|dis[ck]|export|site|cent(er|re)|hospital|clinic|scanner"
     r"|camera|device|year|class|label|category|type|grade|stage|level|view|left|right|axial"
-    r"|coronal|sagittal|dicom|raw|original|augmented|extra|more|other|new|old)s?"
+    r"|coronal|sagittal|dicom|raw|original|augmented|extra|more|other|new|old"
+    r"|photo|sample|resized|cropped|(pre)?processed|thumbnail|aug|cam|cls|day|run|gen|v)s?"
 )
 """Matches the words that tell where images are from or what they show, but not whose they are."""
 
-_NOBODY_CODE: Final = re.compile(r"[0-9]+[xX]|[0-9]{3}[A-Z_]{5}|(19|20)[0-9]{2}")
-"""Matches a magnification, a camera's folder such as `100CANON`, and a year."""
+_NOBODY_CODE: Final = re.compile(r"[0-9]+[xX][0-9]*|[0-9]+px?|[0-9]{3}[A-Z_]{5}|(19|20)[0-9]{2}")
+"""Matches a magnification, a size, a camera's folder such as `100CANON`, and a year."""
 
 
 class Owner(NamedTuple):
@@ -339,6 +376,8 @@ class Owner(NamedTuple):
     name: str = ""
     is_certain: bool = False
     is_folder: bool = False
+    is_code: bool = False
+    """Whether the name may as well stand for the class, as in `c3_001.png`."""
 
 
 def owners_of(
@@ -352,22 +391,47 @@ def owners_of(
     folders = [_folders(file, uses_classes=uses_classes) for file in files]
     # The top folders are usually classes, even if the run does not use them.
     tops = {own[0] for own, has_top in folders if has_top and own}
-    first = 0 if may_be_patients(tops) else 1
+    first = 0 if may_be_patients(tops) and not _count_from_zero(tops) else 1
     candidates = [[*filter(_may_be_owner, own[first * has_top :])] for own, has_top in folders]
     views = _views(files, candidates)
     owners = []
     for file, own in zip(files, candidates, strict=True):
         found = _owners(file, [name for name in own if name not in views])
         owners.append(next((one for one in found if guesses or one.is_certain), Owner()))
-    return owners
+    if _codes_divide_classes(files, owners):
+        return owners
+    return [Owner() if one.is_code else one for one in owners]
+
+
+def _codes_divide_classes(files: Sequence[ImageEntry], owners: Sequence[Owner]) -> bool:
+    """Returns whether there are more codes than classes, and some images of a class share one."""
+    pairs = zip(files, owners, strict=True)
+    sizes = Counter((one.name, file.label) for file, one in pairs if one.is_code)
+    codes, classes = {code for code, _ in sizes}, {file.label for file in files}
+    return len(codes) > len(classes) and max(sizes.values()) > 1
+
+
+def _count_from_zero(folders: Collection[str]) -> bool:
+    """Returns whether folders are numbered as programs number classes and shards."""
+    if len(folders) < 2 or not all(map(str.isdecimal, folders)):
+        return False
+    numbers = sorted(map(int, folders))
+    return numbers == [place * numbers[1] for place in range(len(numbers))]
 
 
 def _folders(file: ImageEntry, *, uses_classes: bool) -> tuple[list[str], bool]:
     """Returns a file's folders but its split and class, and whether the first is a top folder."""
-    others = [name for name in map(plain, file.others) if name != file.label]
+    others = [name for name in map(plain, file.others) if not _repeats(name, file.label)]
     if file.label not in map(plain, file.inside[:-1]):
         return others, True
     return (others, False) if uses_classes else ([file.label, *others], True)
+
+
+def _repeats(name: str, label: str) -> bool:
+    """Returns whether a name says no more than the class does, as `Cat_photos` in `cat`."""
+    rest = [*words_of(name.casefold().replace(label.casefold(), " ", 1))]
+    is_in_name = bool(label) and label.casefold() in name.casefold()
+    return is_in_name and all(is_filler(word) or _NOBODY.fullmatch(word) for word in rest)
 
 
 def _views(files: Sequence[ImageEntry], folders: Sequence[Collection[str]]) -> set[str]:
@@ -415,17 +479,38 @@ def _source_in(file: ImageEntry) -> Owner:
     if whole_file := _CUT_FROM.match(stem):
         return Owner(whole_file[1], is_certain=True)
     if piece := _PIECE.search(stem):
-        if whole := stem[: piece.start()].rstrip("-_. [("):
+        whole = stem[: piece.start()].rstrip("-_. [(")
+        if whole and not (_repeats(whole, file.label) and not is_id(whole)):
             return Owner(whole, is_certain=bool(re.search("[0-9]", whole)))
+        if (piece[2] or "").lower() in ("tile", "patch") and _is_in_class_folder(file):
+            return Owner()
         return Owner("/".join((*file.stored[:-1], "")) or "./", is_folder=True)
-    if (source := _SOURCE.search(stem)) and re.search("[0-9]", stem[source.end() :]):
+    source = _SOURCE.search(
+        _DATE.sub(lambda date: "?" * len(date[0]) if date[2] else date[0], stem)
+    )
+    if source and re.search("[0-9]", stem[source.end() :]):
         return Owner(stem[: source.end()], is_certain=True)
     if (placed := _PLACED.fullmatch(stem)) and not _DATE.search(stem):
-        return Owner(placed[1])
+        return Owner() if placed[1] == file.label else Owner(placed[1])
     counted = _COUNTED.fullmatch(stem)
-    if counted and counted[1] != file.label and (_is_record(counted[1]) or is_person(counted[1])):
+    if not counted or counted[1] == file.label or _UID.match(stem):
+        return Owner()
+    if _is_record(counted[1]) or is_person(counted[1]):
         return Owner(counted[1])
-    return Owner()
+    return Owner(counted[1], is_code=True) if _has_code(counted[1], file.label) else Owner()
+
+
+def _is_in_class_folder(file: ImageEntry) -> bool:
+    return bool(file.label) and not file.others and not is_id(file.label)
+
+
+def _has_code(name: str, label: str) -> bool:
+    words = ((code["letters"] or "").lower() for code in _CODE.finditer(_DATE.sub("", name)))
+    return any(not (word == label.lower() != "" or _names_nobody(word)) for word in words)
+
+
+def _names_nobody(word: str) -> bool:
+    return is_filler(word) or side_of(word) is not None or bool(_NOBODY.fullmatch(word))
 
 
 def _is_numbered(name: str) -> bool:
@@ -433,7 +518,7 @@ def _is_numbered(name: str) -> bool:
 
 
 def _is_record(name: str) -> bool:
-    return bool(_RECORD.search(_DATE.sub("", name)))
+    return bool(_RECORD.search(_DATE.sub("", _SIZE.sub("", SYNSET.sub("", name)))))
 
 
 @lru_cache(maxsize=4096)
@@ -445,6 +530,8 @@ def _may_be_owner(folder: str) -> bool:
     if is_part(folder) or _NOBODY_CODE.fullmatch(folder) or side_of(folder) is not None:
         return False
     if words and all(map(is_filler, words)):
+        return False
+    if words and all(map(_names_nobody, words)) and not re.search("[1-9][0-9]{4}", folder):
         return False
     is_kind = any(map(_NOBODY.fullmatch, words)) or bool(sequence_in(folder))
     return not is_kind or _is_record(folder)

@@ -53,15 +53,29 @@ _THINGS: Final = """
     long low lung malignant mask mass mild moderate muscle nerve new no nodule non not old open
     other plant polyp red retina right ripe river road rot rust scan sea severe sick side skin small
     soft spot stone tissue tree true very water wet white wild with without yellow young
+
+    air animal ant apple aircraft bag ball banana bar bean bear bee beef beetle bike bird blight
+    board boat bottle bowl box bread bridge british bug building bulldog bus butterfly cable cake
+    can cap card chair cheese cherry chicken chip chocolate city cloud coffee collie corn cow crack
+    cream cup curry deer delicious desert dish door duck eagle egg egyptian fire fish flower fly
+    food fox french fried frog game german giant glass golden grape grass great hair hat hole horse
+    hound house ice insect italian japanese juice lamp leg lemon machine meat metal mildew milk mold
+    monkey mountain mouse mushroom night nut oak oil onion orange owl panda paper pasta pepper
+    persian phone pie pine pink pizza plane plastic plate poodle pork pot potato purple rabbit rain
+    retriever ring rock roll roof room rotten salad sand sandwich sauce scab scratch shark sheep
+    shepherd shirt shoe shorthair snake snow soil soup spaniel spider sport squirrel station steak
+    steel street sugar surface sweet table tea terrier tiger tomato tool tooth tower toy traffic
+    truck turtle vehicle virus waste weed whale wheat wheel window wine wire
 """
 _THING: Final = re.compile(
-    "|".join(_THINGS.split())
-    + r"|.{3,}(al|ary|ate|ed|emia|ent|ful|ic|ing|ion|itis|ity|ive|less|oma|onia|osis|ous|ular|ure)"
+    f"({'|'.join(_THINGS.split())})s?"
+    r"|.{3,}(al|ary|ate|ed|emia|ent|ful|ic|ing|ion|itis|ity|ive|less|oma|onia|osis|ous|ular|ure)"
 )
 """Matches words that are frequent in the names of classes, and rare in those of people."""
 
 _FULL_NAME: Final = re.compile(r"[A-Z][a-z]+([-_. ]{0,2}[A-Z][a-z]+){1,2}")
-_TWO_WORDS: Final = re.compile(r"[A-Za-z]{3,}[-_. ][A-Za-z]{3,}")
+_TWO_WORDS: Final = re.compile(r"(?![A-Z][a-z]+[-_. ][a-z])[A-Za-z]{3,}[-_. ][A-Za-z]{3,}")
+"""Matches two words, unless they are written as a species is, such as `Acer_rubrum`."""
 
 _FEW: Final = 8
 """Among more folders than this, two words in lower case are the usual name of a class."""

@@ -46,6 +46,9 @@ _ID: Final = re.compile(
 )
 """Matches folder names such as `patient7`, `part_2`, `00003`, `2024-05-01` and `100CANON`."""
 
+SYNSET: Final = re.compile(r"(?<![a-zA-Z0-9])n(0[0-9]|1[0-5])[0-9]{6}(?![0-9])")
+"""Matches the name of a class of ImageNet, such as `n01440764`."""
+
 _SUBJECT: Final = re.compile(r"sub-[a-zA-Z0-9]+|derivatives|sourcedata")
 """Matches the folder of a BIDS subject, and those that lie beside it."""
 
@@ -123,6 +126,8 @@ def is_everyday(name: str) -> bool:
 
 def is_id(name: str) -> bool:
     """Returns whether a name looks like that of a patient, a date or a storage folder."""
+    if SYNSET.match(name):
+        return False
     return bool(_ID.fullmatch(name) or _SUBJECT.fullmatch(name) or is_part(name))
 
 
@@ -141,7 +146,7 @@ def may_be_patients(names: Collection[str]) -> bool:
 
 def _is_code(name: str, common: Collection[str]) -> bool:
     """Returns whether a name has a number, and no real word beside those that are `common`."""
-    words = words_of(name)
+    words = words_of(SYNSET.sub("", name))
     if not any(word.isdigit() for word in words) or any(map(_KIND.fullmatch, words)):
         return False
     own = (word for word in words if word.isalpha() and word not in common)

@@ -33,7 +33,17 @@ CLASSES: Final = ("class_names", "classes", "label_names")
 MASKS: Final = ("mask", "masks", "seg", "segs", "segmentation", "segmentations")
 GROUPS: Final = tuple(
     noun + ending
-    for noun in ("group", "patient", "subject", "participant")
+    for noun in (
+        "patient",
+        "subject",
+        "participant",
+        "pid",
+        "mrn",
+        "group",
+        "case",
+        "slide",
+        "video",
+    )
     for ending in ("", "s", "_id", "_ids", "id", "ids")
 )
 """Recognized array names without their split; `""` matches a bare `train` or `test`."""
@@ -109,7 +119,11 @@ def read_arrays(rules: Rules, path: Path) -> tuple[list[ArrayPart], Counter[str]
     used = set(images)
 
     def beside(part: str, kinds: Sequence[str]) -> str | None:
-        name = next((n for n, key in keys.items() if key.part == part and key.kind in kinds), None)
+        names = [n for n, key in keys.items() if key.part == part and key.kind in kinds]
+        if kinds is GROUPS:  # a patient may have several slides, and `videos` may hold pixels
+            names = [name for name in names if arrays[name].ndim < 3]
+            names.sort(key=lambda name: kinds.index(keys[name].kind))
+        name = next(iter(names), None)
         used.update([name] if name else [])
         return name
 
