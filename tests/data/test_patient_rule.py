@@ -41,6 +41,8 @@ CERTAIN = (
 DOUBTFUL = (
     "{kind}/{name}/{n}.png",
     "{kind}/k{p}/{n}.png",
+    "{kind}/sample{p}/{n}.png",
+    "{kind}/{name}_photos/{n}.png",
     "{kind}/{p}/{n}.png",
     "{kind}/{name}/series000{n}/1.png",
     "{kind}/{name}_tile_{n}.png",

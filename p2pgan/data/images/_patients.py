@@ -361,10 +361,14 @@ _VISIT: Final = re.compile(rf"(?i)study|series|visit|exam|^se?[0-9]|^{_UID.patte
 _NOBODY: Final = re.compile(
     r"(subset|part|batch|shard|chunk|fold|dis[ck]|export|site|cent(er|re)|hospital|clinic|scanner"
     r"|camera|device|year|class|label|category|type|grade|stage|level|view|left|right|axial"
-    r"|coronal|sagittal|dicom|raw|original|augmented|extra|more|other|new|old"
-    r"|photo|sample|resized|cropped|(pre)?processed|thumbnail|aug|cam|cls|day|run|gen|v)s?"
+    r"|coronal|sagittal|dicom|raw|original|augmented|extra|more|other|new|old)s?"
 )
 """Matches the words that tell where images are from or what they show, but not whose they are."""
+
+_PLAIN: Final = re.compile(
+    r"(photo|resized|cropped|(pre)?processed|thumbnail|aug|cam|cls|day|run)s?"
+)
+"""Matches words that name nobody by themselves, but may stand beside a patient's name."""
 
 _NOBODY_CODE: Final = re.compile(r"[0-9]+[xX][0-9]*|[0-9]+px?|[0-9]{3}[A-Z_]{5}|(19|20)[0-9]{2}")
 """Matches a magnification, a size, a camera's folder such as `100CANON`, and a year."""
@@ -431,7 +435,7 @@ def _repeats(name: str, label: str) -> bool:
     """Returns whether a name says no more than the class does, as `Cat_photos` in `cat`."""
     rest = [*words_of(name.casefold().replace(label.casefold(), " ", 1))]
     is_in_name = bool(label) and label.casefold() in name.casefold()
-    return is_in_name and all(is_filler(word) or _NOBODY.fullmatch(word) for word in rest)
+    return is_in_name and all(map(_names_nobody, rest))
 
 
 def _views(files: Sequence[ImageEntry], folders: Sequence[Collection[str]]) -> set[str]:
@@ -510,7 +514,8 @@ def _has_code(name: str, label: str) -> bool:
 
 
 def _names_nobody(word: str) -> bool:
-    return is_filler(word) or side_of(word) is not None or bool(_NOBODY.fullmatch(word))
+    is_listed = bool(_NOBODY.fullmatch(word) or _PLAIN.fullmatch(word))
+    return is_listed or is_filler(word) or side_of(word) is not None
 
 
 def _is_numbered(name: str) -> bool:
