@@ -231,7 +231,9 @@ def _arrivals(own_P: Tensor, came: Sequence[Came], own_weight: float) -> list[Ar
     return arrivals
 
 
-def _check_memory(memory: Mapping[Any, object], hook: str, place: str) -> None:
+def _check_memory(memory: dict[Any, Any], hook: str, place: str) -> None:
+    """Refuses what a checkpoint cannot keep, and gives NumPy's numbers the types that it keeps."""
+    memory.update({name: one.item() for name, one in memory.items() if isinstance(one, np.generic)})
     for name, kept in memory.items():
         is_tensor = isinstance(kept, Tensor) and kept.dtype != torch.bfloat16
         is_number = isinstance(kept, float) or (isinstance(kept, int) and abs(kept) < 2**63)

@@ -3,6 +3,7 @@
 import math
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 import p2pgan
@@ -60,19 +61,20 @@ def test_both_hooks_share_a_memory_and_see_layers_losses_and_merits(tmp_path, cl
     seen = {}
 
     def draw(at):
-        at.memory["draws"] = at.memory.get("draws", 0) + 1
+        at.memory["draws"] = at.memory.get("draws", 0) + np.int64(1)
         seen[at.node] = dict(at.memory), dict(at.losses), [*at.layers]
         return at.neighbors
 
     def mix(at, own, arrivals):
         assert sum(len(own[values]) for values in at.layers.values()) == len(own)
-        at.memory.update({one.sender: at.merit(one.vector) for one in arrivals})
+        at.memory.update({one.sender: np.float32(at.merit(one.vector)) for one in arrivals})
         return plain(at, own, arrivals)
 
     simulated(tmp_path, clock, algorithm=p2pgan.Algorithm(draw, mix, exchange_every=10))
     memory, losses, layers = seen["0"]
     assert memory.keys() == {"draws", "1", "3"}
     assert memory["draws"] == 4
+    assert type(memory["1"]) is float
     assert memory["1"] >= 0
     assert all(math.isfinite(losses[net]) and losses[net] != 1 for net in "GD")
     assert {"G.0.weight", "D.0.bias"} <= {*layers}

@@ -443,7 +443,11 @@ def planned_outages(entries: Iterable[str], overlay: Overlay) -> list[Outage]:
 
 def _check_names(change: Change, overlay: Overlay) -> None:
     for node in sorted(change.nodes - {*overlay.nodes}):
-        raise change.error(f"the overlay has no node `{node}`", nearest(node, overlay.nodes))
+        ids = [f"`{one}`" for one, label in overlay.graph.nodes(data="label") if label == node]
+        hint = f"it is a label; name the id {' or '.join(ids)}" if ids else ""
+        raise change.error(
+            f"the overlay has no node `{node}`", hint or nearest(node, overlay.nodes)
+        )
     if change.verb == "cut" and max(change.nodes) not in overlay.neighbors(min(change.nodes)):
         if COORDINATOR in overlay.nodes:
             raise change.error(

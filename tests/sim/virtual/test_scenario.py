@@ -62,6 +62,13 @@ def test_a_wrong_entry_is_quoted(entries, said):
     assert entries[-1] in str(error.value)
 
 
+def test_a_label_is_answered_with_the_id_of_its_node():
+    graph = nx.path_graph(2)
+    graph.nodes[1]["label"] = "Seattle"
+    with pytest.raises(ConfigError, match="name the id `1`"):
+        planned_outages(["1 stop Seattle"], Overlay("map", graph))
+
+
 def test_a_cut_between_workers_is_refused_for_its_true_cause():
     star = LINE.with_hub("coordinator")
     with pytest.raises(ConfigError, match="only to their coordinator"):
