@@ -266,9 +266,9 @@ def _last_edition(spec: str) -> "Overlay | None":
     from p2pgan.overlay._group import is_group, listed_in
 
     if spec and Path(spec).is_dir():
-        from p2pgan.stored.groups import study_as_edition
+        from p2pgan.stored.groups import edition_of_record
 
-        return study_as_edition(Path(spec))
+        return edition_of_record(Path(spec))
     listed = listed_in(spec) if spec else None
     return listed if listed is not None and is_group(listed) else None
 

@@ -28,11 +28,11 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.results._finished import is_result, stored_outcome
 from p2pgan.run.results.best_checkpoint import BEST
 from p2pgan.stored.groups import keeps_all_networks
-from p2pgan.stored.studies import RECORD
+from p2pgan.stored.results import OTHER_ENTRIES
 
 _OF_A_RUN: Final = (
     *("run.toml", "nodes", "start.safetensors", "summary.json", "withdrawn.json", "pictures"),
-    *("report.html", "split.json", "overlay.json", RECORD),
+    *("report.html", "split.json", "overlay.json", *OTHER_ENTRIES),
 )
 """What belongs to one run. The user's other files stay where they are."""
 

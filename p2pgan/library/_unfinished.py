@@ -11,6 +11,7 @@ from p2pgan.run._slots import size_table_of
 from p2pgan.run.results._finished import stored_outcome
 from p2pgan.run.results._gaps import gaps_of
 from p2pgan.run.results.saved import Run
+from p2pgan.stored.results import overlay_tells_slots
 from p2pgan.text.escaping import printable
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
@@ -43,9 +44,10 @@ def warn_if_unfinished(run: Run, nodes: list[str], say: Say) -> None:
 def _slots(run: Run) -> dict[str, int]:
     """Returns the slot of each site that every generator of the run should make, by its name.
 
-    A study reports on its members itself, and the user's own algorithm may share anything.
+    The user's own algorithm may share anything.
     """
-    if run.study is not None or run.kept == "personal" or is_own(run.config.algorithm):
+    is_known = overlay_tells_slots(run.directory.path) and not is_own(run.config.algorithm)
+    if not is_known or run.kept == "personal":
         return {}
     chosen = algorithm(run.config.algorithm)
     gone = {COORDINATOR, *withdrawn(run.directory)}

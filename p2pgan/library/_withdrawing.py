@@ -19,7 +19,7 @@ from p2pgan.run._slots import size_table_of
 from p2pgan.run.results._erasure import Erasure
 from p2pgan.run.results.saved import Run
 from p2pgan.run.splits import forget_split
-from p2pgan.stored.studies import Study, study_in
+from p2pgan.stored.results import recorded_part
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
@@ -48,19 +48,9 @@ class Withdrawal:
                 at=str(run.directory),
                 hint="train again without that site",
             )
-        study = study_in(run.directory.path)
-        return cls._of_study(run, study, site) if study else cls._of_run(run, site)
-
-    @classmethod
-    def _of_study(cls, run: Run, study: Study, site: str) -> "Withdrawal":
-        if site not in study.admitted:
-            raise unknown_name(ConfigError, "a site of the study", site, study.admitted, "SITE")
-        slot = study.slots(run.model.sites[1])[site]
-        erasure = Erasure(directory=run.directory, model=run.model, slots=[slot])
-        return cls(run=run, node=site, erasure=erasure, has_rotated=study.has_rotated)
-
-    @classmethod
-    def _of_run(cls, run: Run, site: str) -> "Withdrawal":
+        if part := recorded_part(run.directory.path, site, run.model.sites[1]):
+            erasure = Erasure(directory=run.directory, model=run.model, slots=[part.slot])
+            return cls(run=run, node=site, erasure=erasure, has_rotated=part.has_rotated)
         names, table = site_names(run.directory), size_table_of(run.config, run.model, run.overlay)
         node, nodes = node_of(names, site), _known_nodes(run)
         if node not in nodes:

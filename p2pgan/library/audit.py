@@ -45,7 +45,7 @@ from p2pgan.run.results.copying import is_doubtful
 from p2pgan.run.results.export import privacy_of
 from p2pgan.run.results.saved import Run
 from p2pgan.run.scoring import spread_out
-from p2pgan.stored.studies import study_in
+from p2pgan.stored.results import OTHER_EXCHANGES, passed_on_parts, recorded_keys, with_sketches
 from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
 
@@ -66,6 +66,12 @@ _IN_WORDS: Final = {
     "relayed": "other sites' contributions, passed on",
     "progress": "name, address, progress and votes",
 }
+
+_EXCHANGES: Final = (
+    *("mix", "adopt", "update", "move", "swap", "pair", "answer", "mass"),
+    *OTHER_EXCHANGES,
+)
+"""The kinds of message that carry networks."""
 
 _PRIOR: Final = "the prior's nearest description"
 _DISCRIMINATOR: Final = "the discriminator that has left the machine"
@@ -364,15 +370,12 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
     logged, counted = Counter[str](), Counter[str]()
     # The coordinator has no images, so its audit covers what the workers sent.
     senders = {*run.overlay.nodes} - {node} if node == COORDINATOR else {node}
+    relays = passed_on_parts(run.directory.path, run.model.kind.family)
     for record in records_of(run.directory):
         body = record.body
         if record.node in senders and isinstance(body, schema.VectorSent):
             kinds: list[str] = [*body.nets] or [body.purpose or ""]
-            if (
-                body.origin not in (None, record.node)
-                and run.model.kind.family == "parts"
-                and run.study
-            ):
+            if relays and body.origin not in (None, record.node):
                 kinds = ["relayed"]
             sent[body.peer, " and ".join(_IN_WORDS.get(kind, f"`{kind}`") for kind in kinds)] += (
                 body.bytes
@@ -385,12 +388,12 @@ def _what_left(run: Run, node: str, names: Mapping[str, str]) -> list[dict[str, 
     for kind, size in (counted - logged).items():  # traffic without `VectorSent` records
         kind, _, peer = kind.partition(" to ")
         what = _IN_WORDS.get(kind, f"messages of the kind `{kind}`")
-        if kind in ("study", "mix", "adopt", "update", "move", "swap", "pair", "answer", "mass"):
+        if kind in _EXCHANGES:
             what = " and ".join([*(_IN_WORDS[net] for net in sorted(nets)), "progress"])
         sent[peer, what] += size
     keys = _keys(run, node, {peer for peer, _ in sent})
-    if worded := {"joint": _with_site_table, "parts": _with_parcels}.get(run.model.kind.family):
-        sent = Counter({(peer, worded(what)): size for (peer, what), size in sent.items()})
+    family = run.model.kind.family
+    sent = Counter({(peer, _in_full(what, family)): size for (peer, what), size in sent.items()})
     return [
         {
             "to": names.get(peer, peer) or "neighbors",
@@ -417,14 +420,13 @@ def _with_site_table(what: str) -> str:
     )
 
 
-def _with_parcels(what: str) -> str:
-    """Adds what the networks of a `parts-` model carry to a description of a message."""
-    has_generator, has_discriminator = _IN_WORDS["G"] in what, _IN_WORDS["D"] in what
-    if not (has_generator or has_discriminator):
-        return what
-    part = "the part in training and " if has_discriminator else ""
-    backgrounds = " and of their backgrounds" if has_generator else ""
-    return f"{what}, with {part}sketches of the groups' mean images{backgrounds}"
+def _in_full(what: str, family: str) -> str:
+    """Adds what the networks of a `family` of models carry to a description of a message."""
+    if family == "joint":
+        return _with_site_table(what)
+    return with_sketches(
+        what, family, has_generator=_IN_WORDS["G"] in what, has_discriminator=_IN_WORDS["D"] in what
+    )
 
 
 def _groups(run: Run) -> tuple[tuple[str, ...], ...]:
@@ -437,8 +439,8 @@ def _groups(run: Run) -> tuple[tuple[str, ...], ...]:
 
 def _keys(run: Run, node: str, peers: set[str]) -> dict[str, str]:
     """Returns the peers' public CURVE keys in hexadecimal, for those known on this machine."""
-    if study := study_in(run.directory.path):
-        return {name: one.curve.hex() for name, one in study.admitted.items()}
+    if keys := recorded_keys(run.directory.path):
+        return keys
     with suppress(P2PGanError, OSError):
         if folder := folder_of(run.config.keys, run.directory.path):
             ring = Keyring(folder, node)

@@ -31,7 +31,7 @@ def edition_in(run: RunDirectory) -> Overlay | None:
     return files.read(run.overlay_json) if run.overlay_json.is_file() else None
 
 
-def study_as_edition(folder: Path) -> Overlay | None:
+def edition_of_record(folder: Path) -> Overlay | None:
     """Returns the study in a folder as a first edition, or `None` if it holds none."""
     study = study_in(folder)
     return _first_edition(study, folder) if study else None

@@ -25,6 +25,7 @@ from p2pgan.run.images import site_names
 from p2pgan.run.results._audited_joint import learned_part
 from p2pgan.run.results._site_images import held_out_of, images_of, part_of
 from p2pgan.run.results.saved import Run
+from p2pgan.stored.results import overlay_tells_slots
 
 
 class Site(NamedTuple):
@@ -73,10 +74,9 @@ def audited_sites(run: Run, node: str, whole: Sampler, path: str | None, data_di
     plan = run.prepared(data_dir, config.score, None)(node)
     data, table = plan.dataset, plan.size_table
     classes = plan.own_classes or plan.class_names or LABELS.get(data.name, ())
-    if is_own_site:  # the overlay of a stored study may list a wrong slot
-        site = _site(
-            node, data, all_parts(whole) if run.study else _of_node(run, plan, whole, node)
-        )
+    if is_own_site:
+        has_slot = overlay_tells_slots(run.directory.path)
+        site = _site(node, data, _of_node(run, plan, whole, node) if has_slot else all_parts(whole))
         return Subject(data=data, sites=[site], classes=classes)
     names = site_names(config, plan.nodes) | Sharing(run.directory, is_named=False).names
     if not plan.tests:  # the nodes have shards of one data set, and no names but their ids

@@ -12,13 +12,14 @@ from p2pgan.gan.exports import is_export
 from p2pgan.gan.model import Model
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.results.outputs import is_audit, is_sample
+from p2pgan.stored.results import OTHER_WEIGHTS
 
 _PICTURES: Final = (
     *("nodes/*/samples/*.png", "pictures/samples*"),
     *("preview.png", "real-and-generated.png", "report.html", "contact-sheet.png"),
 )
 
-_WEIGHTS: Final = ("state.zip", "start.safetensors", "study/o*.msgpack", "nodes/*/*.tape")
+_WEIGHTS: Final = ("state.zip", "start.safetensors", "nodes/*/*.tape", *OTHER_WEIGHTS)
 """Other files that hold whole generators, and only serve to resume or to replay the training."""
 
 

@@ -34,9 +34,8 @@ from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.record._earlier import earlier_runs
 from p2pgan.record.rundir import to_json
-from p2pgan.run import _guarantee
 from p2pgan.run._fingerprint import digest_of
-from p2pgan.run._guarantee import Guarantee
+from p2pgan.run._guarantee import ELSEWHERE
 from p2pgan.run._slots import follow_names
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
@@ -44,6 +43,7 @@ from p2pgan.run.results.best_node import ChosenNode
 from p2pgan.run.results.outputs import is_sample, marked
 from p2pgan.run.results.saved import Run
 from p2pgan.seeds import stream
+from p2pgan.stored.results import common_guarantee, export_entries, has_slots_from_names
 from p2pgan.types import COORDINATOR
 
 NAME_BYTES_MAX: Final = 200
@@ -254,13 +254,12 @@ def export(run: Run, taken: ChosenNode, out: Path, found: dict[str, Any] | None)
         about |= {"scores": None, "copies": None}
     if not is_built_in(config):  # a run's folder is often named after a site or its images
         about["run"] = None
-    if run.study is not None or _has_named_nodes(run):
+    if _has_named_nodes(run):
         about |= {"run": None, "node": None}
-    if run.study is not None:
-        is_result = run.kept == "last" and run.directory.summary.is_file()
-        about["study"] = run.study.about(is_result=is_result)
-    if follows_names:
-        about = _without_digests(about)
+    is_result = run.kept == "last" and run.directory.summary.is_file()
+    about |= export_entries(run.directory.path, has_digest=is_result and not follows_names)
+    if follows_names:  # a digest of the stored generator would confirm a guess of its slots
+        about |= {"digest": None, "audit": about["audit"] and about["audit"] | {"digest": None}}
         if not has_secret_slots:
             about["slots_follow_names"] = True
             run.say("warning: whoever knows a site's name can find its part of this generator")
@@ -300,15 +299,9 @@ def _slots_follow_names(run: Run) -> bool:
     """Whether the generator keeps each site's part in a slot that was hashed from its name."""
     if not run.model.sites:
         return False
-    if run.study is not None:
-        return not run.study.has_keyed_slots
+    if (are_from_names := has_slots_from_names(run.directory.path)) is not None:
+        return are_from_names
     return follow_names(run.overlay, {*run.overlay.nodes, *run.saved_nodes})
-
-
-def _without_digests(about: dict[str, Any]) -> dict[str, Any]:
-    """A digest of the stored generator would tell its slots, or confirm a guess of them."""
-    inner = {key: about[key] | {"digest": None} for key in ("audit", "study") if about.get(key)}
-    return about | inner | {"digest": None}
 
 
 def privacy_of(run: Run) -> dict[str, Any] | None:
@@ -319,11 +312,8 @@ def privacy_of(run: Run) -> dict[str, Any] | None:
     """
     guarantee, directory = guarantee_here(run), run.directory
     is_networked = any(log != directory.events for log in directory.event_files())
-    if guarantee and run.study is not None and run.study.guarantee is not msgspec.UNSET:
-        common = msgspec.convert(run.study.guarantee, Guarantee | None)
-        guarantee = common and _guarantee.weakest([common, guarantee])
-    elif guarantee and (is_networked or run.config.dataset == OWN):
-        guarantee = guarantee.limited(_guarantee.ELSEWHERE)
+    if guarantee and (is_networked or run.config.dataset == OWN):
+        guarantee = common_guarantee(directory.path, guarantee, guarantee.limited(ELSEWHERE))
     if guarantee is None:
         return None
     return msgspec.structs.asdict(guarantee) | {"not_covered": [*guarantee.not_covered]}

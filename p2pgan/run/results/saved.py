@@ -51,7 +51,7 @@ from p2pgan.run.results.summary import quality_summary
 from p2pgan.run.scoring import sample_noise, spread_out
 from p2pgan.run.splits import stored_splits
 from p2pgan.run.systems import system_of
-from p2pgan.stored.study_status import StudyStatus, status_in
+from p2pgan.stored.results import latent_stream
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -204,11 +204,6 @@ class Run:
     def is_single(self) -> bool:
         """Whether the run trained a single network rather than a GAN."""
         return self.config.scorer in OF_SINGLE
-
-    @cached_property
-    def study(self) -> StudyStatus | None:
-        """The last status of the stored study that this folder holds, or `None`."""
-        return status_in(self.directory.path)
 
     def check_generates(self) -> None:
         """Raises a `ConfigError` if the run trained a non-GAN network, which makes no images."""
@@ -379,7 +374,7 @@ class Run:
             self.class_names,
             seed,
             truncation,
-            "study" if self.study else "",
+            latent_stream(self.directory.path),
             local_states,
         )
 
