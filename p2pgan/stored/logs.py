@@ -55,6 +55,8 @@ class Conversion:
     def __init__(self) -> None:
         self._kinds = _ENDS
         """The kinds of record that may change."""
+        self._has_outcome = False
+        """Whether the log has an outcome, which tells its problems."""
 
     def current(self, records: list[Record]) -> list[Record]:
         """Returns the next records as they would be written today."""
@@ -71,9 +73,12 @@ class Conversion:
                 self._kinds = _ENDS | _OF_MEANS if never_averaged(body.config) else _ENDS
                 with suppress(ConfigError):  # newer settings are only shown
                     return {"config": settings.current(body.config)}
-            case schema.NodeStopped(problems=None, warnings=[*lines]):  # up to 0.5.0
+            case schema.RunOutcome(problems=problems):
+                self._has_outcome = True
+                return {"problems": current_problems(problems)}
+            case schema.NodeStopped(problems=None, warnings=[*lines]) if not self._has_outcome:
                 return {"problems": [Problem(code="note", text=line) for line in lines]}
-            case schema.NodeStopped(problems=[*problems]) | schema.RunOutcome(problems=problems):
+            case schema.NodeStopped(problems=[*problems]):
                 return {"problems": current_problems(problems)}
             case schema.VectorMixed() if "G" in body.nets:  # some logged a weight all the same
                 return {"weight": None}

@@ -64,6 +64,15 @@ def test_sentences_become_problems_and_settings_are_spelled_as_today(read, tmp_p
     assert "revision" not in bodies["run_started"].config
 
 
+def test_sentences_after_an_outcome_become_no_problems(tmp_path):
+    run = stored("0.7.0", "daemons", tmp_path)
+    stale = {"warnings": ["a line"], "problems": None}
+    for log in run.event_files():
+        edit(log, lambda row: row | stale if row["kind"] == "node_stopped" else row)
+    stops = [record.body for record in records_of(run) if record.kind == "node_stopped"]
+    assert {one.problems for one in stops} == {None}
+
+
 def test_no_stored_remedy_names_a_command_that_is_gone(tmp_path):
     run = stored("0.7.0", "lockstep", tmp_path)
     summary = json.loads(run.summary.read_text())
