@@ -40,8 +40,8 @@ def command_of(seed):
         f"--seed {seed} --no-pictures --set score.samples=32 --set score.times=3 "
         f"--set engine.threads=1 {rng.choice(FAULTS[clock])}"
     )
-    # MD-GAN refuses to lose single messages.
-    return command.replace("loss=0.2", "crash=0.01") if algorithm == "md-gan" else command
+    # A run with a coordinator refuses to lose single messages.
+    return command.replace("loss=0.2", "crash=0.01") if algorithm.endswith("-gan") else command
 
 
 def assert_views_agree(run, ending):

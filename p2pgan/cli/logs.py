@@ -70,7 +70,6 @@ def summary(
     from p2pgan.protocol.vectors.gate import MEANINGS
     from p2pgan.record._earlier import earlier_runs
     from p2pgan.record.rundir import RunDirectory, is_summed_up
-    from p2pgan.run.results._finished import to_sample
 
     summed = summarise(log := _opened(run, is_raw=as_json))
     if as_json:
@@ -79,6 +78,8 @@ def summary(
         result = result_of(log) if is_summed_up(log) else None
         print_text(summary_text(summed, every_node=every_node, reasons=MEANINGS, result=result))
         if earlier_runs(RunDirectory(run)):
+            from p2pgan.run.results._finished import to_sample  # loads PyTorch
+
             to_sample(run, "last", say)
 
 

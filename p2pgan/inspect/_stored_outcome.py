@@ -9,7 +9,6 @@ import msgspec
 
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.algorithms import traits_of
-from p2pgan.overlay import files as overlay_files
 from p2pgan.record._closing import with_names
 from p2pgan.record._outcome import Facts, assess
 from p2pgan.record._withdrawn import withdrawn
@@ -62,6 +61,8 @@ def _outcome_of(log: Log, history: RunHistory | None) -> RunOutcome | None:
 
 def _facts_of(log: Log, settings: Mapping[str, Any]) -> Facts:
     """Returns facts that know whom each node should meet, if the run's overlay can be read."""
+    from p2pgan.overlay import files as overlay_files  # networkx is slow to import
+
     with suppress(P2PGanError):
         if isinstance(log, RunDirectory):
             overlay, algorithm = overlay_files.read(log.overlay_json), settings.get("algorithm")

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from msgspec import Struct
 from msgspec.json import decode
@@ -10,13 +10,13 @@ from msgspec.json import decode
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.scorers import OF_SINGLE, scorer_of
 from p2pgan.inspect._named import beginning_of, relabeled
-from p2pgan.overlay.files import from_node_link, read, to_node_link
-from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.layout import star_around
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import is_own
+
+if TYPE_CHECKING:  # `logs summary` does not wait for networkx
+    from p2pgan.overlay.graph import Overlay
 
 APART: Final[Sequence[tuple[Net, ...]]] = [("G",), ("D",)]
 
@@ -68,20 +68,24 @@ def is_of_built_in_gan(log: Log) -> bool:
     return not (scorer_of(settings) in OF_SINGLE or is_own(str(settings.get("model"))))
 
 
-def as_used(overlay: Overlay, algorithm: object) -> Overlay:
+def as_used(overlay: "Overlay", algorithm: object) -> "Overlay":
     """Returns the graph along which the nodes actually communicate under `algorithm`.
 
     This is `overlay`, unless the algorithm has a coordinator: then it is a star around that.
     """
+    from p2pgan.overlay.layout import star_around
+
     return star_around(overlay.nodes) if traits_of(algorithm).has_coordinator else overlay
 
 
-def overlay_with(log: Log, nodes: Iterable[str], links: Iterable[tuple[str, str]]) -> Overlay:
+def overlay_with(log: Log, nodes: Iterable[str], links: Iterable[tuple[str, str]]) -> "Overlay":
     """Returns the overlay with which a run began, if any, extended by these nodes and links.
 
     Raises:
         OverlayError: if the run's overlay cannot be read, or a node's id is invalid.
     """
+    from p2pgan.overlay.files import from_node_link, read, to_node_link
+
     tables: dict[str, Any] = {"graph": {"name": "exchanges"}, "nodes": [], "edges": []}
     if isinstance(log, RunDirectory) and log.overlay_json.is_file():
         tables = to_node_link(relabeled(read(log.overlay_json), log))

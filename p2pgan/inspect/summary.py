@@ -234,6 +234,14 @@ def read_summary(log: Log) -> tuple[RunSummary, RunHistory]:
     return state.summary(), state.history
 
 
+def progress_of(nodes: Sequence[NodeSummary]) -> tuple[int, int]:
+    """Returns a run's rounds and iterations: the coordinator's, or else the most of any node."""
+    # An FL-GAN worker also counts the rounds that it missed.
+    hub = [n for n in nodes if n.node == COORDINATOR and (n.rounds or n.stopped is not None)]
+    rounds = max((node.rounds for node in hub or nodes), default=0)
+    return rounds, max((node.iterations for node in hub or nodes), default=0)
+
+
 def result_of(log: Log) -> dict[str, Any]:
     """Returns the content of the run's `summary.json`, or `{}` if it is missing or unreadable."""
     with suppress(P2PGanError):
@@ -413,9 +421,7 @@ class RunState:
         verdict = history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid"))
         nodes, edges, loose = self.nodes(), tally.edges(), tally.loose()
         scores = [*map(Score.of, history.counted().values())]
-        # An FL-GAN worker also counts the rounds that it missed.
-        hub = [n for n in nodes if n.node == COORDINATOR and (n.rounds or n.stopped is not None)]
-        iterations = max((node.iterations for node in hub or nodes), default=0)
+        rounds, iterations = progress_of(nodes)
         stored = [
             warning("reported", printable(one)) for one in unlogged_warnings(result, iterations)
         ]
@@ -425,7 +431,7 @@ class RunState:
             run=self._run,
             settings={key: history.settings[key] for key in SETTINGS if key in history.settings},
             nodes=nodes,
-            rounds=max((node.rounds for node in hub or nodes), default=0),
+            rounds=rounds,
             iterations=iterations,
             wall_s=(last - first).total_seconds(),
             spent_s=history.spent_s,

@@ -1,6 +1,9 @@
 """What a run came to, on the run of `conftest.py`."""
 
 import math
+import re
+import subprocess
+import sys
 from typing import Any
 
 import msgspec
@@ -379,3 +382,10 @@ def test_a_log_without_configuration_takes_that_of_its_directory(run):
 
 def test_a_run_of_gossip_is_what_its_vectors_are(run):
     assert measure(run).kinds == {"mix": Tally(messages=5, payload_bytes=440)}
+
+
+@pytest.mark.slow
+def test_the_command_does_not_wait_for_pytorch(run):
+    command = [sys.executable, "-X", "importtime", "-m", "p2pgan", "logs", "summary", str(run)]
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+    assert not re.search(r"\| +(torch|matplotlib)$", done.stderr, re.MULTILINE)

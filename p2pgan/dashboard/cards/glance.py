@@ -19,7 +19,7 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.liveness import STATUSES, Status
 from p2pgan.inspect.progress import left_text, time_left_s
-from p2pgan.inspect.summary import result_of
+from p2pgan.inspect.summary import progress_of, result_of
 from p2pgan.record._closing import traffic_text
 from p2pgan.record.history import figure_in
 from p2pgan.record.rundir import RunDirectory
@@ -241,9 +241,11 @@ class _Look:
     @cached_property
     def iterations(self) -> int:
         """The mean of the nodes that set the pace, and in the end what the summary says."""
-        if not self._pacers.any():
-            return 0
+        if self.outcome:
+            return progress_of(self._run.whole.nodes())[1]
         made = self._rounds["iterations"][self._pacers]
+        if not len(made):
+            return 0
         return int(made.max()) if self._is_last else round(made.mean())
 
     @cached_property
