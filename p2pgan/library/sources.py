@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Any
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value, variable_value
-from p2pgan.config.toml import config_from, flat, merge, nested, read_settings
+from p2pgan.config.toml import config_from, flat, merge, nested, read_tables
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.library.paths import PathLike, absolute
 from p2pgan.run.own_code.loading import admitted
+from p2pgan.stored.settings import for_new_run
 from p2pgan.text.notes import note
 from p2pgan.types import SITE_SEPARATOR
 
@@ -155,10 +156,11 @@ class Sources:
         return [(admitted(_with_checkpoint(tables)), at) for tables, at in layers]
 
     def _checked(self, beneath: Sequence[Layer]) -> list[Layer]:
+        file = {} if self.file is None else for_new_run(read_tables(self.file), str(self.file))
         layers = [
             *beneath,
             *([self._group] if self._group else []),
-            ({} if self.file is None else read_settings(self.file), str(self.file)),
+            (file, str(self.file)),
             *self._typed,
         ]
         for tables, at in layers:

@@ -17,6 +17,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.splits import record_split
 from p2pgan.stored.privacy import continued
+from p2pgan.stored.splits import resumes_with_any_split
 
 SUMS_FILES: Final = "test-statistics.*.bin"
 """The files in a private node's folder: one for each scorer that it has used."""
@@ -32,7 +33,8 @@ def recorded(plan: Experiment, node: str | None, directory: RunDirectory) -> Gua
     """
     folder = directory.path if node is None else directory.checkpoint(node).parent
     guarantee = recorded_in(folder, plan, node)
-    record_split(plan, node, directory)
+    if node is not None or not resumes_with_any_split(directory, plan):
+        record_split(plan, node, directory)
     return guarantee
 
 

@@ -41,7 +41,20 @@ def check_format(found: object, at: str) -> None:
 
 
 def current(tables: Mapping[str, Any], at: str = "run.toml") -> dict[str, Any]:
+    """Returns the settings with which the run that has these tables in `run.toml` goes on.
+
+    Raises:
+        ConfigError: if a newer version wrote them.
+    """
+    settings = for_new_run(tables, at)
+    is_earlier_run = "run" in tables and revision_of(tables) < FORMAT
+    return _with_its_images(settings) if is_earlier_run else settings
+
+
+def for_new_run(tables: Mapping[str, Any], at: str) -> dict[str, Any]:
     """Returns the settings in a TOML file's tables as they are spelled today, without `[run]`.
+
+    A new run gets today's protections, also if the file is the `run.toml` of an earlier version.
 
     Raises:
         ConfigError: if a newer version wrote them.
@@ -58,8 +71,6 @@ def current(tables: Mapping[str, Any], at: str = "run.toml") -> dict[str, Any]:
     privacy = settings.get("privacy")
     if revision <= 2 and isinstance(privacy, Mapping) and not _is_private(settings):
         settings["privacy"] = {key: one for key, one in privacy.items() if key != "budget"}
-    if revision < FORMAT:
-        settings = _with_its_images(settings)
     nodes = settings.get("nodes")
     if isinstance(nodes, int) and nodes > _TABLE_NODES_MAX:
         _fill_in(settings, "membership", views="table")

@@ -24,12 +24,24 @@ def has_proof(directory: RunDirectory) -> bool:
 
 def trains_on_the_same(directory: RunDirectory, plan: Experiment) -> bool:
     """Returns whether `plan` is shown to have exactly the training images of the stored run."""
+    if resumes_with_any_split(directory, plan):  # the digest may be that of a later start
+        return False
     digest = hashlib.sha256(repr(plan.overlay.neighbor_indices()).encode())
     for array in (*plan.shards.values(), plan.dataset.images, plan.dataset.labels):
         digest.update(np.ascontiguousarray(array).data)
     with suppress(OSError, BadZipFile, KeyError, ValueError), ZipFile(directory.state) as archive:
         return bool(json.loads(archive.read("head"))["data"] == digest.hexdigest())
     return False
+
+
+def resumes_with_any_split(directory: RunDirectory, plan: Experiment) -> bool:
+    """Returns whether a simulation goes on although today's reader splits its images differently.
+
+    That is so for a private mixture of revision 4 or less. Its state holds the statistics that it
+    has released, and it never releases others, so the images serve only for scores.
+    """
+    path = directory.run_toml
+    return plan.price.is_once and path.is_file() and revision_of(read_tables(path)) <= 4
 
 
 def other_cause(directory: RunDirectory) -> str:

@@ -16,6 +16,8 @@ import torch
 import p2pgan
 from p2pgan.compression.formats import numbers
 from p2pgan.gan.privacy import epsilon
+from p2pgan.library._changed_images import UNKNOWN, split_doubt
+from p2pgan.library.sources import Sources
 from p2pgan.node.saving import Ledger
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import _guarantee
@@ -45,16 +47,32 @@ def claimed(name):
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:changed since the last start")
-def test_a_simulation_exports_its_epsilon_with_the_limits_of_its_revision():
+def test_a_simulation_goes_on_with_its_release_and_the_limits_of_its_revision():
+    """Its reader held out 2 images, and today's holds out 4."""
+    released = Run.open(Path("mixture")).checkpoint("0").generator
     before = claimed("mixture")
     assert before["epsilon"] == pytest.approx(4.9622, abs=1e-4)
     assert any("TIFF" in line for line in before["not_covered"])
     assert before["unit"] == "image"  # the images have moved, so nothing shows that each has an id
-    with pytest.raises(p2pgan.CheckpointError, match=r"the earlier version .* held out"):
-        p2pgan.simulate(resume="mixture", dataset="sites:scans|", iterations=2, progress=False)
+    for total in (2, 3):
+        p2pgan.simulate(resume="mixture", dataset="sites:scans|", iterations=total, progress=False)
+    settings = Path("mixture/run.toml")
+    settings.write_text(settings.read_text().replace("/data/hospital/", ""))
+    run = Run.open(Path("mixture"))
+    assert run.checkpoint("0").iterations == 3
+    assert torch.equal(run.checkpoint("0").generator, released)
+    assert split_doubt(run, "0", plan_of("mixture", data=None).dataset) == UNKNOWN
     p2pgan.open("mixture").export("g.safetensors")
     after = json.loads(Path("g.json").read_text())["privacy"]
-    assert after == before
+    assert (after["epsilon"], after["delta"]) == (before["epsilon"], before["delta"])
+    assert {*after["not_covered"]} >= {line for line in before["not_covered"] if "TIFF" in line}
+
+
+def test_a_new_run_from_stored_settings_gets_the_protections_of_today():
+    stored = stored_config(RunDirectory(Path("released"))).site
+    new = Sources({}, file=Path("released/run.toml")).config().site
+    assert (stored.min_patients, stored.burned_in_text) == (1, "keep")
+    assert (new.min_patients, new.burned_in_text) == (16, "ask")
 
 
 def test_a_daemon_sends_its_stored_statistics_again_and_spends_nothing():

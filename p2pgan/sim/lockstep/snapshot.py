@@ -18,7 +18,7 @@ from p2pgan.errors import CheckpointError
 from p2pgan.files import made_whole
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
-from p2pgan.stored.splits import other_cause
+from p2pgan.stored.splits import other_cause, resumes_with_any_split
 
 
 class Head(msgspec.Struct, frozen=True, kw_only=True):
@@ -92,7 +92,8 @@ def opened(
             if head.ranks != ranks:
                 message = f"cannot resume with {ranks} process(es): the run used {head.ranks}"
                 raise CheckpointError(message=message, at=at, hint="start as many as the run used")
-            if head.data != data_digest(experiment):
+            is_same = head.data == data_digest(experiment)
+            if not (is_same or resumes_with_any_split(directory, experiment)):
                 message = (
                     "cannot resume: the images, their split among nodes or the overlay changed"
                     + other_cause(directory)
