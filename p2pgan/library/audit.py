@@ -38,7 +38,7 @@ from p2pgan.run._fingerprint import digest_of
 from p2pgan.run.results._audit_answers import answers, missed_text
 from p2pgan.run.results._audited_joint import JointAuditor, has_restarted
 from p2pgan.run.results._audited_sites import Subject, audited_sites
-from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
+from p2pgan.run.results._stored_privacy import audit_of, found_leaks, guarantee_here, verdict_file
 from p2pgan.run.results._worth import Worth, known_classes
 from p2pgan.run.results.audit import Auditor, MaskAuditor, Row, attack_on_discriminator
 from p2pgan.run.results.copying import is_doubtful
@@ -198,8 +198,8 @@ def _store(run: Run, node: str, verdict: Row) -> None:
         if is_wider or before.get("outcome") == "leak":
             return
     with suppress(RecordError):  # a run that cannot be written can still be audited
-        path = run.file(node).with_name("audit.json")
-        write_atomic(path, msgspec.json.encode(verdict), RecordError)
+        for path in {verdict_file(run, node), *found_leaks(run, node, verdict["digest"])}:
+            write_atomic(path, msgspec.json.encode(verdict), RecordError)
 
 
 def _checked(

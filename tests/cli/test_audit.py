@@ -140,7 +140,8 @@ def test_an_audit_of_other_images_than_those_of_the_training_does_not_pass(tmp_p
     ],
 )
 def test_an_audit_of_one_site_does_not_clear_the_others(tmp_path, first, second, kept):
-    run = SimpleNamespace(file=lambda _: tmp_path / "checkpoint.safetensors")
+    directory = SimpleNamespace(path=tmp_path)
+    run = SimpleNamespace(directory=directory, file=lambda _: tmp_path / "checkpoint.safetensors")
     verdicts = [{"scope": scope, "outcome": one, "digest": "d"} for scope, one in (first, second)]
     for verdict in verdicts:
         _store(run, "0", verdict)

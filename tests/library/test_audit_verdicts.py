@@ -259,6 +259,26 @@ def test_a_stored_verdict_counts_only_for_its_generator_and_yields_to_a_full_aud
     assert [stored("new", one, LEAK), stored("new", every, CLEAR)] == [LEAK, CLEAR]
 
 
+def test_a_leak_holds_for_the_same_weights_at_any_node_until_a_full_audit_clears_them(
+    run, tmp_path
+):
+    def store(node, checkpoint, digest, scope, outcome):
+        (tmp_path / "nodes" / node).mkdir(parents=True, exist_ok=True)
+        run.file = lambda one: tmp_path / "nodes" / one / f"{checkpoint}.safetensors"
+        audit._store(run, node, {"digest": digest, "outcome": outcome, "scope": scope})
+
+    def outcomes():
+        run.file = lambda one: tmp_path / "nodes" / one / "checkpoint.safetensors"
+        return {_stored_privacy.audit_of(run, node, "last")["outcome"] for node in "01"}
+
+    store("0", "checkpoint", "last", "one site", LEAK)
+    store("0", "best", "earlier", "all sites", CLEAR)
+    store("1", "checkpoint", "last", "one site", CLEAR)
+    assert outcomes() == {LEAK}
+    store("1", "checkpoint", "last", "all sites", CLEAR)
+    assert outcomes() == {CLEAR}
+
+
 @pytest.mark.parametrize(("outcome", "counts"), [(LEAK, True), (CLEAR, False)])
 def test_a_verdict_of_the_earlier_checks_counts_only_if_it_is_a_leak(
     run, tmp_path, outcome, counts

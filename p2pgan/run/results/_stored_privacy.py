@@ -21,15 +21,33 @@ from p2pgan.types import COORDINATOR
 def audit_of(run: Run, node: str, digest: str) -> dict[str, Any] | None:
     """Returns the stored verdict of an audit of the generator with this `digest`, if there is one.
 
-    A verdict without a `scope` comes from weaker checks, so it counts only if it found a leak.
+    A leak counts at every node that has this generator. Any other verdict counts only at the
+    audited node, and only if it says which sites it covers.
     """
+    if leaks := found_leaks(run, node, digest):
+        return next(iter(leaks.values()))
+    own = _verdict_in(verdict_file(run, node))
+    return own if own.get("digest") == digest and "scope" in own else None
+
+
+def verdict_file(run: Run, node: str) -> Path:
+    """Returns where the verdict on a node's generator is stored. Each checkpoint has its own."""
+    path = run.file(node)
+    return path.with_name("audit.json" if path.stem == "checkpoint" else f"audit.{path.stem}.json")
+
+
+def found_leaks(run: Run, node: str, digest: str) -> dict[Path, dict[str, Any]]:
+    """Returns the verdicts of a leak in the generator with this `digest`, by their files."""
+    paths = [verdict_file(run, node), *sorted(run.directory.path.glob("nodes/*/audit*.json"))]
+    verdicts = {path: _verdict_in(path) for path in paths}
+    leak = {"outcome": "leak", "digest": digest}
+    return {path: one for path, one in verdicts.items() if leak.items() <= one.items()}
+
+
+def _verdict_in(path: Path) -> dict[str, Any]:
     with suppress(OSError, msgspec.DecodeError):
-        path = run.file(node).with_name("audit.json")
-        audited = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
-        is_sound = "scope" in audited or audited.get("outcome") == "leak"
-        if is_sound and audited.get("digest") == digest:
-            return audited
-    return None
+        return msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+    return {}
 
 
 def guarantee_here(run: Run) -> Guarantee | None:
