@@ -184,7 +184,6 @@ def sample(
 
     from p2pgan.data.images._units import in_units
     from p2pgan.gan._masked import with_masks
-    from p2pgan.inspect.pictures import image_grid
     from p2pgan.library import generators
     from p2pgan.library.generators import label_of
     from p2pgan.library.releasing import sampler_for_release
@@ -229,7 +228,7 @@ def sample(
     elif kind == ".npz":
         generators.write_arrays(opened, sampler, _wanted(sampler, count, label), out)
     elif kind:
-        image_grid(shown(sampler.finite_images(count, label)), out)
+        generators.write_grid(shown(sampler.finite_images(count, label)), out)
     else:
         _write_folder(sampler, count, label, out, units, meaning)
     if opened.config.mask_labels and kind == ".npy":

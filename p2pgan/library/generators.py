@@ -20,11 +20,12 @@ from p2pgan.files import write_atomic
 from p2pgan.gan._masked import array_values, pairs
 from p2pgan.gan.sampler import Sampler, Shares
 from p2pgan.inspect._named import site_names
-from p2pgan.inspect.pictures import tiles
+from p2pgan.inspect.pictures import image_grid, tiles
 from p2pgan.library._unfinished import warn_if_unfinished
 from p2pgan.library.paths import check_free
 from p2pgan.pixels import Floats, to_uint8
 from p2pgan.run.results.best_node import ensemble, taken
+from p2pgan.run.results.outputs import marked
 from p2pgan.run.results.saved import Run
 from p2pgan.text.escaping import printable
 from p2pgan.text.wording import count_text
@@ -124,14 +125,20 @@ def write_gif(frames: Iterable[Floats], out: Path) -> None:
     """Writes a looping GIF to `out`. Each frame's images `(K, C, H, W)` are tiled into a grid."""
     grids = (tiles(images, math.ceil(math.sqrt(len(images)))) for images in frames)
     levels = (np.rint(255 * grid).astype(np.uint8) for grid in grids)
-    write_atomic(out, gif(levels, FRAME_MS), RecordError)
+    write_atomic(out, marked(gif(levels, FRAME_MS)), RecordError)
+
+
+def write_grid(images_KCHW: Floats, out: Path) -> None:
+    """Writes a `.png` file with the images in a grid."""
+    image_grid(images_KCHW, out)
+    write_atomic(out, marked(out.read_bytes()), RecordError)
 
 
 def write_array(images: Floats, out: Path) -> None:
     """Writes a `.npy` file."""
     data = io.BytesIO()
     np.save(data, images)
-    write_atomic(out, data.getvalue(), RecordError)
+    write_atomic(out, marked(data.getvalue()), RecordError)
 
 
 def write_arrays(run: Run, sampler: Sampler, wanted: Shares, out: Path) -> None:
@@ -147,7 +154,7 @@ def write_arrays(run: Run, sampler: Sampler, wanted: Shares, out: Path) -> None:
     data = io.BytesIO()
     arrays = {name: np.concatenate(some) for name, some in parts.items()}
     np.savez_compressed(data, allow_pickle=False, **arrays)
-    write_atomic(out, data.getvalue(), RecordError)
+    write_atomic(out, marked(data.getvalue()), RecordError)
 
 
 COPIES_WARNING: Final = (

@@ -15,6 +15,7 @@ from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.pixels import to_float
 from p2pgan.run._fingerprint import digest_of
+from p2pgan.run.results._erasure import Erasure
 from p2pgan.run.results.saved import Run
 from tests.docs import terminal
 from tests.docs.terminal import done
@@ -94,6 +95,22 @@ def test_a_generator_that_copies_is_refused_and_its_accepted_samples_hold_no_cop
     assert json.loads(Path("made.json").read_text())["copies"]["many"]
     copying(1)
     assert "nearly all" in refusal("sample run --out none --accept-leak")
+
+
+def test_a_withdrawal_finds_every_kind_of_sample_and_no_other_file():
+    made = [Path(f"run/made.{ending}") for ending in ("gif", "npy", "npz", "png")]
+    for path in made:
+        done(f"sample run --count 2 --out {path}" + " --frames 1" * (path.suffix == ".gif"))
+    np.save("run/real.npy", IMAGES)
+    np.savez("run/real.npz", images=IMAGES)
+    Image.fromarray(IMAGES[0, 0]).save("run/real.png")
+    run = Run.open(Path("run"))
+    found = Erasure(directory=run.directory, model=run.model, slots=[]).outputs()
+    assert [path.name for path in found] == [path.name for path in made]
+    assert len(np.load(made[1])) == len(np.load(made[2])["images"]) == 2
+    for path in (made[0], made[3]):
+        with Image.open(path) as image:
+            image.load()
 
 
 def test_the_leak_of_an_audit_counts_for_the_audited_generator_only():

@@ -11,7 +11,7 @@ from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.exports import is_export
 from p2pgan.gan.model import Model
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.results.outputs import is_audit, is_sample
+from p2pgan.run.results.outputs import has_samples, is_audit
 from p2pgan.stored.results import OTHER_WEIGHTS
 
 _PICTURES: Final = (
@@ -45,7 +45,7 @@ class Erasure:
         files = sorted(self.directory.path.rglob("*"))
         pages = (path.with_suffix(".html") for path in files if is_audit(path))
         return [
-            *(path for path in files if is_sample(path) or is_export(path)),
+            *(path for path in files if has_samples(path) or is_export(path)),
             *filter(Path.is_file, pages),
         ]
 
