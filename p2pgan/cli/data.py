@@ -59,11 +59,11 @@ def check(
     Example: p2pgan data check ./scans --labels findings.csv
     """
     from p2pgan.data.images.tree import CONTACT_SHEET
-    from p2pgan.data.picture import check_suffix
     from p2pgan.library._checking import checked, report_lines
 
     if out is not None:
-        check_suffix(out)
+        if out.suffix.lower() != ".png":
+            raise DataError(expected="a file that ends in `.png`", got=f"`{out}`", at="--out")
         check_free(out, DataError, force=force)
     sources = replace(sources, options={**sources.options, "size": size})
     paths, sheet = [path, *(others or ())], out or Path(CONTACT_SHEET)

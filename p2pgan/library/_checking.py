@@ -17,14 +17,17 @@ from p2pgan.data._briefing import is_of_plan
 from p2pgan.data._mask_pictures import overlaid
 from p2pgan.data._small_classes import ALL_IMAGES, Census
 from p2pgan.data.images._words import is_id
+from p2pgan.data.images.cache import private
 from p2pgan.data.images.fitting import evenly_spaced, reading_progress
+from p2pgan.data.images.tree import CONTACT_SHEET
 from p2pgan.data.own import OwnImages
 from p2pgan.data.types import Say
-from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.errors import ConfigError, P2PGanError, RecordError
+from p2pgan.files import made_whole
 from p2pgan.gan._stretching import stretched
 from p2pgan.gan.models import model
 from p2pgan.gan.sites._family import SiteImages
-from p2pgan.inspect.pictures import image_rows
+from p2pgan.inspect.pictures import png, rows_figure
 from p2pgan.library.paths import absolute, data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.pixels import to_float
@@ -63,6 +66,7 @@ def checked(sources: Sources, path: Path | Sequence[Path], sheet: Path, say: Say
         P2PGanError: for any problem that would stop a run on these images.
     """
     paths = [path] if isinstance(path, Path) else path
+    _check_outside(sheet, paths)
     config, said = sources.with_sites(paths).config(), list[str]()
     try:
         with reading_progress(say):
@@ -206,6 +210,17 @@ def _are_classes(names: Collection[str]) -> bool:
     return len(names) <= _LISTED_MAX and not all(map(is_id, names))
 
 
+def _check_outside(sheet: Path, paths: Sequence[Path]) -> None:
+    """Raises `ConfigError` if the picture would replace one of the images, or become one."""
+    folders = sheet.resolve().parents
+    if sheet.name != CONTACT_SHEET and any(absolute(path).resolve() in folders for path in paths):
+        raise ConfigError(
+            message="the picture would lie among the images, and a run would train on it",
+            at=str(sheet),
+            hint="choose an `--out` outside their folder",
+        )
+
+
 def _draw(sites: Mapping[str, OwnImages], sheet: Path, config: RunConfig, say: Say) -> None:
     """Writes a picture with a row of training images for each site and class, and skipped ones."""
     kinds = {}
@@ -235,7 +250,9 @@ def _draw(sites: Mapping[str, OwnImages], sheet: Path, config: RunConfig, say: S
             rows[f"skipped: {kind}"] = to_float(np.stack(evenly_spaced(images, _COLUMNS)))
     if config.masks:  # gray rows must match the colored ones
         rows = {name: row.repeat(3 // row.shape[1], axis=1) for name, row in rows.items()}
-    image_rows({name: stretched(row, config.site.aspect) for name, row in rows.items()}, sheet)
+    shown = {name: stretched(row, config.site.aspect) for name, row in rows.items()}
+    with made_whole(sheet, RecordError) as part, private(part) as file:
+        file.write(png(rows_figure(shown, "")))
 
 
 def report_lines(report: dict[str, Any]) -> list[str]:

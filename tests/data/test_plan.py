@@ -9,6 +9,7 @@ import pytest
 import tifffile
 from typer.testing import CliRunner
 
+from p2pgan._system.secret_files import exposure
 from p2pgan.cli.app import app
 from p2pgan.config._windows import COMMON_READING
 from p2pgan.config.toml import config_from, value_of
@@ -17,6 +18,7 @@ from p2pgan.data.images._rules import Rules
 from p2pgan.data.images._survey import Findings
 from p2pgan.data.images.sources import findings_of, images_at, survey_sites
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.inspect.pictures import rows_figure
 from p2pgan.library.data import settings_of
 from p2pgan.run.defaults import with_settings
 from p2pgan.run.images import named, own_images
@@ -393,7 +395,12 @@ def test_an_unread_format_is_named(tmp_path, suffix, name):
 
 def test_check_shows_each_site_and_class_and_what_is_skipped(tmp_path, rng, monkeypatch):
     rows = {}
-    monkeypatch.setattr("p2pgan.library._checking.image_rows", lambda drawn, _: rows.update(drawn))
+
+    def figure(drawn, title):
+        rows.update(drawn)
+        return rows_figure(drawn, title)
+
+    monkeypatch.setattr("p2pgan.library._checking.rows_figure", figure)
     for site in ("north", "south"):
         fill(tmp_path / site, rng, [f"{'ab'[n % 2]}/{n}.png" for n in range(10)])
     picture(tmp_path / "south" / "a" / "0_mask.png", np.tri(SIDE, dtype="u1"))
@@ -404,6 +411,19 @@ def test_check_shows_each_site_and_class_and_what_is_skipped(tmp_path, rng, monk
     assert rows["skipped: masks"].max() == 1
     assert (report["skipped"], [*report["sites"]]) == ({"masks": 1}, ["north", "south"])
     assert len(report["plan"]) == 7
+    assert not exposure(tmp_path / "contact-sheet.png")
+
+
+@pytest.mark.parametrize(
+    ("out", "words"),
+    [("north/a/0.png", "among the images"), ("north/new.png", "among"), ("x.svg", "`.png`")],
+)
+def test_check_writes_its_picture_only_as_a_png_apart_from_the_images(tmp_path, rng, out, words):
+    fill(tmp_path / "north", rng, [f"a/{n}.png" for n in range(20)])
+    before = {path: path.read_bytes() for path in tmp_path.glob("north/**/*.png")}
+    result = CliRunner().invoke(app, ["data", "check", "north", "--out", out, "--force"])
+    assert words in str(result.exception)
+    assert {path: path.read_bytes() for path in tmp_path.glob("north/**/*.png")} == before
 
 
 def test_a_stored_plan_outlasts_new_images(tmp_path, rng):
