@@ -28,15 +28,15 @@ from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan._masked import array_values, pairs
-from p2pgan.gan.checkpoint import Checkpoint, about_of
+from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.exports import encode, plain_generator, usage
 from p2pgan.gan.modules.task import has
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
-from p2pgan.record._earlier import earlier_runs
 from p2pgan.record.rundir import to_json
 from p2pgan.run._fingerprint import digest_of
 from p2pgan.run._guarantee import ELSEWHERE
 from p2pgan.run._slots import follow_names
+from p2pgan.run._start_file import earlier_iterations
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.results._stored_privacy import audit_of, guarantee_here
 from p2pgan.run.results.best_node import ChosenNode
@@ -276,18 +276,7 @@ def _all_iterations(run: Run, checkpoint: Checkpoint) -> int:
     """Returns for how long a generator has trained, with the runs that it has started from."""
     if math.isfinite(age := run.model.family.youngest(checkpoint.generator)[1]):
         return max(checkpoint.iterations, round(age))
-    total = checkpoint.iterations
-    earlier = {
-        (header.run, header.sha256): one
-        for one in earlier_runs(run.directory)
-        for header in filter(None, map(about_of, one.path.glob("nodes/*/checkpoint.safetensors")))
-    }
-    start = about_of(Path(run.config.start_from)) if run.config.start_from else None
-    while start is not None:
-        total += start.iterations
-        before = earlier.pop((start.run, start.sha256), None)
-        start = about_of(before.start) if before else None
-    return total
+    return checkpoint.iterations + earlier_iterations(run.directory, run.config)
 
 
 def _has_named_nodes(run: Run) -> bool:

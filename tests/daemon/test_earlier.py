@@ -1,0 +1,33 @@
+"""What a site still knows of its earlier editions, once they are set aside."""
+
+import random
+
+import pytest
+import torch
+
+from p2pgan.config.run import RunConfig
+from p2pgan.daemon._earlier import set_aside
+from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.record._earlier import earlier_name, earlier_runs
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._fingerprint import fingerprint_of
+from p2pgan.run._start_file import earlier_iterations
+from tests.daemon.plans import experiment_of
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_iterations_add_up_over_the_editions_that_a_generator_comes_from(tmp_path, seed):
+    draw, plan, directory = random.Random(seed), experiment_of(tmp_path), RunDirectory(tmp_path)
+    totals, configs = {"": 0}, []
+    for edition in range(1, 6):
+        if configs:
+            set_aside(directory, earlier_name(edition - 1), lambda: True)
+        start = draw.choice([*totals][-2:])  # the last result, or the one before as with `--from`
+        configs.append(RunConfig(start_from=str(directory.start), start_fingerprint=start))
+        directory.run_toml.write_text(f'start_fingerprint = "{start}"')
+        vectors = {net: torch.full_like(one, edition) for net, one in plan.first_vectors.items()}
+        saved = Checkpoint(vectors=vectors, run="run", node="0", iterations=draw.randint(1, 999))
+        save(directory.checkpoint("0"), saved, plan.model)
+        totals[fingerprint_of(saved.generator)] = totals[start] + saved.iterations
+    for run, config in zip([directory, *earlier_runs(directory)], configs[::-1], strict=True):
+        assert earlier_iterations(run, config) == totals[config.start_fingerprint]
