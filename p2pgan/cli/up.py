@@ -1,5 +1,6 @@
 """`p2pgan up`: real daemons on this machine under one supervisor."""
 
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from enum import StrEnum
@@ -123,20 +124,36 @@ def _config_and_directory(
 def _progress(
     tracking: "Tracking",
 ) -> Iterator[tuple[Callable[["Progress"], None], Callable[[str], None]]]:
-    """Shows a progress bar, and yields callbacks to update it and to print a line above it."""
+    """Shows a progress bar, and yields callbacks to update it and to print a line above it.
+
+    Neither waits for the terminal, so a held one does not keep failed nodes from restarting.
+    """
     from rich.console import Console
 
+    from p2pgan.daemon.console import unblocked
     from p2pgan.library.progress import DaemonBar
 
-    console = Console(stderr=True, emoji=False)
-    with DaemonBar(console) as bar:
+    console, is_waiting = Console(stderr=True, emoji=False), threading.Event()
+    skipped: Progress | None = None
 
-        def on_progress(progress: "Progress") -> None:
-            if progress.directory:
-                tracking.follow(progress.directory.path)
-            bar.show(progress)
+    def show(news: "Progress | str") -> None:
+        if isinstance(news, str):
+            console.print(news, markup=False, highlight=False, soft_wrap=True)
+        else:
+            is_waiting.clear()
+            bar.show(news)
 
-        def say(line: str) -> None:
-            console.print(line, markup=False, highlight=False, soft_wrap=True)
+    def on_progress(progress: "Progress") -> None:
+        nonlocal skipped
+        if progress.directory:
+            tracking.follow(progress.directory.path)
+        # Mere moves of the bar must not crowd out the lines that wait.
+        skipped = progress if is_waiting.is_set() and not progress.scorings else None
+        if skipped is None:
+            is_waiting.set()
+            tell(progress)
 
-        yield on_progress, say
+    with DaemonBar(console) as bar, unblocked(show) as tell:
+        yield on_progress, tell
+        if skipped is not None:
+            tell(skipped)

@@ -6,16 +6,19 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import copy_context
-from typing import Final
+from typing import Final, Generic, TypeVar
 
 from p2pgan.text.wording import count_text
 
 WAITING_MAX: Final = 1000
 """Lines that are kept while the output is blocked. The oldest give way to further ones."""
 
+_Shown = TypeVar("_Shown")
+"""What is printed besides lines, such as the state of a progress bar."""
+
 
 @contextmanager
-def unblocked(say: Callable[[str], None]) -> Iterator[Callable[[str], None]]:
+def unblocked(say: Callable[[_Shown | str], None]) -> Iterator[Callable[[_Shown | str], None]]:
     """Yields a function that hands lines to `say` in order, and never waits for it.
 
     Leaving the context waits until the last lines are printed. Ctrl-C ends that wait.
@@ -52,15 +55,15 @@ class _Notes(logging.Handler):
         self._tell(record.getMessage())
 
 
-class _Console:
+class _Console(Generic[_Shown]):
     """The lines that wait to be printed."""
 
-    def __init__(self, say: Callable[[str], None]) -> None:
+    def __init__(self, say: Callable[[_Shown | str], None]) -> None:
         self._say, self._changed = say, threading.Condition()
-        self._lines: deque[str] = deque(maxlen=WAITING_MAX)
+        self._lines: deque[_Shown | str] = deque(maxlen=WAITING_MAX)
         self._left_out, self._is_closed = 0, False
 
-    def add(self, line: str) -> None:
+    def add(self, line: _Shown | str) -> None:
         with self._changed:
             self._left_out += len(self._lines) == WAITING_MAX
             self._lines.append(line)
@@ -76,7 +79,7 @@ class _Console:
             with suppress(OSError, ValueError):  # the terminal, pipe or stream was closed
                 self._say(line)
 
-    def _next(self) -> str | None:
+    def _next(self) -> _Shown | str | None:
         """Waits for the next line. Returns `None` once no more will come."""
         with self._changed:
             self._changed.wait_for(lambda: self._lines or self._is_closed)

@@ -5,11 +5,16 @@ import sys
 import threading
 
 import pytest
+from rich.console import Console
 
+from p2pgan.cli import up
 from p2pgan.daemon import console, process
 from p2pgan.daemon.network import keys
 from p2pgan.daemon.network.transport import Transport
+from p2pgan.daemon.up.processes import Progress
 from p2pgan.daemon.up.supervisor import reserve_ports
+from p2pgan.library.progress import DaemonBar
+from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.notes import note
 from tests.daemon.forked import Forked, node_start
@@ -142,3 +147,17 @@ def test_a_caller_that_dies_while_its_messages_are_unread_does_not_abort_the_pro
     done = subprocess.run([sys.executable, "-c", UNREAD], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert int(done.stdout) > 64
+
+
+def test_a_held_terminal_does_not_hold_the_supervisor_or_lose_its_lines(monkeypatch):
+    is_free, shown, printed = threading.Event(), [], []
+    monkeypatch.setattr(DaemonBar, "show", lambda _, now: is_free.wait() and shown.append(now))
+    monkeypatch.setattr(Console, "print", lambda _, line="", **__: printed.append(line))
+    with up._progress(Tracking(None)) as (on_progress, say):
+        for done in range(2 * console.WAITING_MAX):
+            on_progress(Progress(iterations=done, iterations_total=0, ready=2, nodes=2))
+            if done == 5:
+                say("node 1 died")
+        is_free.set()
+    assert "node 1 died" in printed
+    assert shown[-1].iterations == done
