@@ -9,8 +9,9 @@ from contextlib import closing
 from queue import SimpleQueue
 from typing import Final, NamedTuple, Self
 
-from p2pgan.config._editions import DIALS_OUT, edition_number
+from p2pgan.config._editions import edition_number
 from p2pgan.config.daemon import DaemonConfig
+from p2pgan.daemon.network.names import ONLY_DIALS_OUT
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, P2PGanError, TransportError
 from p2pgan.inspect.progress import left_text
@@ -286,7 +287,7 @@ def waiting_lines(
             number, own = meeting.strangers[node], edition_number(meeting.findings.edition or "")
             what = f"edition {number}" if 0 < number < own else "other nodes, edges or settings"
             lines.append(f"  `{node}` has {what}; all need the same file and version")
-        elif DIALS_OUT in reasons.get(node, ""):
+        elif ONLY_DIALS_OUT in reasons.get(node, ""):
             lines.append(f"  `{node}` only dials out, and has not called")
         elif reasons.get(node):
             lines.append(f"  `{node}` at {reasons[node]}")

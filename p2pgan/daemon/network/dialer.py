@@ -15,7 +15,7 @@ from zmq.utils.monitor import recv_monitor_message
 
 from p2pgan.daemon.network.intake import Intake
 from p2pgan.daemon.network.keys import Keyring
-from p2pgan.daemon.network.names import Resolver, name_in
+from p2pgan.daemon.network.names import ONLY_DIALS_OUT, Resolver, name_in
 from p2pgan.daemon.network.sockets import (
     LINGER_MS,
     REBUFFS,
@@ -32,6 +32,7 @@ from p2pgan.daemon.network.sockets import (
 )
 from p2pgan.errors import TransportError
 from p2pgan.node.wire import RECONNECT_MAX_MS, RECONNECT_MS, Frames, Outbox
+from p2pgan.overlay._group import dials_out
 from p2pgan.protocol import events as ev
 
 AGAIN_S: Final = 1.0
@@ -187,6 +188,8 @@ class Dialer:
     def problem(self, peer: str) -> str:
         """Returns a message for the user that says why a peer is not connected."""
         target = self.targets[peer]
+        if dials_out(target.addresses[0]):  # that address is made up
+            return ONLY_DIALS_OUT
         return f"{target.addresses[0]}: {target.problem or 'no answer'}"
 
     def close(self, linger_ms: int) -> None:

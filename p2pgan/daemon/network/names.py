@@ -22,6 +22,9 @@ LOOKUP_S: Final = 5.0
 LOOKUPS_MAX: Final = 256
 """Maximum number of concurrent lookups; each needs a thread."""
 
+ONLY_DIALS_OUT: Final = "it only dials out"
+"""Why a site that takes no calls is not called."""
+
 SILENT: Final = "no name server answers"
 
 
@@ -46,7 +49,7 @@ class Lookup(threading.Thread):
 
     def run(self) -> None:
         if self.host.endswith(DIALS_OUT):
-            self.problem = "this site only dials out"
+            self.problem = ONLY_DIALS_OUT
             return
         try:
             infos = socket.getaddrinfo(self.host, None)

@@ -12,6 +12,7 @@ from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.names import Found
 from p2pgan.daemon.network.sockets import allow_descriptors, has_room
 from p2pgan.daemon.network.transport import Transport
+from p2pgan.overlay._group import caller_address
 from p2pgan.overlay.addresses import with_host
 
 
@@ -117,3 +118,7 @@ def test_hurrying_begins_again_with_the_shortest_pause(unknown):
     pauses(9)
     dialer.hurry("b")
     assert pauses(2) == pytest.approx([0.1, 0.2])
+
+
+def test_the_made_up_address_of_a_site_that_dials_out_is_not_shown(node):
+    assert node(west=caller_address("key"))._dialer.problem("west") == "it only dials out"
