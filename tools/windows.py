@@ -195,7 +195,7 @@ def machines(top: Path, trial: str) -> Iterator[Machines]:
 
 
 def readme_commands() -> list[str]:
-    """Returns the README's commands but for `up` and studies, with a few iterations each."""
+    """Returns the README's commands but for `up`, with a few iterations each."""
     lines = re.findall(r"(?m)^\$ p2pgan (?!up )([^#\n]*)", (ROOT / "README.md").read_text("utf-8"))
     lines = [re.sub(r" -i \d+", "", line).strip() for line in lines]
     training = ("simulate", "train", "compare")

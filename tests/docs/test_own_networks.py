@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan import open as open_run
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run.own_code.loading import admit
 from p2pgan.run.results.saved import Run
@@ -79,9 +80,15 @@ def test_code_that_a_file_of_settings_names_is_never_run():
     assert not Path("ran").exists()
 
 
-def test_images_of_another_shape_are_told_with_file_and_line():
+def test_built_in_images_are_resized_for_them():
     Path("nets.py").write_text(FILE.replace("8 * 8", "9 * 9"))
-    assert re.search(r"\(1, 9, 9\) - at nets.py:4", str(p2pgan(f"simulate {MODEL}").exception))
+    simulate()
+    assert open_run("run", model="nets.py:pair").sample(2).shape == (2, 1, 9, 9)
+
+
+def test_networks_that_do_not_fit_each_other_are_told_with_file_and_line():
+    Path("nets.py").write_text(FILE.replace("128, 8 * 8", "128, 9 * 9"))
+    assert re.search(r"at nets.py:\d", str(p2pgan(f"simulate {MODEL} {BRIEF}").exception))
 
 
 def test_daemons_train_them_and_go_on_with_the_same_alone():
