@@ -17,6 +17,7 @@ _OF_RUNS: Final = ("sample", "score", "audit", "export", "personalise", "persona
 
 _ADVICE: Final = re.compile(r"`(?:--set ([a-z_.]+)=([^`]*)|(--?[a-z-]+)(?: ([^` ]+))?)`")
 _PLACE: Final = re.compile(r"(?<= - at )--[a-z-]+(?:, --[a-z-]+)*")
+_OTHER_PATH: Final = ", or choose another path with `--out`"
 _OTHER_COMMAND: Final = re.compile(r"new run|`p2pgan ")
 
 
@@ -41,5 +42,7 @@ def for_command(command: Any, text: str) -> str:
             return f"`{key}={value}` in a new run"
         return f"`--set {key}={value}`" if "--set" in offered else match[0]
 
+    if "--out" not in offered:
+        text = text.replace(_OTHER_PATH, "")
     text = _PLACE.sub(place, text)
     return text if _OTHER_COMMAND.search(text) else _ADVICE.sub(rewritten, text)

@@ -22,6 +22,12 @@ _MISTAKEN = {
 }
 """Hints for options of other tools, for which the most similar name would mislead."""
 
+_OTHER_WORDS = {
+    "study": "institutions train together as a group, which `p2pgan overlay new` makes",
+    "topology": "`p2pgan overlay` makes and inspects the graph of peers",
+}
+"""Hints for words that users take for a command, and that resemble the name of none."""
+
 
 def group(help: str, **settings: Any) -> typer.Typer:
     """Returns a new Typer group of subcommands, whose help is printed as plain text."""
@@ -78,6 +84,8 @@ class CommandGroup(TyperGroup):
 
         It also gives `--resume` without a value the run of `--out`, or else the latest run.
         """
+        if args[0] in _OTHER_WORDS and ctx.parent is None and not ctx.resilient_parsing:
+            ctx.fail(f"No such command '{args[0]}' (hint: {_OTHER_WORDS[args[0]]})")
         name, command, words = super().resolve_command(ctx, args)
         if command is None or ctx.resilient_parsing:
             return name, command, words

@@ -16,7 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
 from p2pgan.config.values import IF_SET, LOCAL, declared
 from p2pgan.errors import ConfigError, nearest
-from p2pgan.stored.settings import current
+from p2pgan.stored.settings import GONE, current
 from p2pgan.text.decoding import decode, syntax_hint
 from p2pgan.text.numbers import GROUPED
 from p2pgan.user_code import OWN, identity, is_own
@@ -186,7 +186,7 @@ def _keys() -> tuple[str, ...]:
 
 def unknown_key(key: str, at: str) -> ConfigError:
     """Returns the error for an unknown key, with the nearest known key as its hint."""
-    hint = nearest(key, keys()) or "run `p2pgan config` to list every key"
+    hint = GONE.get(key) or nearest(key, keys()) or "run `p2pgan config` to list every key"
     return ConfigError(expected="a known configuration key", got=f"`{key}`", at=at, hint=hint)
 
 

@@ -13,6 +13,12 @@ A group file has it as `group_format`. Up to 0.7.0, the setting `revision` held 
 to 9. Version 0.1.0 wrote neither.
 """
 
+GONE: Final = {
+    "revision": "leave it out; every run trains with today's step, so repeat an old result with "
+    "the release that computed it"
+}
+"""What to do about each setting that a file may still hold, but that nothing else takes."""
+
 _TABLE_NODES_MAX: Final = 1000
 """Above this many nodes, a run without `membership.views` tracked all members; now it would not."""
 
@@ -61,7 +67,7 @@ def for_new_run(tables: Mapping[str, Any], at: str) -> dict[str, Any]:
     """
     revision = revision_of(tables)
     check_format(revision, at)
-    settings = {key: value for key, value in tables.items() if key not in ("run", "revision")}
+    settings = {key: value for key, value in tables.items() if key not in ("run", *GONE)}
     if "run" not in tables:
         return settings
     if revision <= 8 and settings.get("masks") and settings.get("mask_shapes", "auto") == "auto":

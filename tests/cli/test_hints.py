@@ -4,12 +4,14 @@ import re
 import sys
 
 import pytest
+from typer.testing import CliRunner
 
 from p2pgan.cli._advice import for_command
-from p2pgan.cli.app import main
+from p2pgan.cli.app import app, main
 from p2pgan.cli.options import RUN_OPTIONS
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
+from p2pgan.files import write_atomic
 from tests.docs.parsing import leaf_commands
 
 FLAGS = {
@@ -27,6 +29,25 @@ def test_a_hint_names_only_options_of_the_command(name):
         assert set(re.findall("--[a-z-]+", hint)) <= FLAGS[name]
         setting = f"`--set {key}=3`"
         assert (f"`{flag} 3`" if flag in FLAGS[name] else setting) in hint
+
+
+@pytest.mark.parametrize("name", FLAGS)
+def test_a_failed_write_advises_another_path_only_where_the_command_takes_one(name, tmp_path):
+    (tmp_path / "file").touch()
+    with pytest.raises(ConfigError) as failure:
+        write_atomic(tmp_path / "file" / "below", b"", ConfigError)
+    hint = for_command(leaf_commands()[name], failure.value.hint)
+    assert "permissions" in hint
+    assert ("--out" in hint) == ("--out" in FLAGS[name])
+
+
+@pytest.mark.parametrize(
+    ("line", "meant"), [("study join --wait", "overlay new"), ("topology list", "overlay")]
+)
+def test_another_word_for_a_command_gets_a_hint(line, meant):
+    result = CliRunner().invoke(app, line.split())
+    assert result.exit_code == 2
+    assert f"`p2pgan {meant}`" in result.stderr
 
 
 @pytest.mark.slow

@@ -35,6 +35,11 @@ def test_a_file_with_a_revision_opens_without_it(tmp_path, text):
     assert read_settings(tmp_path / "mine.toml") == {"seed": 3}
 
 
+def test_a_revision_outside_a_file_is_not_taken_for_another_setting():
+    with pytest.raises(ConfigError, match=r"`revision`.*hint: leave it out"):
+        config_from({"revision": 5}, at="--set")
+
+
 def test_a_run_of_a_newer_version_is_refused(tmp_path):
     (tmp_path / "run.toml").write_text(f"novelty = 1\n[run]\nformat = {FORMAT + 1}")
     with pytest.raises(ConfigError, match=r"newer version.*upgrade"):
