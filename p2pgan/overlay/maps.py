@@ -47,6 +47,11 @@ def _together(links: Sequence[RawEdge]) -> dict[str, Any]:
     return merged
 
 
+def hub_of(overlay: Overlay) -> str:
+    """Returns the node that has most neighbors; of several, the first."""
+    return max(overlay.nodes, key=overlay.graph.degree)
+
+
 def routes_from_hub(overlay: Overlay) -> dict[str, dict[str, float]]:
     """Returns the delay and bandwidth between each node and the one that has most neighbors.
 
@@ -59,7 +64,7 @@ def routes_from_hub(overlay: Overlay) -> dict[str, dict[str, float]]:
         )
         if not (delays or bandwidths):
             return {}
-        hub = max(overlay.nodes, key=overlay.graph.degree)
+        hub = hub_of(overlay)
         paths = nx.single_source_dijkstra_path(
             overlay.graph, hub, weight=lambda a, b, _: delays.get((a, b), 0.0) + _HOP_S
         )

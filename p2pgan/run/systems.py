@@ -16,7 +16,7 @@ from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
 from p2pgan.mixing.md_gan import batch_count
 from p2pgan.overlay._editions import with_terms_of
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.maps import routes_from_hub
+from p2pgan.overlay.maps import hub_of, routes_from_hub
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.record.schema import Tally
 from p2pgan.record.traffic import vectors_of
@@ -67,6 +67,10 @@ class System:
     def with_hubs(self, overlay: Overlay) -> Overlay:
         """Returns `overlay` with the coordinator added, if the algorithm has one."""
         return overlay
+
+    def coordinator_beside(self) -> str | None:
+        """Returns the node of a map whose routes the coordinator uses, if there is one."""
+        return None
 
     def without_hubs(self, overlay: Overlay) -> Overlay:
         """Returns `overlay` reduced to the data-holding nodes that the run begins with."""
@@ -205,6 +209,11 @@ class Star(System):
         graph = listed.graph
         star = overlay.with_hub(COORDINATOR, graph.nodes[COORDINATOR], graph.adj[COORDINATOR])
         return with_terms_of(star, listed) if self.config.edition else star
+
+    def coordinator_beside(self) -> str | None:
+        listed = self._resolved(None, allow_disconnected=True)
+        is_placed = COORDINATOR not in listed.nodes and routes_from_hub(listed)
+        return hub_of(listed) if is_placed else None
 
     def without_hubs(self, overlay: Overlay) -> Overlay:
         workers = overlay.without(COORDINATOR)

@@ -26,6 +26,6 @@ def test_four_methods_pass_the_partition_and_every_node_has_a_score(tmp_path, mo
     for run in found.runs.values():
         assert run.settings["virtual"]["latency_s"] == "overlay"
         assert {row["fault"] for row in run.events("fault_injected")} == {"partition", "absence"}
-        west = {"Seattle", "Sunnyvale", "Los Angeles", "Denver"}
+        west = {"Seattle", "Sunnyvale", "Los Angeles", "Denver", "coordinator"}
         assert all((a in west) == (b in west) for a, b in run.graph(0.6, 1.5).edges)
     assert all(re.search(rf"(?m)^{node} +\d", printed) for node in run.overlay)

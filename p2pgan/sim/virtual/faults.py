@@ -416,8 +416,12 @@ _OF_LINKS: Final = ("cut", "partition")
 _OF_NODES: Final = ("crash", "absence")
 
 
-def planned_outages(entries: Iterable[str], overlay: Overlay) -> list[Outage]:
+def planned_outages(
+    entries: Iterable[str], overlay: Overlay, beside: str | None = None
+) -> list[Outage]:
     """Returns a scenario's outages by their start. One that nothing ends lasts for good.
+
+    A coordinator that stands `beside` a node of a map is on that node's side of a split.
 
     Raises:
         ConfigError: for an entry that names no node or link of the overlay, or changes nothing.
@@ -438,7 +442,14 @@ def planned_outages(entries: Iterable[str], overlay: Overlay) -> list[Outage]:
                     raise change.error(f"`{min(nodes)}` has not returned by then")
                 span = {"from_s": change.at_s, "to_s": math.inf}
                 planned.append(Outage(kind=kind, nodes=nodes, speed=change.factor, **span))
-    return planned
+    return [_with_coordinator(one, overlay, beside) for one in planned]
+
+
+def _with_coordinator(outage: Outage, overlay: Overlay, beside: str | None) -> Outage:
+    """Adds the coordinator to its node's side, unless the split is to part it from all workers."""
+    side = outage.nodes | {COORDINATOR}
+    follows = outage.kind == "partition" and beside in outage.nodes
+    return replace(outage, nodes=side) if follows and len(side) < len(overlay.nodes) else outage
 
 
 def _check_names(change: Change, overlay: Overlay) -> None:

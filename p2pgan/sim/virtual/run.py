@@ -213,7 +213,8 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
     machines = speeds(config, names, stream(seed, EVERYONE, "machines"), overlay)
     each_s = iterations_s(config, machines)
     random = outages(config, names, horizon_s(design, each_s), each_s, seed)
-    planned = planned_outages(config.scenario, overlay)
+    beside = design.system.coordinator_beside() if config.scenario else None
+    planned = planned_outages(config.scenario, overlay, beside)
     faults = sorted([*random, *planned], key=lambda outage: outage.from_s)
     links = Links(config, overlay, seed=seed, round_s=round_s)
     is_calm_start = links.are_ideal and all(one.from_s > 0 and one.kind != "late" for one in faults)

@@ -7,9 +7,13 @@ import networkx as nx
 import pytest
 
 import p2pgan
+from p2pgan.config.run import RunConfig
+from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
+from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay.graph import Overlay
 from p2pgan.sim.virtual.faults import planned_outages
+from p2pgan.sim.virtual.run import physics_of, prepared
 
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 
@@ -67,6 +71,26 @@ def test_a_label_is_answered_with_the_id_of_its_node():
     graph.nodes[1]["label"] = "Seattle"
     with pytest.raises(ConfigError, match="name the id `1`"):
         planned_outages(["1 stop Seattle"], Overlay("map", graph))
+
+
+@pytest.mark.parametrize(
+    ("has_delays", "named", "side"),
+    [
+        (True, "0 1", "0 1 coordinator"),
+        (True, "2", "2"),
+        (True, "0 1 2", "0 1 2"),
+        (False, "0 1", "0 1"),
+    ],
+)
+def test_a_coordinator_on_a_map_stays_with_its_node_in_a_split(tmp_path, has_delays, named, side):
+    graph = nx.path_graph(3)
+    if has_delays:
+        nx.set_edge_attributes(graph, 0.01, "latency_s")
+    nx.write_graphml(graph, file := tmp_path / "map.graphml")
+    virtual = VirtualConfig(scenario=(f"1 split {named}", f"2 heal {named}"))
+    plan = prepared(RunConfig(algorithm="fl-gan", overlay=str(file), virtual=virtual), tmp_path)
+    (split,) = physics_of(plan, whole_overlay(plan)).outages
+    assert (sorted(split.nodes), split.to_s) == (side.split(), 2)
 
 
 def test_a_cut_between_workers_is_refused_for_its_true_cause():
