@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import torch
 
@@ -28,14 +28,22 @@ from p2pgan.run.results.summary import LastStep, Outcome, Standing, summary
 from p2pgan.types import COORDINATOR, Net
 
 
+class Simulated(NamedTuple):
+    """What a simulator knows better than the logs."""
+
+    busy_s: float | None = None
+    """Seconds spent on training and exchanging; `None` takes them from the logs."""
+    counted: Collection[str] | None = None
+    """The nodes included in the consensus distance; `None` means all honest nodes."""
+
+
 def sum_up(
     plan: RunPlan,
     directory: RunDirectory,
     *,
     wall_s: float,
     interrupted: bool,
-    busy_s: float | None = None,
-    counted: Collection[str] | None = None,
+    simulated: Simulated | None = None,
     failed: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
     """Summarizes a finished run from its logs and checkpoints, as the content of `summary.json`.
@@ -46,13 +54,12 @@ def sum_up(
 
     Args:
         wall_s: the run's duration in seconds, including startup.
-        busy_s: seconds spent on training and exchanging; `None` takes them from the logs.
-        counted: the nodes included in the consensus distance; `None` means all honest nodes.
         failed: the cause for which each process has ended abnormally.
     Raises:
         RecordError, CheckpointError: if a log or a checkpoint cannot be read.
     """
     logged, history = read_summary(directory)
+    busy_s, counted = simulated or Simulated()
     if isinstance(plan, Experiment):
         plan.read_local_states({node: directory.checkpoint(node) for node in plan.nodes})
     if plan.attackers:

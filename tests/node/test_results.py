@@ -15,7 +15,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.inspect.summary import summarise
-from p2pgan.node.results import consensus, epsilon_of, last_step, sum_up
+from p2pgan.node.results import Simulated, consensus, epsilon_of, last_step, sum_up
 from p2pgan.node.saving import ledger_beside
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
@@ -233,14 +233,18 @@ def test_a_coordinator_s_iterations_are_not_counted_again_but_its_warnings_are(
         "coordinator",
         NodeStopped(reason="finished", iterations=9, rounds=1, warnings=["late"]),
     )
-    summary = sum_up(experiment, directory, wall_s=9.0, busy_s=2.0, interrupted=False)
+    summary = sum_up(
+        experiment, directory, wall_s=9.0, interrupted=False, simulated=Simulated(busy_s=2.0)
+    )
     assert (summary["node_iterations"], summary["least_iterations"]) == ({"0": 40, "1": 20}, 20)
     assert summary["speed"]["node_iterations_per_s"] == (40 + 20) / 2
     assert "late" in summary["warnings"]
 
 
 def test_only_counted_nodes_decide_the_least_iterations(experiment, directory):
-    summary = sum_up(experiment, directory, wall_s=9.0, interrupted=False, counted={"0"})
+    summary = sum_up(
+        experiment, directory, wall_s=9.0, interrupted=False, simulated=Simulated(counted={"0"})
+    )
     assert summary["least_iterations"] == 40
 
 

@@ -21,7 +21,7 @@ from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.node.members import timing_of
-from p2pgan.node.results import sum_up
+from p2pgan.node.results import Simulated, sum_up
 from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import write_checkpoint
 from p2pgan.node.work.gossip import recognition_of
@@ -155,8 +155,7 @@ def run_to_end(
                 directory,
                 wall_s=time.monotonic() - run.start_s,
                 interrupted=is_interrupted,
-                busy_s=run.busy_s,
-                counted=run.survivors,
+                simulated=Simulated(run.busy_s, run.survivors),
             )
             records.write(msgspec.convert(summary["outcome"], schema.RunOutcome))
     finally:
