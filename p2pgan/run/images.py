@@ -38,7 +38,7 @@ from p2pgan.user_code import is_own
 
 BY_HEART: Final = 200
 """With fewer training images than this, a discriminator reveals them: in three of four pairs, it
-rates one above an unseen image of the same class (`tools/studies/sites.py`)."""
+rates one above an unseen image of the same class."""
 
 _UNITS: Final = ("image", "file", "patient")
 """The values of `Dataset.unit`, from the weakest on."""
