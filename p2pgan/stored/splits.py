@@ -10,11 +10,29 @@ from contextlib import suppress
 from zipfile import BadZipFile, ZipFile
 
 import numpy as np
+from msgspec.structs import replace
 
+from p2pgan.config._model_kind import model_kind
+from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import read_tables
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run._reading import asks_for_limit, has_own, is_public
 from p2pgan.run.experiment import Experiment
 from p2pgan.stored.settings import FORMAT, revision_of
+
+
+def as_trained(config: RunConfig, directory: RunDirectory) -> RunConfig:
+    """Returns a run's settings without `site.min_patients`, if its version did not apply that.
+
+    Its generator has learned the small classes too, so scores and checks for copies need them.
+    """
+    revision, kind = revision_of(read_tables(directory.run_toml)), model_kind(config.model)
+    if revision == FORMAT or is_public(config):
+        return config
+    was_usual = kind.is_joint or (revision >= 7 and (has_own(config) or kind.is_site_model))
+    if not config.privacy.is_on and (was_usual or asks_for_limit(config)):
+        return config
+    return replace(config, site=replace(config.site, min_patients=1))
 
 
 def has_proof(directory: RunDirectory) -> bool:

@@ -4,8 +4,10 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan.errors import DataError
 from p2pgan.library._changed_images import UNKNOWN, split_doubt
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import unheard
 from p2pgan.run.results._site_images import training_images
 from p2pgan.run.results.saved import Run
@@ -32,6 +34,21 @@ def test_only_a_simulation_with_its_state_proves_its_split(tmp_path, monkeypatch
     next(Path("images/a").rglob("*.png")).unlink()
     assert doubt("run") == UNKNOWN
     assert "earlier version" in other_cause(RunDirectory(Path("run")))
+
+
+def test_a_run_that_had_no_limit_on_patients_is_read_whole_but_trains_under_it(
+    tmp_path, monkeypatch
+):
+    """`scans` has 6 patients for training."""
+    unpack("2bead5ad-layout", tmp_path)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(Run, "saved_nodes", ["0"])
+    monkeypatch.setattr(Experiment, "read_local_states", lambda *_: None)
+    run = Run.open(Path("run"))
+    plan = run.prepared(Path(), run.config.score, None)("0")
+    assert sum(map(len, plan.shards.values())) == len(plan.dataset.images)
+    with pytest.raises(DataError, match="at least 16 patients"):
+        run.prepared(Path(), run.config.score, None, trains=True)("0")
 
 
 def test_a_run_that_overlooked_the_marked_split_has_an_unknown_one(tmp_path, monkeypatch):

@@ -48,10 +48,12 @@ from p2pgan.run.images import unheard
 from p2pgan.run.plan import model_of
 from p2pgan.run.prepare import prepare_results
 from p2pgan.run.results.summary import quality_summary
+from p2pgan.run.resume import stored_config
 from p2pgan.run.scoring import sample_noise, spread_out
 from p2pgan.run.splits import stored_splits
 from p2pgan.run.systems import system_of
 from p2pgan.stored.results import latent_stream
+from p2pgan.stored.splits import as_trained
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -143,7 +145,7 @@ class Run:
         """
         directory = RunDirectory.open(path)
         tables = read_settings(directory.run_toml)
-        config = config_from(tables, at=str(directory.run_toml))
+        config = as_trained(config_from(tables, at=str(directory.run_toml)), directory)
         if config.device != "cpu":
             config = msgspec.structs.replace(config, device="auto")
         if config.start_fingerprint and directory.start.is_file():  # the run may have moved
@@ -446,8 +448,9 @@ class Run:
                 message="the run has no saved networks", at=str(self.directory.path / "nodes")
             )
         overlay = str(self._overlay_file)
+        site = (stored_config(self.directory) if trains else self.config).site
         config = msgspec.structs.replace(
-            without_code(self.config), overlay=overlay, nodes=None, score=score
+            without_code(self.config), overlay=overlay, nodes=None, score=score, site=site
         )
 
         @cache
