@@ -7,7 +7,7 @@ from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.decode import SUFFIXES
-from p2pgan.data.images.tree import DICOM, is_hidden
+from p2pgan.data.images.tree import DICOM, IF_MOVED, is_hidden
 from p2pgan.errors import DataError
 from p2pgan.files import natural
 from p2pgan.types import SITE_SEPARATOR
@@ -67,7 +67,7 @@ def existing_folder(path: str, data_dir: Path) -> tuple[Path, str]:
             message="no such folder",
             got="no such folder",
             at=path,
-            hint=""
+            hint=IF_MOVED
             if Path(path).expanduser().is_absolute()
             else f"check the path; it is in neither the working directory nor `{data_dir}`",
         )

@@ -120,6 +120,8 @@ def test_pixels_without_data_are_black_and_change_no_others(bands, kind, low, hi
         (b"\0\0\0\x18ftypisom", "a video"),
         (b"\xff\x0a", "JPEG XL"),
         (b"%PDF-1.4", "PDF"),
+        (b"\x1f\x8b\x08", "a compressed file"),
+        (b"PK\x03\x04", "a compressed file"),
         (b"\n<!DOCTYPE html>", "a web page"),
         (b"", "an empty file"),
         (b"\xff\xd8\xff\xe0", "a damaged file"),

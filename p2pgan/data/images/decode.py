@@ -270,6 +270,7 @@ _OTHER_FORMATS: Final = (
     ),
     (rb"\xff\x0a|\0\0\0\x0cJXL ", "a JPEG XL image", "libjxl's `djxl` turns it into PNG"),
     (rb"....ftyp|\x1aE\xdf\xa3|RIFF....AVI ", "a video", "save its frames as images"),
+    (rb"\x1f\x8b|PK\x03\x04|BZh|\xfd7zXZ|7z\xbc\xaf|Rar!", "a compressed file", "unpack it"),
     (rb"%PDF", "a PDF document", "save its images as PNG files"),
     (rb"(?i)[\s\xef\xbb\xbf]*<(!doctype html|html)", "a web page", "download the image again"),
     (rb"\s*<(\?xml|svg)", "an SVG or XML file", "save it as a PNG file"),

@@ -49,6 +49,8 @@ DICOM: Final = ".dcm"
 DISC: Final = "DICOMDIR"
 """The index of a disc or an export of DICOM files, whose folders are patients and studies."""
 
+IF_MOVED: Final = "check the path; if a run's images have moved, put a link to them here"
+
 CONTACT_SHEET: Final = "contact-sheet.png"
 """The picture that `p2pgan data check` draws, perhaps among the images."""
 
@@ -389,7 +391,7 @@ def images_below(rules: Rules, root: Path) -> ImageTree:
             hint="unpack it first" if is_packed else hint,
         )
     else:
-        raise DataError(message="no such folder", got="no such folder", at=str(root))
+        raise DataError(message="no such folder", got="no such folder", at=str(root), hint=IF_MOVED)
     return listing.tree(root, is_archive=archive == root)
 
 
