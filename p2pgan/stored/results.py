@@ -80,8 +80,9 @@ def recorded_part(run: Path, site: str, slots: int) -> Part | None:
 
 def recorded_keys(run: Path) -> dict[str, str] | None:
     """Returns each site's public CURVE key in the signed record, in hexadecimal."""
-    study = study_in(run)
-    return study and {name: member.curve.hex() for name, member in study.admitted.items()}
+    if (study := study_in(run)) is None:
+        return None
+    return {name: member.curve.hex() for name, member in study.admitted.items()}
 
 
 def common_guarantee(run: Path, own: Guarantee, otherwise: Guarantee) -> Guarantee | None:
