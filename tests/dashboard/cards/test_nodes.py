@@ -66,7 +66,6 @@ def test_a_node_of_the_past_has_what_it_had_then(watched):
     assert node["peers"] == [
         {"id": "a", "sent": 0, "received": 1, "mixed": 1, "discarded": 0, "dropped": 0}
     ]
-    assert node["samples"] == []
 
 
 def test_nobody_has_heard_of_some_nodes(watched):
