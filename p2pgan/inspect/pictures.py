@@ -87,17 +87,6 @@ def draw_sheets(
     axes.set_axis_off()
 
 
-def image_rows(
-    images_by_label: Mapping[str, npt.NDArray[Any]], path: Path, title: str = ""
-) -> None:
-    """Writes a PNG with a labeled row of images `[K, C, H, W]` in [-1, 1] for each entry.
-
-    Raises:
-        RecordError: if the file cannot be written.
-    """
-    write_atomic(path, png(rows_figure(images_by_label, title)), RecordError)
-
-
 def rows_figure(images_by_label: Mapping[str, npt.NDArray[Any]], title: str) -> "Figure":
     """Returns a figure with one labeled row of images per entry; rows may differ in length."""
     from matplotlib.figure import Figure

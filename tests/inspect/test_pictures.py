@@ -12,7 +12,7 @@ from PIL import Image
 
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import RecordError
-from p2pgan.inspect.pictures import image_grid, image_rows, smoothed_sheet, tiles
+from p2pgan.inspect.pictures import image_grid, png, rows_figure, smoothed_sheet, tiles
 
 
 def pixels(path):
@@ -76,7 +76,7 @@ def test_an_image_grid_is_near_square(tmp_path, count, rows, columns):
 
 def test_each_label_gets_a_row_of_images_in_order(tmp_path):
     images = {f"n{index}": np.full((4, 1, 8, 8), level) for index, level in ((2, -0.9), (10, 0.9))}
-    image_rows(images, tmp_path / "x.png", "what they are")
+    (tmp_path / "x.png").write_bytes(png(rows_figure(images, "what they are")))
     picture = pixels(tmp_path / "x.png")
     assert 2 * 52 < picture.shape[0] < 2 * 52 + 100
     assert 4 * 52 < picture.shape[1] < 4 * 52 + 150
@@ -90,7 +90,7 @@ def test_each_label_gets_a_row_of_images_in_order(tmp_path):
 def test_a_long_title_is_broken_and_does_not_widen_the_picture(tmp_path):
     images = {"a": np.zeros((4, 1, 8, 8)), "b": np.zeros((4, 1, 8, 8))}
     for name, title in (("short", "what"), ("long", "what they are, at length, " * 4)):
-        image_rows(images, tmp_path / f"{name}.png", title)
+        (tmp_path / f"{name}.png").write_bytes(png(rows_figure(images, title)))
     short, long = (pixels(tmp_path / f"{name}.png").shape for name in ("short", "long"))
     assert long[1] == short[1]
     assert long[0] > short[0] + 40

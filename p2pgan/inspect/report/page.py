@@ -181,7 +181,9 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     outcome = state.outcome()
     summary = state.summary(outcome and sharing.fields(outcome))
     tables, figures = _tables(log) or state.history.settings, Figures(state, summary, data)
-    folder = log.path if isinstance(log, RunDirectory) else None
+    # A report is passed on, so it shows no samples that may be near copies of real images.
+    copies = outcome and any(problem.code == "nears_images" for problem in outcome.problems)
+    folder = log.path if isinstance(log, RunDirectory) and not copies else None
     samples = data.samples(folder) if folder else {}
     main = shown_metrics(summary.scorer, summary.metrics)["fid"]
     return filled(

@@ -155,6 +155,16 @@ def test_it_says_how_the_run_stands(ends, title, tmp_path, write):
     assert f'">{title}</p>' in report(tmp_path / "log", NOW, {})
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("code", ["young", "nears_images"])
+def test_samples_near_real_images_are_not_shown(code, run):
+    run.pictures.mkdir()
+    (run.pictures / "samples.png").write_bytes(b"\x89PNG\r\n\x1a\n" + bytes(40))
+    outcome = {"state": "finished", "status": 0, "iterations": 40, "problems": [{"code": code}]}
+    run.write_summary({"outcome": outcome | {"confirmed": [], "sites": [], "missing": []}})
+    assert ("data:image/png" in report(run, NOW, {})) == (code == "young")
+
+
 def test_backticks_make_code():
     assert marked("a `<b>` c") == "a <code>&lt;b&gt;</code> c"
 
