@@ -22,6 +22,7 @@ from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record._withdrawn import withdrawn
 from p2pgan.record.rundir import to_json, write_text_atomic
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.private_folder import keep_private
 from p2pgan.run.results._site_images import held_out_of
 from p2pgan.run.results.saved import Run
 from p2pgan.types import COORDINATOR
@@ -56,6 +57,7 @@ def personalise(
     for node in nodes:
         source = COORDINATOR if run.saved_nodes == [COORDINATOR] else node
         shared, whole = run.checkpoint(source), prepared(node)
+        keep_private(whole.config, run.directory)  # `data` may be private in a public run
         score = msgspec.structs.replace(whole.config.score, all_sites=False)
         whole = replace(whole, config=msgspec.structs.replace(whole.config, score=score))
         config = msgspec.structs.replace(

@@ -5,6 +5,7 @@ import torch
 
 import p2pgan
 from p2pgan.errors import CheckpointError, ConfigError
+from tests.sites import write_shaded
 
 pytestmark = pytest.mark.slow
 
@@ -43,3 +44,12 @@ def test_a_private_run_spends_no_more():
     run = p2pgan.simulate(nodes=2, iterations=1, privacy={"noise": 1.0}, progress=False)
     with pytest.raises(ConfigError, match="private"):
         run.personalise(5)
+
+
+def test_own_images_close_the_folder_of_a_public_run(tmp_path):
+    plain = {"algorithm": "standalone", "defaults": "plain", "progress": False}
+    run = p2pgan.simulate(nodes=1, iterations=2, out=tmp_path / "run", **plain)
+    run.path.chmod(0o755)
+    write_shaded(tmp_path / "scans", "dark", 300, side=8)
+    run.personalise(1, data=tmp_path / "scans")
+    assert not run.path.stat().st_mode & 0o077
