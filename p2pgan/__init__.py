@@ -32,19 +32,19 @@ from p2pgan.errors import TransportError as TransportError
 __version__ = "0.7.0"
 
 if TYPE_CHECKING:
+    from p2pgan.api.comparison import Comparison as Comparison
+    from p2pgan.api.comparison import compare as compare
+    from p2pgan.api.data import dataset as dataset
+    from p2pgan.api.node import Node as Node
+    from p2pgan.api.opening import open as open
+    from p2pgan.api.run import Run as Run
+    from p2pgan.api.settings import Settings as Settings
+    from p2pgan.api.simulation import simulate as simulate
+    from p2pgan.api.training import train as train
     from p2pgan.gan.modules.learner import Learner as Learner
     from p2pgan.gan.modules.model import Model as Model
     from p2pgan.gan.modules.task import Task as Task
     from p2pgan.gan.own_loss import Loss as Loss
-    from p2pgan.library.comparison import Comparison as Comparison
-    from p2pgan.library.comparison import compare as compare
-    from p2pgan.library.data import dataset as dataset
-    from p2pgan.library.node import Node as Node
-    from p2pgan.library.opening import open as open
-    from p2pgan.library.run import Run as Run
-    from p2pgan.library.settings import Settings as Settings
-    from p2pgan.library.simulation import simulate as simulate
-    from p2pgan.library.training import train as train
     from p2pgan.mixing.own import Algorithm as Algorithm
     from p2pgan.mixing.own import Arrival as Arrival
     from p2pgan.mixing.own import Exchange as Exchange
@@ -54,16 +54,16 @@ else:  # hidden from type checkers, which would accept any name because of `__ge
         "Model": "gan.modules.model",
         "Learner": "gan.modules.learner",
         "Task": "gan.modules.task",
-        "dataset": "library.data",
+        "dataset": "api.data",
         "Loss": "gan.own_loss",
-        "Comparison": "library.comparison",
-        "compare": "library.comparison",
-        "Node": "library.node",
-        "Run": "library.run",
-        "open": "library.opening",
-        "Settings": "library.settings",
-        "simulate": "library.simulation",
-        "train": "library.training",
+        "Comparison": "api.comparison",
+        "compare": "api.comparison",
+        "Node": "api.node",
+        "Run": "api.run",
+        "open": "api.opening",
+        "Settings": "api.settings",
+        "simulate": "api.simulation",
+        "train": "api.training",
         "Algorithm": "mixing.own",
         "Arrival": "mixing.own",
         "Exchange": "mixing.own",

@@ -18,6 +18,7 @@ and exits with status 1. `assert` is reserved for bugs in p2pgan.
 """
 
 import difflib
+import errno
 import re
 from collections.abc import Iterable
 from functools import partial
@@ -167,3 +168,24 @@ def nearest(name: str, known: Iterable[str]) -> str:
     near = near or [one for one in names if one.endswith(f".{name}")]
     near = near or difflib.get_close_matches(name, names, n=1, cutoff=0.4)
     return f"did you mean `{near[0]}`?" if near else ""
+
+
+_PHRASES: Final = re.compile(
+    "can't allocate memory|not enough memory|out of memory|bad_alloc|failed to map segment", re.I
+)
+"""PyTorch raises a plain `RuntimeError`, and a library that does not fit an `ImportError`."""
+
+
+def out_of_memory(error: BaseException) -> ConfigError | None:
+    """Returns the error to show in place of `error` if memory has run out, and else `None`."""
+    is_worded = isinstance(error, RuntimeError | ImportError | OSError) and _PHRASES.search(
+        str(error)
+    )
+    is_numbered = isinstance(error, OSError) and error.errno == errno.ENOMEM
+    if not (isinstance(error, MemoryError) or is_numbered or is_worded):
+        return None
+    return ConfigError(
+        message="the command has run out of memory",
+        at="this machine",
+        hint="use smaller images or batches or fewer nodes, or give the process more memory",
+    )

@@ -16,10 +16,8 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, TypeVar
 
-from p2pgan._system.folders import entries_of
-from p2pgan._system.replacing import replace_file
-from p2pgan._system.secret_files import is_ours, keep_secret
 from p2pgan.errors import P2PGanError
+from p2pgan.system.files import entries_of, is_ours, keep_secret, replace_file
 
 Reached = Callable[[str], None]
 """A callback that is called at each step of a write, so that tests can crash there."""

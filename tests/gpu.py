@@ -18,7 +18,7 @@ from torch.multiprocessing.reductions import StorageWeakRef
 from torch.overrides import TorchFunctionMode
 from torch.utils._pytree import tree_leaves, tree_map
 
-from p2pgan.run import device_check
+from p2pgan.plan import device_check
 
 SHAPE_ONLY = ("view_as", "expand_as", "reshape_as", "_has_compatible_shallow_copy_type")
 ACROSS = ("copy_", "__set__", "__deepcopy__", "backward", "grad", *SHAPE_ONLY)

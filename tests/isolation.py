@@ -19,16 +19,16 @@ from p2pgan.data import memory
 from p2pgan.data.images import tree
 from p2pgan.gan.losses import OWN_LOSSES
 from p2pgan.gan.models import OWN_MODELS
-from p2pgan.gan.scoring import _hub
+from p2pgan.gan.scoring import hub
 from p2pgan.mixing.algorithms import OWN_ALGORITHMS
 from p2pgan.mixing.robust import OWN_RULES
-from p2pgan.run.own_code import loading
-from p2pgan.text._advice import REWORDING
+from p2pgan.plan.own_code import loading
+from p2pgan.text.advice import REWORDING
 
 TABLES = (
     os.environ,
     loading._sources,
-    _hub._silent_at_s,
+    hub._silent_at_s,
     memory._held,
     tree._KNOWN_MASKS,
     OWN_ALGORITHMS._values,
@@ -42,12 +42,12 @@ CACHES = {
     "p2pgan.cli.terminal": "_console",
     "p2pgan.dashboard.cards.samples": "_real_sheet",
     "p2pgan.data.datasets": "_read_csv",
-    "p2pgan.data.images._tiff": "is_installed",
+    "p2pgan.data.images.tiff": "is_installed",
     "p2pgan.data.images.dicom": "is_installed",
     "p2pgan.gan.hardware": "has_bfloat16",
     "p2pgan.gan.privacy": "_opacus",
-    "p2pgan.run.results.saved": "_made",
-    "p2pgan.run.start": "commit",
+    "p2pgan.results.saved": "_made",
+    "p2pgan.plan.start": "commit",
     "p2pgan.text.notes": "note",
 }
 """The cached functions, by module, that depend on more than their arguments."""
@@ -93,7 +93,7 @@ def repeatable_secrets():
     )
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("p2pgan.seeds.os", SimpleNamespace(urandom=SECRETS.randbytes))
-        for module in ("run.prepare", "daemon.process"):
+        for module in ("plan.prepare", "daemon.process"):
             patch.setattr(f"p2pgan.{module}.secrets", secrets)
         yield
 

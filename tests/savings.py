@@ -11,10 +11,10 @@ import typer.main
 import typer.testing
 import xxhash
 
+from p2pgan.api import briefing
 from p2pgan.gan import checkpoint
 from p2pgan.gan.scoring import dino, resnet
-from p2pgan.inspect.report import page
-from p2pgan.library import briefing
+from p2pgan.views.report import page
 
 _check_weights, _checkpoint_digest = resnet._check, checkpoint._digest
 _PINNED = {resnet.WEIGHTS.sha256, dino.WEIGHTS.sha256}

@@ -11,7 +11,7 @@ from tests.tiny import FULL_SIZE, ROUGH, TINY, patched
 
 FULL_SIZE_FOLDERS = (
     "tests/gan/scoring/",
-    "tests/gan/sites/joint/",
+    "tests/gan/joint/",
     "tests/gan/sites/shared/",
     "tests/golden/",
     "tests/released/",
@@ -23,7 +23,7 @@ FULL_SIZE_FOLDERS = (
 def no_forecasts(monkeypatch):
     """A command takes an iteration to last 0.1 s, and does not train to find out."""
     guess = classmethod(lambda cls, experiment, **_: cls(experiment, 0.1))
-    monkeypatch.setattr("p2pgan.library.briefing.Forecast.of", guess)
+    monkeypatch.setattr("p2pgan.api.briefing.Forecast.of", guess)
 
 
 @pytest.fixture(scope="module")
@@ -59,9 +59,9 @@ def quick_checksums():
 @pytest.fixture
 def rough_audits(monkeypatch):
     """An audit looks at few samples, and hardly trains its classifiers."""
-    monkeypatch.setattr("p2pgan.library.audit._SAMPLES", 50)
-    monkeypatch.setattr("p2pgan.library.audit._SAMPLES_MIN", 50)
-    monkeypatch.setattr("p2pgan.run.results._worth._SAMPLES_MIN", 50)
+    monkeypatch.setattr("p2pgan.api.audit._SAMPLES", 50)
+    monkeypatch.setattr("p2pgan.api.audit._SAMPLES_MIN", 50)
+    monkeypatch.setattr("p2pgan.results.evaluation._SAMPLES_MIN", 50)
     monkeypatch.setattr("p2pgan.gan.scoring.utility.STEPS_MAX", 5)
-    monkeypatch.setattr("p2pgan.gan.scoring._dice.STEPS", 2)
-    monkeypatch.setattr("p2pgan.run.results.evaluation._SAMPLES", 20)
+    monkeypatch.setattr("p2pgan.gan.scoring.dice.STEPS", 2)
+    monkeypatch.setattr("p2pgan.results.evaluation._SAMPLES", 20)

@@ -19,28 +19,29 @@ PACKAGE = "p2pgan"
 
 GROUND = {
     *("__init__", "paper"),
-    *("errors", "types", "seeds", "pixels", "files", "text", "user_code", "_devices"),
-    *("_temporary", "_system", "stored"),
+    *("errors", "types", "seeds", "pixels", "files", "text", "user_code", "devices"),
+    *("temporary", "system", "stored"),
 }
 PURE = {"protocol", "overlay", "data", "compression"}
 """They know nothing but the ground; siblings never import each other."""
 COMPUTED = {"gan", "mixing"}
-RUN = GROUND | PURE | COMPUTED | {"config", "record", "inspect", "run"}
+RUN = GROUND | PURE | COMPUTED | {"config", "record", "views", "plan", "results"}
 
 MAY_IMPORT: dict[str, set[str]] = {
     **dict.fromkeys(GROUND, GROUND),
     "config": GROUND,
     **dict.fromkeys(PURE | COMPUTED | {"record"}, GROUND | {"config"}),
     "protocol": GROUND | {"config", "record"},  # the schema of records
-    "inspect": GROUND | {"config", "record", "overlay"},  # the log of a run and its overlay
-    "run": RUN,
+    "views": GROUND | {"config", "record", "overlay"},  # the log of a run and its overlay
+    "plan": RUN - {"results"},
+    "results": RUN,
     "node": RUN,
     "sim": RUN | {"node"},
     "daemon": RUN | {"node"},
     "comparison": RUN | {"sim"},
-    "dashboard": RUN | {"comparison", "library"},
-    "library": RUN | {"node", "sim", "daemon", "comparison"},
-    "cli": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "library"},
+    "dashboard": RUN | {"comparison", "api"},
+    "api": RUN | {"node", "sim", "daemon", "comparison"},
+    "cli": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "api"},
     "stored": RUN,  # any part asks it for today's form of what it opens
     "__main__": {"cli"},
 }
@@ -51,12 +52,12 @@ PROTOCOL_MUST_NOT = {"zmq", "socket", "asyncio", "threading", "time", "random", 
 ONLY_IN: dict[str, tuple[str, ...]] = {
     "zmq": ("daemon/network/",),
     "typer": ("cli/", "dashboard/"),
-    "rich": ("cli/", "dashboard/", "library/progress.py", "library/grid_progress.py"),
+    "rich": ("cli/", "dashboard/", "api/progress.py", "api/grid_progress.py"),
     "networkx": ("overlay/",),
     "safetensors": ("gan/",),
-    "huggingface_hub": ("gan/scoring/_hub.py",),
+    "huggingface_hub": ("gan/scoring/hub.py",),
     "pydicom": ("data/images/dicom.py",),
-    "tifffile": ("data/images/_tiff.py",),
+    "tifffile": ("data/images/tiff.py",),
     "PIL": ("data/",),
     "prometheus_client": ("daemon/http.py",),
     "xxhash": ("protocol/frames.py",),
@@ -65,16 +66,16 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
     "submitit": ("comparison/cluster/engines.py",),
     "starlette": ("dashboard/",),
     "uvicorn": ("dashboard/",),
-    "jinja2": ("inspect/",),
-    "duckdb": ("inspect/",),
-    "tensorboardX": ("inspect/",),
+    "jinja2": ("views/",),
+    "duckdb": ("views/",),
+    "tensorboardX": ("views/",),
 }
 """Third-party packages and the only places that may import them."""
 
 NOWHERE = {"pickle", "marshal", "shelve", "dill", "cloudpickle", "joblib", "random"}
 """Modules that run what they read, and a generator that everybody shares."""
 
-USERS_STEPS = ("gan/modules/_randomness.py", "gan/modules/game.py")
+USERS_STEPS = ("gan/modules/randomness.py", "gan/modules/game.py")
 """A user's step draws from the global generators, so these files seed and restore them."""
 
 HEAVY = {"torch", "networkx", "matplotlib", "scipy", "sklearn", "zmq", "opacus"}
@@ -82,7 +83,7 @@ HEAVY = {"torch", "networkx", "matplotlib", "scipy", "sklearn", "zmq", "opacus"}
 
 PARAMETERS_MAX = 6
 
-FAMILIES = {"joint": ("gan/sites/_joint/",), "mixture": ("gan/mixture/",)}
+FAMILIES = {"joint": ("gan/joint/",), "mixture": ("gan/mixture/",)}
 """Where each family of models is at home."""
 
 FAMILY_TESTS_MAX, FAMILY_TEST_FILES_MAX = 50, 20
@@ -227,7 +228,7 @@ def protocol_is_pure(source: Source) -> Breaches:
     for imported in source.imports:
         if source.part == "protocol" and imported.module.split(".")[0] in PROTOCOL_MUST_NOT:
             yield imported.line, f"imports {imported.module}"
-        is_pure = imported.module.endswith((".schema", ".absences", "._result"))
+        is_pure = imported.module.endswith((".schema", ".absences", ".result"))
         is_log = part_of(imported.module) == "record" and not is_pure
         if source.part == "protocol" and is_log:
             yield imported.line, f"imports {imported.module}"
@@ -254,8 +255,8 @@ def nothing_is_unpickled_or_evaluated(source: Source) -> Breaches:
 
 def environment_is_for_the_command_line(source: Source) -> Breaches:
     # These read `P2PGAN_DATA_DIR`, `P2PGAN_WEIGHTS_DIR` and Slurm's variables.
-    others = ("library/paths.py", "comparison/cluster/engines.py")
-    others += ("gan/scoring/resnet.py", "gan/scoring/_hub.py")
+    others = ("api/paths.py", "comparison/cluster/engines.py")
+    others += ("gan/scoring/resnet.py", "gan/scoring/hub.py")
     # This one reads no variable, but hands them all on to a node's process.
     may_read = source.part == "cli" or source.inside.startswith((*others, "daemon/up/children.py"))
     for name, line in source.names:
@@ -287,7 +288,7 @@ def functions_take_few_parameters(source: Source) -> Breaches:
     """Commands and their counterparts in Python apart: their parameters are options."""
     entries = (
         "cli/",
-        *(f"library/{name}.py" for name in ("simulation", "comparison", "node", "run")),
+        *(f"api/{name}.py" for name in ("simulation", "comparison", "node", "run")),
     )
     for function in source.functions():
         a = function.args
@@ -297,7 +298,7 @@ def functions_take_few_parameters(source: Source) -> Breaches:
 
 
 def private_names_stay_in_their_module(source: Source) -> Breaches:
-    """A helper that modules share has a plain name, and its module has the underscore."""
+    """A helper that modules share has a plain name."""
     modules = set[str]()
     for node in source.nodes:
         if isinstance(node, ast.Import):
@@ -336,18 +337,18 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
     arrows_point_down: [
         ("mixing/averaging.py", "from p2pgan.gan.models import model"),
         ("mixing/averaging.py", "def f():\n    import p2pgan.overlay"),
-        ("record/reader.py", "from p2pgan import inspect"),
-        ("inspect/terminal/tables.py", "from p2pgan.run import experiment"),
+        ("record/reader.py", "from p2pgan import views"),
+        ("views/terminal/tables.py", "from p2pgan.plan import experiment"),
         ("sim/lockstep/run.py", "from p2pgan.daemon import node"),
         ("config/run.py", "from p2pgan.overlay.graph import Overlay"),
-        ("run/results/summary.py", "import p2pgan.sim.lockstep.run"),
-        ("library/node.py", "from p2pgan.cli import start"),
-        ("__init__.py", "from p2pgan.library.node import Node"),
+        ("results/summary.py", "import p2pgan.sim.lockstep.run"),
+        ("api/node.py", "from p2pgan.cli import start"),
+        ("__init__.py", "from p2pgan.api.node import Node"),
         ("novelty/new.py", "from p2pgan.errors import ConfigError"),
     ],
     families_are_apart: [
-        ("gan/sites/_joint/step.py", "from p2pgan.gan.mixture import task"),
-        ("gan/sites/_shared/lanes.py", "from p2pgan.gan.sites import _joint"),
+        ("gan/joint/step.py", "from p2pgan.gan.mixture import task"),
+        ("gan/sites/merging.py", "from p2pgan.gan import joint"),
     ],
     protocol_is_pure: [
         ("protocol/peer.py", "import time"),
@@ -381,11 +382,11 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
         ("gan/models.py", "class A:\n    def f(self, a, b, c, d, e, f, g): ..."),
     ],
     private_names_stay_in_their_module: [
-        ("run/plan.py", "from p2pgan.gan.models import model, _hidden"),
-        ("run/plan.py", "def f():\n    from p2pgan.run._resolver import _HIDDEN as SHOWN"),
-        ("run/plan.py", "from p2pgan.gan import models\nmodels._hidden()"),
-        ("run/plan.py", "from p2pgan.run import _resolver as other\nother._hidden()"),
-        ("run/plan.py", "import p2pgan.gan.models\np2pgan.gan.models._hidden()"),
+        ("plan/plan.py", "from p2pgan.gan.models import model, _hidden"),
+        ("plan/plan.py", "def f():\n    from p2pgan.plan.resolver import _HIDDEN as SHOWN"),
+        ("plan/plan.py", "from p2pgan.gan import models\nmodels._hidden()"),
+        ("plan/plan.py", "from p2pgan.plan import resolver as other\nother._hidden()"),
+        ("plan/plan.py", "import p2pgan.gan.models\np2pgan.gan.models._hidden()"),
     ],
 }
 """Every rule, with breaches that it has to see: a path inside the package and a text."""
@@ -403,9 +404,9 @@ KEPT: list[tuple[Callable[[Source], Breaches], str, str]] = [
     (randomness_is_handed_in, "seeds.py", "np.random.Generator(np.random.PCG64(1))"),
     (functions_take_few_parameters, "cli/options.py", "def f(a, b, c, d, e, f, g): ..."),
     (functions_take_few_parameters, "gan/a.py", "class A:\n def f(self, a, b, c, d, e, f): ..."),
-    (private_names_stay_in_their_module, "run/a.py", "from p2pgan.run._resolver import resolve"),
-    (private_names_stay_in_their_module, "run/a.py", "from p2pgan.run import _resolver"),
-    (private_names_stay_in_their_module, "run/a.py", "from p2pgan import __version__"),
+    (private_names_stay_in_their_module, "plan/a.py", "from p2pgan.plan.resolver import resolve"),
+    (private_names_stay_in_their_module, "plan/a.py", "from p2pgan.plan import resolver"),
+    (private_names_stay_in_their_module, "plan/a.py", "from p2pgan import __version__"),
 ]
 """What looks like a breach and is none."""
 
@@ -450,7 +451,7 @@ def family_tests(source: Source) -> int:
 
 def test_few_places_ask_which_family_a_model_is_of() -> None:
     """Others ask `Model.family` or the family's traits, so that a new family need not edit them."""
-    homes = ("config/_model_kind.py", "gan/sites/", "gan/mixture/")
+    homes = ("config/model_kind.py", "gan/sites/", "gan/joint/", "gan/mixture/")
     outside = [source for source in sources() if not source.inside.startswith(homes)]
     counts = {source.inside: count for source in outside if (count := family_tests(source))}
     assert 0 < sum(counts.values()) <= FAMILY_TESTS_MAX, counts
@@ -479,7 +480,7 @@ def test_only_one_folder_knows_of_earlier_versions() -> None:
 
 @pytest.mark.parametrize("text", ["# as in 0.3.0", "# Up to revision 4", "# an older release"])
 def test_a_mention_of_an_earlier_version_is_seen(text: str) -> None:
-    assert list(mentions_of_the_past(Source("run/plan.py", text))) == [1]
+    assert list(mentions_of_the_past(Source("plan/plan.py", text))) == [1]
 
 
 def test_every_part_has_its_place_in_the_layers() -> None:
@@ -493,9 +494,9 @@ def test_the_layers_themselves_have_no_cycle() -> None:
 
 
 CALLED_BACK = {
-    "p2pgan.run.device_check",  # a run checks its GPU by preparing a small run
-    "p2pgan.gan.sites._joint.family",  # a model's name finds its family, which trains models
-    "p2pgan.gan.mixture._family",
+    "p2pgan.plan.device_check",  # a run checks its GPU by preparing a small run
+    "p2pgan.gan.joint.family",  # a model's name finds its family, which trains models
+    "p2pgan.gan.mixture.family",
 }
 """Modules that a lower one may import inside a function."""
 

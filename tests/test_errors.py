@@ -4,6 +4,7 @@ import pickle
 
 import pytest
 
+from p2pgan.api.sources import Sources
 from p2pgan.config.toml import keys
 from p2pgan.data.partition import SCHEMES
 from p2pgan.errors import (
@@ -24,7 +25,6 @@ from p2pgan.errors import (
     unknown_name,
 )
 from p2pgan.gan.losses import LOSSES
-from p2pgan.library.sources import Sources
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
 
 KINDS = [

@@ -10,7 +10,7 @@ from tests.daemon.forked import Forked
 
 FIRST = """
 import os, signal, torch
-from p2pgan.run.own_code.loading import admit
+from p2pgan.plan.own_code.loading import admit
 
 def test_leaves_much(tmp_path):
     (tmp_path / "beside.py").write_text("def mean(vectors, weights, centre): return centre")
@@ -25,7 +25,7 @@ def test_leaves_much(tmp_path):
 SECOND = """
 import os, signal, sys, torch
 from p2pgan.mixing.robust import OWN_RULES
-from p2pgan.run.own_code.loading import _sources
+from p2pgan.plan.own_code.loading import _sources
 
 def state():
     modules = [name for name in sys.modules if name.startswith(("beside", "_p2pgan_user_"))]

@@ -17,11 +17,11 @@ from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.inspect._stored_outcome import outcome_of
-from p2pgan.record._closing import outcome_lines
+from p2pgan.record.closing import outcome_lines
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import PeerRefused, RunOutcome
 from p2pgan.sim.virtual.faults import Outage
+from p2pgan.views.stored_outcome import outcome_of
 from tests.daemon.forked import Forked
 from tests.daemon.logs import bodies
 from tests.sites import write_sites

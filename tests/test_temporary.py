@@ -11,7 +11,7 @@ import p2pgan
 
 PROGRAM = """
 import os, signal, sys
-from p2pgan._temporary import exit_at_once, temporary_folder
+from p2pgan.temporary import exit_at_once, temporary_folder
 from p2pgan.cli.interrupts import ended_by_interrupt
 
 def interrupt(_):
@@ -40,4 +40,4 @@ def test_each_process_removes_its_own_folders(tmp_path, ending):
 @pytest.mark.parametrize("call", ["os._exit(", "mkdtemp("])
 def test_only_one_module_calls_os_exit_or_mkdtemp(call):
     files = Path(p2pgan.__file__).parent.rglob("*.py")
-    assert [file.name for file in files if call in file.read_text("utf-8")] == ["_temporary.py"]
+    assert [file.name for file in files if call in file.read_text("utf-8")] == ["temporary.py"]

@@ -11,11 +11,11 @@ import pytest
 from p2pgan import open as open_run
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.inspect.report.page import report
-from p2pgan.inspect.summary import summarise
-from p2pgan.record._closing import traffic_text
+from p2pgan.record.closing import traffic_text
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.wording import bytes_text, duration_text, figure_text
+from p2pgan.views.report.page import report
+from p2pgan.views.summary import summarise
 from tests.docs.terminal import p2pgan
 
 SEEDS = int(os.environ.get("VIEW_SEEDS", "6"))
@@ -72,8 +72,8 @@ def assert_views_agree(run, ending):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_all_views_of_a_simulation_with_faults_agree(seed, tmp_path, monkeypatch):
-    monkeypatch.setattr("p2pgan.inspect.report.figures.figure_of", lambda _: None)
-    monkeypatch.setattr("p2pgan.inspect.report.figures.rendered", lambda *_: b"")
+    monkeypatch.setattr("p2pgan.views.report.figures.figure_of", lambda _: None)
+    monkeypatch.setattr("p2pgan.views.report.figures.rendered", lambda *_: b"")
     result = p2pgan(f"{command_of(seed)} --out {tmp_path / 'run'}")
     assert 5 <= len(result.stdout.splitlines()) <= 8, result.output
     assert_views_agree(RunDirectory(tmp_path / "run"), result.stdout)

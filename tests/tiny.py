@@ -28,15 +28,15 @@ def narrow_weights(path):
 
 
 ROUGH = {
-    "p2pgan.gan.sites._shared.features._WHITENING_BATCHES": 1,
-    "p2pgan.gan.sites._joint.networks.JointGenerator.PRIOR_STEPS": 1,
+    "p2pgan.gan.joint.features._WHITENING_BATCHES": 1,
+    "p2pgan.gan.joint.networks.JointGenerator.PRIOR_STEPS": 1,
 }
 
 TINY = ROUGH | {
     "p2pgan.gan.scoring.resnet.read_weights": narrow_weights,
     "p2pgan.gan.scoring.dino._BLOCKS": 0,
-    "p2pgan.gan.sites._shared.features.SIDE_MAX": 0,  # Winograd's form pays only for wide layers
-    "p2pgan.gan.sites._shared.shampoo._SIDE_MAX": 16,
+    "p2pgan.gan.joint.features.SIDE_MAX": 0,  # Winograd's form pays only for wide layers
+    "p2pgan.gan.joint.shampoo._SIDE_MAX": 16,
 }
 
 FULL_SIZE = {name: resolve_name(name) for name in TINY}

@@ -14,15 +14,15 @@ from tempfile import TemporaryDirectory
 
 import numpy as np
 
-from p2pgan.inspect.vectors.mixing import left
-from p2pgan.library.planning import new_config
-from p2pgan.library.sources import Sources
+from p2pgan.api.planning import new_config
+from p2pgan.api.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.schedules import LEFT
+from p2pgan.plan.gossip_forecast import forecast
 from p2pgan.record.reader import skimmed
 from p2pgan.record.schema import VectorMixed, VectorReceived, VectorSent
-from p2pgan.run._gossip_forecast import forecast
 from p2pgan.sim.virtual.run import simulate
+from p2pgan.views.vectors.mixing import left
 
 TOLERANCE = 0.25
 

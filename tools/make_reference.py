@@ -21,9 +21,11 @@ from typing import Any
 import typer
 
 import p2pgan
-from p2pgan.cli.algorithms import ABOUT
+from p2pgan.api.grids import described
+from p2pgan.api.new_settings import settings_of_new_run
+from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
-from p2pgan.cli.completion import BUILT_IN, built_in
+from p2pgan.cli.completion import ABOUT, BUILT_IN, built_in
 from p2pgan.cli.config import described_settings
 from p2pgan.cli.options import RUN_OPTIONS
 from p2pgan.comparison.recipes import names, recipe
@@ -37,19 +39,16 @@ from p2pgan.data.partition import SCHEMES
 from p2pgan.gan.losses import LOSSES
 from p2pgan.gan.models import BUILT_IN as MODELS_BUILT_IN
 from p2pgan.gan.models import CLASSIFIERS, MODELS, model
-from p2pgan.inspect.exports.trackers import TRACKERS
-from p2pgan.library._new_settings import settings_of_new_run
-from p2pgan.library.grids import described
-from p2pgan.library.sources import Sources
 from p2pgan.mixing import own
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.overlay import files, generate
+from p2pgan.plan import compatibility, defaults
+from p2pgan.plan.components import Choices, readers
 from p2pgan.protocol import phases
 from p2pgan.protocol.vectors import gate
-from p2pgan.record._problems import KINDS
-from p2pgan.run import compatibility, defaults
-from p2pgan.run.components import Choices, readers
+from p2pgan.record.problems import KINDS
+from p2pgan.views.exports.trackers import TRACKERS
 
 FOLDER = Path(__file__).parents[1] / "docs" / "reference"
 

@@ -33,10 +33,10 @@ from typer.testing import CliRunner
 
 import p2pgan
 from p2pgan.daemon.up.supervisor import reserve_ports
+from p2pgan.plan.resume import stored_config
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.results.export import privacy_of
-from p2pgan.run.results.saved import Run
-from p2pgan.run.resume import stored_config
+from p2pgan.results.export import privacy_of
+from p2pgan.results.saved import Run
 from p2pgan.user_code import is_own
 from tools import repeating
 
@@ -194,7 +194,7 @@ def site_archive() -> bytes:
 
 def _write_run_with_masks(options: list[str]) -> None:
     """Writes two sites of bright squares, their run and some samples into the folder `masks`."""
-    from p2pgan.gan.sites._joint import family
+    from p2pgan.gan.joint import family
 
     def new_joint(*arguments: Any, build: Any = family.new_joint, **named: Any) -> Any:
         """Returns a generator whose masks are not empty, even after so short a training."""

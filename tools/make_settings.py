@@ -1,4 +1,4 @@
-"""Writes `p2pgan/library/settings.py`, the configuration as typed dictionaries."""
+"""Writes `p2pgan/api/settings.py`, the configuration as typed dictionaries."""
 
 import ast
 from collections.abc import Iterator
@@ -26,8 +26,8 @@ Generated from `p2pgan/config/` by `python tools/make_settings.py`.
 
 from typing import Literal, TypedDict
 
-from p2pgan.library.argument_types import LossLike, RuleLike
-from p2pgan.library.paths import PathLike
+from p2pgan.api.argument_types import LossLike, RuleLike
+from p2pgan.api.paths import PathLike
 '''
 
 Struct = tuple[ast.ClassDef, list[str]]

@@ -36,35 +36,35 @@ _IN_PAIRS: Final = (
 PARTS: Final = {
     "pairs": (
         (
-            "protocol/gossip/_fresh_pairs.py protocol/gossip/_pace.py "
-            "protocol/gossip/_claims.py protocol/gossip/_shared_work.py "
-            "protocol/gossip/_transfers.py"
+            "protocol/gossip/fresh_pairs.py protocol/gossip/pace.py "
+            "protocol/gossip/claims.py protocol/gossip/shared_work.py "
+            "protocol/gossip/transfers.py"
         ),
         _IN_PAIRS,
     ),
     "last-mean": (
         (
-            "protocol/gossip/_last_mean.py protocol/gossip/_shares.py "
-            "protocol/gossip/_confirmation.py protocol/gossip/_ending.py"
+            "protocol/gossip/last_mean.py protocol/gossip/shares.py "
+            "protocol/gossip/confirmation.py protocol/gossip/ending.py"
         ),
         _IN_PAIRS,
     ),
     "guard": (
-        "mixing/_guard.py protocol/_suspicions.py",
+        "mixing/guard.py protocol/suspicions.py",
         ("mixing/test_guard.py protocol/test_suspicions.py sim/virtual/test_guard.py"),
     ),
     "outcome": (
-        "record/_outcome.py record/_problems.py record/_closing.py record/_result.py",
+        "record/outcome.py record/problems.py record/closing.py record/result.py",
         "record/test_outcome.py record/test_closing.py sim/virtual/test_endings.py",
     ),
     "handshake": (
-        "protocol/links/handshake.py protocol/links/_settings.py",
+        "protocol/links/handshake.py protocol/links/settings.py",
         "protocol/links protocol/test_identities.py protocol/test_taken_ids.py",
     ),
     "mixing": (
         (
             "mixing/averaging.py mixing/mixers.py mixing/weights.py mixing/robust.py "
-            "mixing/_pairing.py"
+            "mixing/pairing.py"
         ),
         "mixing",
     ),
@@ -73,16 +73,16 @@ PARTS: Final = {
         "protocol/coordinator mixing/test_fl_gan.py mixing/test_md_gan.py sim/test_slow_workers.py",
     ),
     "patients": (
-        "run/_min_patients.py data/_small_classes.py",
-        "run/test_min_patients.py run/test_mask_settings.py data/test_small_classes.py",
+        "plan/min_patients.py data/small_classes.py",
+        "plan/test_min_patients.py plan/test_mask_settings.py data/test_small_classes.py",
     ),
     "checkpoints": (
         "gan/checkpoint.py protocol/checkpoints.py",
         "gan/test_checkpoint.py protocol/test_checkpoints.py",
     ),
     "step": (
-        "gan/sites/_joint/step.py gan/sites/_joint/momentum.py gan/sites/_joint/rates.py",
-        "gan/sites/joint",
+        "gan/joint/step.py gan/joint/momentum.py gan/joint/rates.py",
+        "gan/joint",
     ),
 }
 """The modules of each part, below `p2pgan/`, and their tests, below `tests/`."""

@@ -187,9 +187,9 @@ def cases() -> dict[str, Case]:
 
 def shorten_schedules() -> Hashes:
     """Sets the constants in `SHORTENED`, wherever they are, and returns their real values."""
-    from p2pgan.gan import sites
+    from p2pgan import gan
 
-    found = pkgutil.walk_packages(sites.__path__, f"{sites.__name__}.")
+    found = pkgutil.walk_packages(gan.__path__, f"{gan.__name__}.")
     modules = [importlib.import_module(one.name) for one in found]
     real = {}
     for name, short in SHORTENED.items():

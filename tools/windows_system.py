@@ -1,4 +1,4 @@
-"""Tries what `p2pgan/_system/` does differently under Windows. `tools.windows` runs it there."""
+"""Tries what `p2pgan/system/` does differently under Windows. `tools.windows` runs it there."""
 
 import socket
 import subprocess
@@ -7,17 +7,17 @@ import threading
 from datetime import UTC, datetime
 from pathlib import Path
 
-from p2pgan._system import locks, secret_files
 from p2pgan.daemon.control_socket import ControlSocket, ask, check_alive, path_of
 from p2pgan.errors import RecordError, TransportError
 from p2pgan.files import made_whole, write_atomic
 from p2pgan.record.parts import old_parts
 from p2pgan.record.schema import NodeStarted
 from p2pgan.record.writer import RecordWriter
+from p2pgan.system import files, locks
 
 HOLDER = """
 import pathlib, sys
-from p2pgan._system.locks import alone_in
+from p2pgan.system.locks import alone_in
 from p2pgan.daemon.control_socket import ControlSocket
 with alone_in(pathlib.Path(), RuntimeError):
     control = ControlSocket()
@@ -51,7 +51,7 @@ def a_lock_and_a_control_socket_end_with_their_process() -> None:
 def the_control_socket_hears_only_who_can_read_its_file() -> None:
     control, answers = ControlSocket(), []
     file = Path(path_of(control.address))
-    assert not secret_files.exposure(file)
+    assert not files.exposure(file)
     with socket.create_connection(("127.0.0.1", int(file.read_bytes().split()[0]))) as stranger:
         stranger.sendall(b"x" * 100)
         stranger.shutdown(socket.SHUT_WR)
@@ -68,9 +68,9 @@ def the_control_socket_hears_only_who_can_read_its_file() -> None:
 
 def a_secret_file_is_closed_to_others() -> None:
     (file := Path("secret")).write_bytes(b"key")
-    assert secret_files.exposure(file)
-    secret_files.keep_secret(file)
-    assert not secret_files.exposure(file)
+    assert files.exposure(file)
+    files.keep_secret(file)
+    assert not files.exposure(file)
     assert file.read_bytes() == b"key"
 
 

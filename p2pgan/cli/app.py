@@ -14,8 +14,6 @@ from typing import Annotated, Any
 import typer
 
 from p2pgan import __version__
-from p2pgan._system.limits import limit_threads
-from p2pgan._system.shell import encode_any_text, open_closed_streams
 from p2pgan.cli import (
     compare,
     config,
@@ -33,13 +31,14 @@ from p2pgan.cli import (
     train,
     up,
 )
-from p2pgan.cli._advice import for_command
-from p2pgan.cli._withdraw import withdraw
+from p2pgan.cli.advice import for_command
 from p2pgan.cli.completion import rejoined
 from p2pgan.cli.group import group
 from p2pgan.cli.terminal import say
-from p2pgan.errors import CheckFailed, P2PGanError
-from p2pgan.text._memory import out_of_memory
+from p2pgan.cli.withdraw import withdraw
+from p2pgan.errors import CheckFailed, P2PGanError, out_of_memory
+from p2pgan.system.limits import limit_threads
+from p2pgan.system.shell import encode_any_text, open_closed_streams
 
 EXIT_FAILED = 1
 

@@ -12,6 +12,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import msgspec
 import typer
 
+from p2pgan.api.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from, recipe_named
+from p2pgan.api.paths import data_dir
+from p2pgan.api.sources import Sources
 from p2pgan.cli.completion import assignments, values_of
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import DataOption, JsonOption, TrackOption, with_sources
@@ -21,17 +24,14 @@ from p2pgan.comparison.cluster.options import Cluster, cluster_from
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value
 from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, clock_for, grid_from, recipe_named
-from p2pgan.library.paths import data_dir
-from p2pgan.library.sources import Sources
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.text.numbers import GROUPED, ambiguous, readings
 from p2pgan.text.wording import count_text, names_text
 
 if TYPE_CHECKING:
-    from p2pgan.comparison._design import Design
     from p2pgan.comparison.directory import ComparisonDirectory
     from p2pgan.comparison.grid import Grid
+    from p2pgan.comparison.play import Design
 
 ClusterOption = Annotated[
     Literal["slurm", "local"] | None,
@@ -138,8 +138,8 @@ def compare(
 
     Example: p2pgan compare --data ./north --data ./south --data ./east --minutes 5
     """
+    from p2pgan.api.comparing import Planner
     from p2pgan.comparison.directory import ComparisonDirectory
-    from p2pgan.library._comparing import Planner
 
     named = recipe_named(recipe)
     place = out or Path("runs") / "-".join(["compare", *([named.name] if named else [])])
@@ -347,10 +347,10 @@ def _train(
 
     Returns whether training was interrupted, and how many jobs failed.
     """
+    from p2pgan.api.grid_progress import grid_progress
+    from p2pgan.api.tracking import Tracking
     from p2pgan.cli.simulate import place_from
     from p2pgan.comparison.play import compare as run
-    from p2pgan.library.grid_progress import grid_progress
-    from p2pgan.library.tracking import Tracking
 
     if place_from(os.environ) is not None:
         raise ConfigError(

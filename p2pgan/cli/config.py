@@ -11,14 +11,14 @@ from typing import Annotated, Any
 import typer
 from msgspec.structs import replace
 
+from p2pgan.api.paths import PathLike
+from p2pgan.api.sources import Sources
 from p2pgan.cli.completion import built_in, values
 from p2pgan.cli.options import DataOption, JsonOption
 from p2pgan.cli.terminal import print_columns, print_json, say
 from p2pgan.config.reference import Setting, settings, table_meanings
 from p2pgan.config.toml import keys, unknown_key
 from p2pgan.errors import ConfigError
-from p2pgan.library.paths import PathLike
-from p2pgan.library.sources import Sources
 
 
 class _Command(StrEnum):
@@ -119,7 +119,7 @@ def _of_new_run(
     """
     if command is _Command.simulate and not (data or sources.given()):
         return dict(built_in()["new run"]), dict(built_in()["reasons"])
-    from p2pgan.library._new_settings import settings_of_new_run
+    from p2pgan.api.new_settings import settings_of_new_run
 
     return settings_of_new_run(sources, command.value, data, say)
 

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan._temporary import temporary_folder
 from p2pgan.cli.runs import resolved, run_paths
 from p2pgan.cli.terminal import say
 from p2pgan.errors import ConfigError
+from p2pgan.temporary import temporary_folder
 from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ def dashboard(
     from threading import Thread
 
     _check_installed()
-    from p2pgan.comparison.search import default_path
+    from p2pgan.comparison.directory import default_path
     from p2pgan.dashboard.access import Access, host_names
     from p2pgan.dashboard.server import serve
 

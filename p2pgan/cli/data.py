@@ -7,14 +7,20 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.cli._paths import images_path
+from p2pgan.api.paths import check_free, data_dir
+from p2pgan.api.sources import Sources
 from p2pgan.cli.completion import values_of
 from p2pgan.cli.group import group
-from p2pgan.cli.options import PARTITION_HELP, RUN_OPTIONS, ForceOption, JsonOption, with_sources
+from p2pgan.cli.options import (
+    PARTITION_HELP,
+    RUN_OPTIONS,
+    ForceOption,
+    JsonOption,
+    images_path,
+    with_sources,
+)
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import DataError
-from p2pgan.library.paths import check_free, data_dir
-from p2pgan.library.sources import Sources
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
@@ -58,8 +64,8 @@ def check(
 
     Example: p2pgan data check ./scans --labels findings.csv
     """
+    from p2pgan.api.checking import checked, report_lines
     from p2pgan.data.images.tree import CONTACT_SHEET
-    from p2pgan.library._checking import checked, report_lines
 
     if out is not None:
         if out.suffix.lower() != ".png":
@@ -134,8 +140,8 @@ def example(
 
     Example: p2pgan data example
     """
-    from p2pgan.data._example_sites import write_example_sites, write_mask_sites
     from p2pgan.data.datasets import DATASETS, load
+    from p2pgan.data.example_sites import write_example_sites, write_mask_sites
 
     if name not in DATASETS:
         raise DataError(
@@ -182,7 +188,7 @@ def partition(
     from p2pgan.data import partition as cuts
     from p2pgan.data.datasets import SITES, kind_of
     from p2pgan.data.picture import check_suffix, draw_shards
-    from p2pgan.run.images import shared_images
+    from p2pgan.plan.images import shared_images
     from p2pgan.seeds import EVERYONE, stream
 
     if out is not None:
@@ -220,7 +226,7 @@ def _of_sites(dataset: str) -> "tuple[list[str], Dataset, list[Indices]]":
     Returns the node names, the combined data set, and the indices of each node's training images.
     """
     from p2pgan.config.run import RunConfig
-    from p2pgan.run.images import own_images
+    from p2pgan.plan.images import own_images
 
     images = own_images(RunConfig(dataset=dataset), (1, 8, 8), say)
     shards = [training for training, _ in images.sites.values()]

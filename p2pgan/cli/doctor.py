@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from p2pgan.api.paths import data_dir
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import ConfigError
-from p2pgan.library.paths import data_dir
 
 if TYPE_CHECKING:
     from p2pgan.daemon.doctor import Finding, Place
@@ -85,7 +85,7 @@ def doctor(
 def _device(device: str) -> Iterator["Finding"]:
     from p2pgan.daemon.doctor import Finding
     from p2pgan.gan.scoring import resnet
-    from p2pgan.run.device_check import trials
+    from p2pgan.plan.device_check import trials
 
     check, has_pretrained = "the model for own images", True
     try:
@@ -116,11 +116,11 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | N
     """
     if overlay is None and id is None and keys is None:
         return None
+    from p2pgan.api.servers import behind_router
     from p2pgan.daemon.doctor import Place
-    from p2pgan.daemon.network._identity import KEYS_FOLDER, check_member, id_by_key
-    from p2pgan.library._servers import behind_router
+    from p2pgan.daemon.network.identity import KEYS_FOLDER, check_member, id_by_key
     from p2pgan.overlay import files
-    from p2pgan.overlay._group import is_group
+    from p2pgan.overlay.group_file import is_group
 
     graph = None if overlay is None else files.read(overlay)
     if graph is not None and is_group(graph) and graph.public_keys:

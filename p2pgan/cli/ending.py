@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from p2pgan._temporary import exit_at_once
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.terminal import print_json
+from p2pgan.temporary import exit_at_once
 from p2pgan.text.escaping import printable, shell_word
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 @contextmanager
 def second_interrupt_exits(command: str) -> Iterator[None]:
     """Makes a second Ctrl-C end the process at once. This is safe because saves are atomic."""
-    from p2pgan.library.progress import on_first_interrupt
+    from p2pgan.api.progress import on_first_interrupt
 
     def leave(*_: object) -> None:
         line = f"\nStopped at once. `p2pgan {command} --resume RUN` continues from the last save.\n"
@@ -51,9 +51,9 @@ def print_ending(
     with_pictures: bool = False,
 ) -> None:
     """Prints the result of a run, which `command` has trained, in a few lines or as JSON."""
-    from p2pgan.inspect.terminal.result import ending_lines
-    from p2pgan.run.results.saved import Run
-    from p2pgan.text._advice import reworded
+    from p2pgan.results.saved import Run
+    from p2pgan.text.advice import reworded
+    from p2pgan.views.terminal.result import ending_lines
 
     if with_pictures:
         Run.open(directory.path).draw_pictures()
@@ -66,7 +66,7 @@ def print_ending(
 
 def _following(directory: "RunDirectory", summary: Mapping[str, Any], command: str) -> str:
     from p2pgan.config.scorers import OF_SINGLE
-    from p2pgan.record._closing import next_command
+    from p2pgan.record.closing import next_command
     from p2pgan.stored.summaries import outcome_in
 
     outcome = outcome_in(summary)

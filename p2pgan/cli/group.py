@@ -8,11 +8,10 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from p2pgan.cli._advice import for_command
-from p2pgan.cli.algorithms import ABOUT
-from p2pgan.cli.completion import values
+from p2pgan.cli.advice import for_command
+from p2pgan.cli.completion import ABOUT, values
 from p2pgan.errors import ConfigError, nearest
-from p2pgan.text._advice import REWORDING
+from p2pgan.text.advice import REWORDING
 from p2pgan.text.numbers import GROUPED, ambiguous
 
 _MISTAKEN = {

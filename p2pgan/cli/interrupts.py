@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Final, NoReturn
 
-from p2pgan._temporary import exit_at_once
+from p2pgan.temporary import exit_at_once
 
 EXIT_INTERRUPTED: Final = 130
 """The exit status that shells report for a command ended by SIGINT."""

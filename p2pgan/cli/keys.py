@@ -84,7 +84,7 @@ def new(
 
 
 def _put_aside(out: Path, node: str) -> None:
-    from p2pgan.daemon.network._identity import retire
+    from p2pgan.daemon.network.identity import retire
 
     say(f"the old key is now in {retire(out, node)}; delete that folder once no run needs it")
 
@@ -94,13 +94,13 @@ def _introduce(
 ) -> None:
     """Prints the line of one site, and makes its key pair unless it has one."""
     from p2pgan.daemon.joining import any_name
-    from p2pgan.daemon.network._site_lines import (
+    from p2pgan.daemon.network.keys import SECRET, create, only_owner, own_pair
+    from p2pgan.daemon.network.site_lines import (
         check_site_name,
         site_address,
         site_line,
     )
-    from p2pgan.daemon.network.keys import SECRET, create, only_owner, own_pair
-    from p2pgan.overlay._group import caller_address
+    from p2pgan.overlay.group_file import caller_address
 
     if nodes[1:]:
         raise ConfigError(

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
+from p2pgan.api.paths import check_free
+from p2pgan.api.sources import Sources
 from p2pgan.cli.completion import record_kinds, values_of
 from p2pgan.cli.dashboard import KeysOption, mirror_of
 from p2pgan.cli.group import group
@@ -18,8 +20,6 @@ from p2pgan.cli.runs import RunAndId, latest_run, run_argument
 from p2pgan.cli.terminal import RecordPrinter, print_json, print_lines, print_text, say
 from p2pgan.config.toml import keys_without_code
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
-from p2pgan.library.paths import check_free
-from p2pgan.library.sources import Sources
 from p2pgan.types import Net
 
 if TYPE_CHECKING:
@@ -35,8 +35,8 @@ Run = Annotated[Path, run_argument("A run directory, its zip or tar, or a single
 
 def _opened(run: Path, *, is_raw: bool) -> "Log":
     """Opens a log. Its sites have their names, unless the output is raw or for programs."""
-    from p2pgan.inspect._named import named
     from p2pgan.record.rundir import open_log
+    from p2pgan.views.site_names import named
 
     return open_log(run) if is_raw else named(open_log(run))
 
@@ -65,11 +65,10 @@ def summary(
 
     Example: p2pgan logs summary runs/demo
     """
-    from p2pgan.inspect.summary import result_of, summarise
-    from p2pgan.inspect.terminal.overview import summary_text
     from p2pgan.protocol.vectors.gate import MEANINGS
-    from p2pgan.record._earlier import earlier_runs
-    from p2pgan.record.rundir import RunDirectory, is_summed_up
+    from p2pgan.record.rundir import RunDirectory, earlier_runs, is_summed_up
+    from p2pgan.views.summary import result_of, summarise
+    from p2pgan.views.terminal.overview import summary_text
 
     summed = summarise(log := _opened(run, is_raw=as_json))
     if as_json:
@@ -78,7 +77,7 @@ def summary(
         result = result_of(log) if is_summed_up(log) else None
         print_text(summary_text(summed, every_node=every_node, reasons=MEANINGS, result=result))
         if earlier_runs(RunDirectory(run)):
-            from p2pgan.run.results._finished import to_sample  # loads PyTorch
+            from p2pgan.results.finished import to_sample  # loads PyTorch
 
             to_sample(run, "last", say)
 
@@ -130,11 +129,11 @@ def tail(
 
     Example: p2pgan logs tail runs/demo --kind vector_dropped --last 50
     """
-    from p2pgan.inspect._named import as_in
-    from p2pgan.inspect.algorithms import is_of_built_in_gan
-    from p2pgan.inspect.terminal.sentences import Narrator
-    from p2pgan.inspect.terminal.tail import Filter, Since, last_records
-    from p2pgan.inspect.terminal.tail import follow as following
+    from p2pgan.views.algorithms import is_of_built_in_gan
+    from p2pgan.views.site_names import as_in
+    from p2pgan.views.terminal.sentences import Narrator
+    from p2pgan.views.terminal.tail import Filter, Since, last_records
+    from p2pgan.views.terminal.tail import follow as following
 
     log = _opened(run, is_raw=plain or as_json)
     wanted = Filter(
@@ -191,8 +190,8 @@ def exchanges(
     """
     import msgspec
 
-    from p2pgan.inspect.terminal.tables import exchanges_text
-    from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX, matrix_of, rounds_of, tally
+    from p2pgan.views.terminal.tables import exchanges_text
+    from p2pgan.views.vectors.exchanges import DENSE_NODES_MAX, matrix_of, rounds_of, tally
 
     log = _opened(run, is_raw=as_json)
     counted = tally(log, nets, None if rounds is None else rounds_of(rounds))
@@ -222,8 +221,8 @@ def traffic(run: Run, as_json: JsonOption = False) -> None:
 
     Example: p2pgan logs traffic runs/demo
     """
-    from p2pgan.inspect.terminal.tables import traffic_text
     from p2pgan.record.traffic import compared, measure
+    from p2pgan.views.terminal.tables import traffic_text
 
     measured = measure(_opened(run, is_raw=as_json))
     try:
@@ -245,7 +244,7 @@ def _predicted(
     from msgspec.structs import replace
 
     from p2pgan.config.toml import RUN_TABLE, config_from
-    from p2pgan.run.traffic_formulas import RunExtent, communication, predict
+    from p2pgan.plan.traffic_formulas import RunExtent, communication, predict
 
     tables = {key: value for key, value in measured.config.items() if key != RUN_TABLE}
     config = config_from(tables, at=at)
@@ -276,9 +275,9 @@ def mixing(
 
     Example: p2pgan logs mixing runs/demo --rounds 1:10
     """
-    from p2pgan.inspect.vectors.exchanges import rounds_of
-    from p2pgan.inspect.vectors.mixing import TRAINING, mixing_of, mixing_text
     from p2pgan.types import NETS
+    from p2pgan.views.vectors.exchanges import rounds_of
+    from p2pgan.views.vectors.mixing import TRAINING, mixing_of, mixing_text
 
     window = TRAINING if rounds is None else rounds_of(rounds)
     groups = mixing_of(_opened(run, is_raw=as_json), window, NETS if nets is None else (nets,))
@@ -296,9 +295,9 @@ def discriminators(run: Run, as_json: JsonOption = False) -> None:
 
     Example: p2pgan logs discriminators runs/demo
     """
-    from p2pgan.inspect.terminal.tables import recognition_text
     from p2pgan.record.recognition import Recognitions
     from p2pgan.record.rundir import records_of
+    from p2pgan.views.terminal.tables import recognition_text
 
     recognitions = Recognitions()
     for record in records_of(_opened(run, is_raw=as_json)):
@@ -327,10 +326,10 @@ def graph(
 
     Example: p2pgan logs graph runs/demo --out demo.gexf
     """
-    from p2pgan.inspect.exports.graph import SIGNATURE, graph_of
     from p2pgan.overlay.files import format_of, write
     from p2pgan.record.rundir import open_log
     from p2pgan.text.wording import count_text
+    from p2pgan.views.exports.graph import SIGNATURE, graph_of
 
     _check_replaceable(out, "graph", SIGNATURE, force=force)
     chosen = format or format_of(out)
@@ -362,9 +361,9 @@ def export(
 
     Example: p2pgan logs export runs/demo --format chrome-trace --out demo.trace.json
     """
-    from p2pgan.inspect.exports.formats import export as write
     from p2pgan.record.rundir import open_log
     from p2pgan.text.wording import count_text
+    from p2pgan.views.exports.formats import export as write
 
     count, noun = write(open_log(run), format, out)
     if as_json:
@@ -393,11 +392,11 @@ def track(
 
     Example: p2pgan logs track runs/demo --to tensorboard --follow
     """
-    from p2pgan.inspect._named import as_in
-    from p2pgan.inspect.exports.live import Source, send
-    from p2pgan.inspect.exports.trackers import targets_of
-    from p2pgan.inspect.terminal.tail import check_nodes
     from p2pgan.record.rundir import event_files, open_log
+    from p2pgan.views.exports.live import Source, send
+    from p2pgan.views.exports.trackers import targets_of
+    from p2pgan.views.site_names import as_in
+    from p2pgan.views.terminal.tail import check_nodes
 
     targets, log = targets_of(to, "--to"), open_log(run)
     daemons = {file.parent.name for file in event_files(log) if file.parent.parent.name == "nodes"}
@@ -428,8 +427,8 @@ def node(
     """
     import msgspec
 
-    from p2pgan.inspect._named import as_in
-    from p2pgan.inspect.terminal.story import story_lines, story_of
+    from p2pgan.views.site_names import as_in
+    from p2pgan.views.terminal.story import story_lines, story_of
 
     log = _opened(run, is_raw=as_json)
     story = story_of(log, as_in(log, node))
@@ -455,8 +454,8 @@ def path(
     """
     import msgspec
 
-    from p2pgan.inspect.terminal.path import way_of, way_text
     from p2pgan.protocol.vectors.gate import MEANINGS
+    from p2pgan.views.terminal.path import way_of, way_text
 
     way = way_of(_opened(run, is_raw=as_json), exchange)
     if as_json:
@@ -483,9 +482,9 @@ def diff(
     """
     import msgspec
 
-    from p2pgan.inspect._named import named, site_names
-    from p2pgan.inspect.terminal.difference import compare, difference_text
     from p2pgan.record.rundir import open_log
+    from p2pgan.views.site_names import named, site_names
+    from p2pgan.views.terminal.difference import compare, difference_text
 
     other = other or latest_run(besides=run)
     logs = [open_log(run or latest_run(besides=other)), open_log(other)]
@@ -546,8 +545,8 @@ def replay(
         else:
             typer.echo(f"the replay produced the same {count:,} records")
         return
-    from p2pgan.inspect._named import as_in, site_names
     from p2pgan.node.replay import play_run
+    from p2pgan.views.site_names import as_in, site_names
 
     played, names = [], site_names(directory)
     for one in play_run(directory, node and as_in(directory, node)):
@@ -576,10 +575,10 @@ def report(
     """
     from datetime import UTC, datetime
 
-    from p2pgan.inspect.report.page import SIGNATURE
-    from p2pgan.inspect.report.page import report as page_of
     from p2pgan.protocol.vectors.gate import MEANINGS
     from p2pgan.record.rundir import open_log, write_text_atomic
+    from p2pgan.views.report.page import SIGNATURE
+    from p2pgan.views.report.page import report as page_of
 
     force = force or out is None  # the usual report is renewed as a run goes on
     out = out or (run if run.is_dir() else run.parent) / "report.html"

@@ -13,10 +13,16 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from p2pgan.cli._paths import images_path
+from p2pgan.api.paths import absolute
+from p2pgan.api.sources import Sources
 from p2pgan.cli.completion import assignments, values, values_of
-from p2pgan.library.paths import absolute
-from p2pgan.library.sources import Sources
+
+
+def images_path(text: str) -> Path:
+    """Parses a path. It refuses an empty one, which `Path` would take for the working directory."""
+    absolute(text)
+    return Path(text)
+
 
 _NODES, _IMAGES, _TRAINING, _ANY = "Nodes and exchange", "Images", "Training", "Any other setting"
 """The headings under which `--help` lists the shared options."""

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pgan.api.paths import check_free
+from p2pgan.api.sources import Sources
 from p2pgan.cli.completion import assignments, built_in, values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.options import OVERLAY_HELP, ForceOption, JsonOption
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import OverlayError
-from p2pgan.library.paths import check_free
-from p2pgan.library.sources import Sources
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.types import COORDINATOR
 
@@ -223,8 +223,8 @@ def new(
         _put_out(overlay, out, format, force=force, as_json=as_json)
         return
 
-    from p2pgan.cli import _group_file as group_file
-    from p2pgan.library._group import check_group
+    from p2pgan.api.group import check_group
+    from p2pgan.cli import group_file
 
     _check_json(out, format)
     changes = group_file.Changes(
@@ -263,7 +263,7 @@ def new(
 
 
 def _last_edition(spec: str) -> "Overlay | None":
-    from p2pgan.overlay._group import is_group, listed_in
+    from p2pgan.overlay.group_file import is_group, listed_in
 
     if spec and Path(spec).is_dir():
         from p2pgan.stored.groups import edition_of_record
@@ -299,7 +299,7 @@ def _put_out(
 
 
 def _start_command(group: "Overlay", out: Path, spec: str) -> str:
-    from p2pgan.overlay._group import settings_in
+    from p2pgan.overlay.group_file import settings_in
 
     file, more = shell_word(out.name), "" if group.public_keys else ", with its keys"
     if settings_in(group, group.name).get("dataset") == "own":
@@ -358,7 +358,7 @@ def show(
 
         print_json(to_node_link(overlay))
         return
-    from p2pgan.overlay._group import dials_out
+    from p2pgan.overlay.group_file import dials_out
 
     _echo_overlay(overlay)
     between = ", " if any(" " in node for node in overlay.nodes) else " "
@@ -397,8 +397,8 @@ def stats(
 
     Example: p2pgan overlay stats ring star complete --nodes 8
     """
-    from p2pgan.cli._overlay_stats import LEGEND, SCHEDULE_LEGEND, cells, figures
-    from p2pgan.overlay._properties import review_properties
+    from p2pgan.cli.overlay_stats import LEGEND, SCHEDULE_LEGEND, cells, figures
+    from p2pgan.overlay.properties import review_properties
     from p2pgan.overlay.resolve import is_family
 
     specs = [spec, *(others or ())]
@@ -471,7 +471,7 @@ def _resolve(
 ) -> "Overlay":
     # Disconnected overlays are accepted, so that users can inspect them.
     from p2pgan.overlay.resolve import resolve
-    from p2pgan.run.own_code.loading import admit
+    from p2pgan.plan.own_code.loading import admit
     from p2pgan.seeds import EVERYONE, stream
 
     rng = stream(seed, EVERYONE, "overlay")
@@ -504,8 +504,8 @@ def _echo_overlay(overlay: "Overlay") -> None:
 
 
 def _echo_settings(overlay: "Overlay") -> None:
-    from p2pgan.overlay._editions import edition_text
-    from p2pgan.overlay._group import is_group, settings_in, settings_text
+    from p2pgan.overlay.editions import edition_text
+    from p2pgan.overlay.group_file import is_group, settings_in, settings_text
 
     if is_group(overlay):
         typer.echo(f"settings: {settings_text(settings_in(overlay, overlay.name))}")

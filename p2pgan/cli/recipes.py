@@ -4,10 +4,10 @@ from typing import Annotated
 
 import typer
 
+from p2pgan.api.grids import described, recipe_named
 from p2pgan.cli.completion import built_in, recipe_names
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.terminal import print_json
-from p2pgan.library.grids import described, recipe_named
 
 RecipeArgument = Annotated[
     str | None,

@@ -7,22 +7,21 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pgan.cli._paths import images_path
 from p2pgan.cli.completion import values_of
-from p2pgan.cli.options import ForceOption, JsonOption
+from p2pgan.cli.options import ForceOption, JsonOption, images_path
 from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import print_json, say
-from p2pgan.config._mask_labels import Meaning
-from p2pgan.config._sample_form import Units
+from p2pgan.config.image_form import Units
+from p2pgan.config.mask_labels import Meaning
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.run.own_code.loading import admit
+from p2pgan.plan.own_code.loading import admit
 from p2pgan.text.escaping import printable
 from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
     from p2pgan.gan.sampler import Sampler, Shares
-    from p2pgan.run.results.saved import Run
+    from p2pgan.results.saved import Run
 
 _FAILING = {"leak": ("leak",), "inconclusive": ("leak", "inconclusive")}
 """The outcomes of an audit that fail, by the value of `--fail-on`."""
@@ -137,8 +136,8 @@ def open_run(path: Path, model: str | None, checkpoint: str) -> "Run":
 
     `model` names the user's own model code, if any. `checkpoint` is `last`, `best` or `personal`.
     """
-    from p2pgan.run.results._finished import to_sample
-    from p2pgan.run.results.saved import Run
+    from p2pgan.results.finished import to_sample
+    from p2pgan.results.saved import Run
 
     path = to_sample(path, checkpoint, say)
     opened = Run.open(path, admit("model", model)).at_checkpoint(checkpoint)
@@ -182,12 +181,12 @@ def sample(
     """
     import numpy as np
 
-    from p2pgan.data.images._units import in_units
-    from p2pgan.gan._masked import with_masks
-    from p2pgan.library import generators
-    from p2pgan.library.generators import label_of
-    from p2pgan.library.releasing import sampler_for_release
-    from p2pgan.run.results.sheets import side_by_side
+    from p2pgan.api import generators
+    from p2pgan.api.generators import label_of
+    from p2pgan.api.releasing import sampler_for_release
+    from p2pgan.data.images.units import in_units
+    from p2pgan.gan.sampler import with_masks
+    from p2pgan.results.sheets import side_by_side
 
     kind = "" if out.is_dir() else out.suffix
     is_animated = kind == ".gif" or interpolate is not None or frames is not None
@@ -239,8 +238,8 @@ def sample(
 
 
 def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
-    from p2pgan.library.generators import check_file
-    from p2pgan.run.results.export import check_folder
+    from p2pgan.api.generators import check_file
+    from p2pgan.results.export import check_folder
 
     if not is_folder:
         if out.suffix not in (".npz", ".npy", ".png", ".gif"):
@@ -258,8 +257,8 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
 def _wanted(sampler: "Sampler", count: int, label: int | None) -> "Shares":
     """Divides the images of a labeled set evenly among the classes that have been learned."""
     from p2pgan.gan.sampler import even_shares
-    from p2pgan.run.results._worth import known_classes
-    from p2pgan.run.results.export import shares
+    from p2pgan.results.evaluation import known_classes
+    from p2pgan.results.export import shares
 
     if label is None and (known := known_classes(sampler)):
         return dict(zip(known, even_shares(count, len(known)), strict=True))
@@ -278,7 +277,7 @@ def _write_folder(
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
-    from p2pgan.run.results.export import folder_names, write_folder
+    from p2pgan.results.export import folder_names, write_folder
 
     console = Console(stderr=True)
     columns = (BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
@@ -334,9 +333,9 @@ def score(
 
     Example: p2pgan score runs/demo --samples 10000 --quality
     """
-    from p2pgan.cli._score_tables import print_document
-    from p2pgan.library.evaluation import Evaluation, quality_document, scores_document
-    from p2pgan.library.generators import check_file, choose
+    from p2pgan.api.evaluation import Evaluation, quality_document, scores_document
+    from p2pgan.api.generators import check_file, choose
+    from p2pgan.cli.score_tables import print_document
 
     copies = copies or picture is not None
     has_rows = quality or scorer is not None or not (utility or copies)
@@ -371,7 +370,7 @@ def score(
 
 def _with_site_names(document: dict[str, Any], run: "Run") -> dict[str, Any]:
     """Returns the scores with each site's name beside its node id, such as `0 (north)`."""
-    from p2pgan.inspect._named import site_names
+    from p2pgan.views.site_names import site_names
 
     if "nodes" not in document:
         return document
@@ -414,7 +413,7 @@ def export(
 
     Example: p2pgan export runs/demo --out generator.pt2
     """
-    from p2pgan.library.releasing import check_export, write_export
+    from p2pgan.api.releasing import check_export, write_export
 
     check_export(out, is_own=is_own(model or ""), force=force)
     opened = open_run(run, model, checkpoint)
@@ -457,10 +456,10 @@ def audit(
 
     Example: p2pgan audit runs/demo --out audit.html
     """
-    from p2pgan.library import audit as audits
-    from p2pgan.library.evaluation import Evaluation
-    from p2pgan.library.generators import check_file, choose
-    from p2pgan.run.results.outputs import is_audit
+    from p2pgan.api import audit as audits
+    from p2pgan.api.evaluation import Evaluation
+    from p2pgan.api.generators import check_file, choose
+    from p2pgan.results.outputs import is_audit
 
     if fail_on is not None and fail_on not in _FAILING:
         raise unknown_name(ConfigError, "an outcome", fail_on, _FAILING, "--fail-on")
@@ -508,9 +507,9 @@ def personalise(
 
     Example: p2pgan personalise runs/demo --iterations 100
     """
-    from p2pgan.cli._score_tables import print_personal
-    from p2pgan.library.paths import data_dir
-    from p2pgan.run.results import personal
+    from p2pgan.api.paths import data_dir
+    from p2pgan.cli.score_tables import print_personal
+    from p2pgan.results import personal
 
     admit("train.loss", loss)
     opened = open_run(run, model, "last")

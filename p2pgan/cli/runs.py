@@ -70,8 +70,8 @@ def _row(run: "RunDirectory") -> _Row:
 
     If the run's files cannot be read, the row has the state `damaged`.
     """
-    from p2pgan.inspect._stored_outcome import outcome_of
     from p2pgan.stored.summaries import outcome_in
+    from p2pgan.views.stored_outcome import outcome_of
 
     path = str(run)
     written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()
@@ -101,9 +101,9 @@ def _has_only_logs(run: "RunDirectory") -> bool:
 
 def _logged_facts(run: "RunDirectory") -> dict[str, Any]:
     """Returns the state, progress and score of daemons, as `logs summary` finds them."""
-    from p2pgan.daemon._lock import is_locked
-    from p2pgan.inspect._stored_outcome import outcome_of
-    from p2pgan.inspect.summary import read_summary
+    from p2pgan.daemon.earlier import is_locked
+    from p2pgan.views.stored_outcome import outcome_of
+    from p2pgan.views.summary import read_summary
 
     summary, history = read_summary(run)
     is_live = any(is_locked(run, node) for node in history.seen)
@@ -129,7 +129,7 @@ def _cells(row: _Row) -> tuple[object, ...]:
 
 
 def _by_age(folder: Path | None = None) -> list["RunDirectory"]:
-    from p2pgan.comparison.search import default_path, search
+    from p2pgan.comparison.directory import default_path, search
     from p2pgan.record.rundir import RunDirectory
 
     entries = (entry for _, _, entry in search(folder or default_path()))

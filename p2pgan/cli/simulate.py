@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from p2pgan.api.grids import recipe_layers
+from p2pgan.api.sources import Sources
 from p2pgan.cli.ending import exit_unless_well, print_ending, second_interrupt_exits
 from p2pgan.cli.options import (
     RESUME_HELP,
@@ -24,14 +26,12 @@ from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys_without_code, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
-from p2pgan.library.grids import recipe_layers
-from p2pgan.library.sources import Sources
 
 if TYPE_CHECKING:
-    from p2pgan.library.resuming import Resumed
-    from p2pgan.library.tracking import Tracking
+    from p2pgan.api.resuming import Resumed
+    from p2pgan.api.tracking import Tracking
+    from p2pgan.plan.experiment import Experiment
     from p2pgan.record.rundir import RunDirectory
-    from p2pgan.run.experiment import Experiment
     from p2pgan.sim.parallel.ranks import Place
 
 PROCESS_VARIABLES = ("RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE")
@@ -84,12 +84,12 @@ def simulate(
     if list_:
         print_recipes(as_json=json)
         return
-    from p2pgan.library.tracking import Tracking
+    from p2pgan.api.tracking import Tracking
 
     sources, place = sources.with_data(data or ()), place_from(os.environ)
     tracking = Tracking(track if place is None or place.rank == 0 else None, "--track", resume)
     if resume is not None:
-        from p2pgan.library.resuming import resumed
+        from p2pgan.api.resuming import resumed
 
         if replay is not None or train is not None:
             raise ConfigError(
@@ -108,8 +108,8 @@ def simulate(
         with tracking:
             replay_virtual(replay, out, as_json=json, tracking=tracking)
         return
-    from p2pgan.library.planning import plan_run
-    from p2pgan.run.images import unheard
+    from p2pgan.api.planning import plan_run
+    from p2pgan.plan.images import unheard
 
     sources, layers = _with_train(sources, clock, train), recipe_layers(recipe)
     if place is None or place.rank == 0:
@@ -123,7 +123,7 @@ def simulate(
 def _resume(
     run: "Resumed", place: "Place | None", tracking: "Tracking", *, json: bool, pictures: bool
 ) -> None:
-    from p2pgan.library.time_limit import no_common_clock
+    from p2pgan.api.time_limit import no_common_clock
 
     if run.minutes and place is not None:
         raise no_common_clock()
@@ -167,8 +167,8 @@ def _play(
 
         run_virtual(config, out, as_json=json, with_pictures=pictures, tracking=tracking)
         return
-    from p2pgan.library.starting import run_lockstep
-    from p2pgan.library.time_limit import keeping_time
+    from p2pgan.api.starting import run_lockstep
+    from p2pgan.api.time_limit import keeping_time
     from p2pgan.sim.parallel.ranks import joined
 
     settings = config if isinstance(config, RunConfig) else config.config

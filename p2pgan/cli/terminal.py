@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import typer
 
-from p2pgan.inspect.clock import RecordClock
-from p2pgan.text._advice import reworded
+from p2pgan.text.advice import reworded
 from p2pgan.text.escaping import printable
+from p2pgan.views.clock import RecordClock
 
 if TYPE_CHECKING:
     from rich.console import Console
     from rich.table import Table
 
-    from p2pgan.inspect.terminal.sentences import Weight
     from p2pgan.record.schema import Record
+    from p2pgan.views.terminal.sentences import Weight
 
 STYLES: Final[dict["Weight", str]] = {
     "warning": "bold yellow",
@@ -66,7 +66,7 @@ def print_whole(console: "Console", table: "Table") -> None:
 
 def print_text(text: str) -> None:
     """Prints text, and highlights its warning lines."""
-    from p2pgan.inspect.terminal.overview import WARNING
+    from p2pgan.views.terminal.overview import WARNING
 
     print_lines(
         (line, "warning" if line.startswith(WARNING) else "progress") for line in text.splitlines()
@@ -119,9 +119,9 @@ class RecordPrinter:
 
     def show(self, records: Iterable["Record"], clock: "RecordClock") -> None:
         """Prints records, using `clock` to format their times."""
-        from p2pgan.inspect.terminal.sentences import line_in_words, weigh
-        from p2pgan.inspect.terminal.tail import line_of
         from p2pgan.record.schema import encode
+        from p2pgan.views.terminal.sentences import line_in_words, weigh
+        from p2pgan.views.terminal.tail import line_of
 
         if self._as_json:
             for record in records:

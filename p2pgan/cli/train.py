@@ -6,11 +6,17 @@ from typing import Annotated
 
 import typer
 
-from p2pgan.cli._paths import images_path
+from p2pgan.api.sources import Sources
 from p2pgan.cli.ending import exit_unless_well, print_ending, second_interrupt_exits
-from p2pgan.cli.options import RUN_OPTIONS, JsonOption, NewRunOption, TrackOption, with_sources
+from p2pgan.cli.options import (
+    RUN_OPTIONS,
+    JsonOption,
+    NewRunOption,
+    TrackOption,
+    images_path,
+    with_sources,
+)
 from p2pgan.cli.runs import run_option
-from p2pgan.library.sources import Sources
 
 _OFFERED = {"algorithm", "seed", "device", "start_from", "model", "labels", "masks"}
 """The shared options that `train` offers. `--set` reaches all other settings."""
@@ -53,8 +59,8 @@ def train(
 
     Example: p2pgan train ./north ./south ./east --minutes 20
     """
-    from p2pgan.library.tracking import Tracking
-    from p2pgan.library.training import train_sites
+    from p2pgan.api.tracking import Tracking
+    from p2pgan.api.training import train_sites
 
     options = {**sources.options, "size": size, "iterations": iterations}
     sources = replace(sources, options=options).with_sites(paths or ())

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pgan.api.paths import data_dir
+from p2pgan.api.sources import Sources
 from p2pgan.cli.ending import exit_unless_well, print_ending
 from p2pgan.cli.options import (
     RESUME_HELP,
@@ -21,15 +23,13 @@ from p2pgan.cli.options import (
 )
 from p2pgan.cli.runs import run_option
 from p2pgan.errors import ConfigError
-from p2pgan.library.paths import data_dir
-from p2pgan.library.sources import Sources
 
 if TYPE_CHECKING:
+    from p2pgan.api.tracking import Tracking
     from p2pgan.config.run import RunConfig
     from p2pgan.daemon.up.processes import Progress
-    from p2pgan.library.tracking import Tracking
+    from p2pgan.plan.experiment import Experiment
     from p2pgan.record.rundir import RunDirectory
-    from p2pgan.run.experiment import Experiment
 
 
 class Restart(StrEnum):
@@ -68,8 +68,8 @@ def up(
 
     Example: p2pgan up -n 5 --algorithm gossip --iterations 1000
     """
+    from p2pgan.api.tracking import Tracking
     from p2pgan.daemon.up.forks import warm_up
-    from p2pgan.library.tracking import Tracking
 
     tracking = Tracking(track, "--track")
     config, directory = _config_and_directory(sources.with_data(data or ()), out, resume)
@@ -103,8 +103,8 @@ def _config_and_directory(
         RecordError: if `resume` is not a run directory.
     """
     if resume is None:
+        from p2pgan.api.planning import plan_run
         from p2pgan.cli.terminal import say
-        from p2pgan.library.planning import plan_run
 
         return plan_run(sources, "daemons", say, say).start, None
     from p2pgan.daemon.up.supervisor import config_of
@@ -130,8 +130,8 @@ def _progress(
     """
     from rich.console import Console
 
+    from p2pgan.api.progress import DaemonBar
     from p2pgan.daemon.console import unblocked
-    from p2pgan.library.progress import DaemonBar
 
     console, is_waiting = Console(stderr=True, emoji=False), threading.Event()
     skipped: Progress | None = None

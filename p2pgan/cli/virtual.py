@@ -6,13 +6,13 @@ from tempfile import TemporaryDirectory
 import typer
 from rich.console import Console
 
+from p2pgan.api import starting
+from p2pgan.api.tracking import Tracking
 from p2pgan.cli.ending import exit_unless_well, print_ending
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
-from p2pgan.library import starting
-from p2pgan.library.tracking import Tracking
+from p2pgan.plan.experiment import Experiment
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.experiment import Experiment
 from p2pgan.sim.virtual import replay
 from p2pgan.text.wording import count_text
 

@@ -1,4 +1,4 @@
-"""The directory of a comparison: several runs, and a file that says what each is for.
+"""The directory of a comparison, and the search for runs and comparisons below a folder.
 
 DIR/compare.toml    the base configuration, and the cells: which run has which values
 DIR/runs/<name>/    an ordinary run directory per cell
@@ -7,18 +7,21 @@ DIR/table.md, table.csv, table.json, figures/    the results
 """
 
 import hashlib
-from collections.abc import Mapping
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from itertools import count
 from pathlib import Path
-from typing import IO, Any, Literal
+from typing import IO, Any, Final, Literal
 
 import msgspec
 import tomli_w
 
-from p2pgan._system import locks
 from p2pgan.config.toml import read_tables
 from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory, check_node_id, write_text_atomic
 from p2pgan.stored import comparisons as stored
+from p2pgan.system import locks
 
 Clock = Literal["lockstep", "virtual"]
 
@@ -186,3 +189,64 @@ def try_lock(file: IO[bytes]) -> bool:
             at=str(file.name),
             hint="point `--out` to another file system, or mount Lustre with the option `flock`",
         ) from None
+
+
+RUNS: Final = Path("runs")
+"""The default folder for runs."""
+
+DEPTH_MAX: Final = 3
+"""Levels of folders that are searched."""
+
+ENTRIES_MAX: Final = 50_000
+"""The maximum number of files and folders outside runs that one search visits."""
+
+_Found = Iterator[tuple[tuple[str, ...], Path, RunDirectory | ComparisonDirectory]]
+
+
+def default_path() -> Path:
+    """Returns the folder in which to look for runs: normally `runs`.
+
+    If that does not exist and the working directory is or holds a run, it returns the working
+    directory.
+    """
+    marks = ("compare.toml", "events.jsonl", "nodes/*/events.jsonl", "*/run.toml", "*/compare.toml")
+    is_here = not RUNS.is_dir() and any(any(Path().glob(mark)) for mark in marks)
+    return Path() if is_here else RUNS
+
+
+def search(root: Path) -> _Found:
+    """Finds the runs and comparisons below `root`, and yields `(name parts, path, directory)`.
+
+    The name parts are the folder names that identify it below `root`.
+
+    Raises:
+        RecordError: if the search meets more than `ENTRIES_MAX` unrelated files and folders.
+    """
+    passed, seen = count(1), set[Path]()
+
+    def below(folder: Path, parts: tuple[str, ...], depth: int) -> _Found:
+        run, comparison = RunDirectory(folder), ComparisonDirectory(folder)
+        with suppress(OSError):  # closed to this user, or removed just now
+            if run.run_toml.is_file():
+                yield parts, folder, run
+            elif comparison.is_there:
+                yield parts, folder, comparison
+                yield from below(folder / "runs", parts or (root.resolve().name,), 1)
+            elif depth and folder.resolve() not in seen:
+                seen.add(folder.resolve())
+                for name in sorted(folders_in(folder)):
+                    yield from below(folder / name, (*parts, name), depth - 1)
+
+    def folders_in(folder: Path) -> Iterator[str]:
+        with os.scandir(folder) as entries:
+            for entry in entries:
+                if next(passed) > ENTRIES_MAX:
+                    raise RecordError(
+                        message=f"stopped searching for runs after {ENTRIES_MAX:,} unrelated files",
+                        at=str(root),
+                        hint="give the path of the folder that holds the runs",
+                    )
+                if entry.is_dir() and not entry.name.startswith("."):
+                    yield entry.name
+
+    return below(root, (), DEPTH_MAX)

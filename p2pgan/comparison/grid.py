@@ -16,9 +16,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from p2pgan.comparison.directory import Cell, Clock, Manifest, fitted
-from p2pgan.config import scenario
-from p2pgan.config._aliases import canonical
+from p2pgan.config import virtual
 from p2pgan.config.run import RunConfig
+from p2pgan.config.spelling import canonical
 from p2pgan.config.toml import config_from, flat, keys, merge, nested, unknown_key, value_of
 from p2pgan.config.values import check
 from p2pgan.config.virtual import VirtualConfig
@@ -299,7 +299,7 @@ def varied(base: RunConfig, values: Mapping[str, Any]) -> RunConfig:
 def _plain(value: Any, key: str = "") -> str:
     """Returns the value as part of a folder's name."""
     text = re.sub(r"[^A-Za-z0-9._]+", "-", str(value)).strip("-")
-    if key == scenario.KEY:  # timelines may differ anywhere, and paths mostly at their end
+    if key == virtual.KEY:  # timelines may differ anywhere, and paths mostly at their end
         return fitted(text, VALUE_CHARACTERS_MAX) or "none"
     return text[-VALUE_CHARACTERS_MAX:]
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 from p2pgan.comparison.curves import Curve, Curves, SeedRange
 from p2pgan.comparison.directory import fitted
 from p2pgan.comparison.read import FinalRecord, GridResults, Group, fits
-from p2pgan.inspect.pictures import COLORS, NOTHING, finish, in_lines, logarithmic, stroke
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, marker, new_figure, publish
+from p2pgan.views.pictures import COLORS, NOTHING, finish, in_lines, logarithmic, stroke
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

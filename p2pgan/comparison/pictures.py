@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from p2pgan.comparison._cells import is_telling
+from p2pgan.comparison.cells import is_telling
 from p2pgan.comparison.costs import goal_of
 from p2pgan.comparison.curves import (
     Curves,
@@ -50,8 +50,8 @@ from p2pgan.comparison.panels import (
     series_of,
 )
 from p2pgan.comparison.read import GridResults, Group
-from p2pgan.inspect.pictures import draw_line, from_zero
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, new_figure, short, styled
+from p2pgan.views.pictures import draw_line, from_zero
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

@@ -4,18 +4,16 @@ import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
-from p2pgan._system.folders import entries_of
-from p2pgan.comparison._design import Design, in_run
-from p2pgan.comparison._usefulness import add_usefulness
 from p2pgan.comparison.cluster.options import Cluster
 from p2pgan.comparison.cluster.spread import JobWatcher, Spread, check_no_jobs
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs, try_lock
 from p2pgan.comparison.grid import (
     AXES,
+    DEFAULT,
     OF_OVERLAY,
     Grid,
     PlannedRun,
@@ -23,7 +21,7 @@ from p2pgan.comparison.grid import (
     in_order,
     plan,
 )
-from p2pgan.comparison.training import Step, prepared, train
+from p2pgan.comparison.training import Step, add_usefulness, prepared, train
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -34,13 +32,57 @@ from p2pgan.config.toml import (
     to_tables,
     value_of,
 )
-from p2pgan.errors import ConfigError, RecordError, unknown_name
+from p2pgan.errors import ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.files import make_private
-from p2pgan.gan.models import model
+from p2pgan.gan.models import is_single, model
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.run.private_folder import is_private
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.private_folder import is_private
+from p2pgan.plan.situation import has_own_images
 from p2pgan.sim.output import Finished
+from p2pgan.system.files import entries_of
 from p2pgan.user_code import identity, is_own
+
+WAYS: Final = (DEFAULT, "gossip", "gossip-ind", "fl-gan", "md-gan", "standalone", "centralised")
+"""The algorithms that are compared on a user's images, unless the user names some."""
+
+
+class Design(NamedTuple):
+    """The runs of a grid, and what `compare.toml` must store so that they can be extended."""
+
+    grid: Grid
+    runs: Sequence[PlannedRun]
+    given: tuple[str, ...] = ()
+    """See `Manifest.given`."""
+    left_out: Mapping[str, str] = {}
+    """See `Manifest.left_out`."""
+
+
+def makes_own_images(config: RunConfig) -> bool:
+    """Returns whether a run trains a generator on a user's own images."""
+    return has_own_images(config) and not is_single(config.model)
+
+
+@contextmanager
+def in_run(cell: Cell) -> Iterator[None]:
+    """Within this context, the place of an error names the run."""
+    try:
+        yield
+    except P2PGanError as error:
+        raise error.changed(at=f"{error.at}, in the run `{cell.run}`") from None
+
+
+def with_defaults(run: PlannedRun, values: Mapping[str, Any]) -> PlannedRun:
+    """Returns the run with these `values` among its settings, and among its cell's defaults."""
+    cell = replace(run.cell, defaults={**run.cell.defaults, **values})
+    return PlannedRun(cell, with_settings(run.config, values))
+
+
+def label_of(cell: Cell) -> str:
+    """Returns a run's method and varied settings in words, such as "`gossip` with `size=32`"."""
+    varied = " and ".join(f"`{key}={value}`" for key, value in cell.vary.items())
+    return f"`{cell.name}`" + (varied and f" with {varied}")
+
 
 LOCK = ".lock"
 """In the directory; held while cells are run."""

@@ -16,12 +16,12 @@ from typing import Any, Literal
 import msgspec
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
-from p2pgan.config.scenario import missed
 from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
 from p2pgan.config.toml import flat
+from p2pgan.config.virtual import missed
 from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.run.resume import stored_config
+from p2pgan.plan.resume import stored_config
 from p2pgan.text.wording import count_text
 
 State = Literal["finished", "diverged", "interrupted", "missing"]

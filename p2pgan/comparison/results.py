@@ -4,24 +4,24 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from p2pgan.comparison._contests import contests, contests_text, lacks_tests
-from p2pgan.comparison._differences import differences_of, differences_text
-from p2pgan.comparison._pooling import with_pools
-from p2pgan.comparison._ranking import ranking_text
+from p2pgan.comparison.contests import contests, contests_text, lacks_tests
 from p2pgan.comparison.costs import costs_document, costs_text
 from p2pgan.comparison.curves import Curve, read_curve, read_virtual_curve
+from p2pgan.comparison.differences import differences_of, differences_text
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.labels import labeled
+from p2pgan.comparison.pooling import with_pools
+from p2pgan.comparison.ranking import ranking_text
 from p2pgan.comparison.read import FinalRecord, GridResults, Group, Row, read
 from p2pgan.comparison.tables import omissions_text, overview, to_csv, to_document, to_markdown
-from p2pgan.config._uncertainty import FEW_TESTS
+from p2pgan.config.uncertainty import FEW_TESTS
 from p2pgan.errors import P2PGanError, RecordError
-from p2pgan.inspect._named import site_names
-from p2pgan.inspect.terminal.sentences import node_name
 from p2pgan.paper import publish
 from p2pgan.record.rundir import write_text_atomic
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 from p2pgan.text.wording import number_text
+from p2pgan.views.site_names import site_names
+from p2pgan.views.terminal.sentences import node_name
 
 SAMPLES = 12
 """The number of sample images per row."""
@@ -170,7 +170,7 @@ def _draw_samples(
     The images come from the first seed, and from the node with the median final FID.
     """
     from p2pgan.comparison.panels import caption_of, file_name
-    from p2pgan.inspect.pictures import samples_figure
+    from p2pgan.views.pictures import samples_figure
 
     paths, counted = [], comparison.samples(comparison.judged_by_node)
     for combination in comparison.combinations():
@@ -191,8 +191,8 @@ def _draw_samples(
 
 def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
     """Returns `[(label, generated images)]` for a run, or `[]` if it is damaged or is not a GAN."""
-    from p2pgan.gan._masked import with_masks
-    from p2pgan.run.results.sheets import side_by_side
+    from p2pgan.gan.sampler import with_masks
+    from p2pgan.results.sheets import side_by_side
 
     if row.cell.run not in readable.runs or readable.runs[row.cell.run][0].is_single:
         return []

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from p2pgan.comparison._cells import (
+from p2pgan.comparison.cells import (
     ONE_GENERATOR,
     counted,
     escaped,
@@ -21,9 +21,9 @@ from p2pgan.comparison._cells import (
     share_text,
     value_text,
 )
-from p2pgan.comparison._contests import COPIES, lacks_tests
-from p2pgan.comparison._pooling import with_pools
+from p2pgan.comparison.contests import COPIES, lacks_tests
 from p2pgan.comparison.directory import decides_runs
+from p2pgan.comparison.pooling import with_pools
 from p2pgan.comparison.read import TITLES, GridResults, Group, median_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, merge, nested, value_of

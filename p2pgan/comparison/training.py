@@ -1,15 +1,29 @@
-"""Prepares and trains one run of a comparison on its clock, in this process or in a job."""
+"""Prepares, trains and measures one run of a comparison, in this process or in a job."""
 
-from collections.abc import Callable
+import statistics
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import Final
+
+import numpy as np
 
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config.run import RunConfig
-from p2pgan.run.experiment import Experiment
+from p2pgan.errors import CheckpointError, RecordError
+from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
+from p2pgan.pixels import ImagesU8
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare_all
+from p2pgan.plan.situation import has_own_images
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.results.evaluation import known_classes, synthetic_set
+from p2pgan.results.saved import Run
+from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep import run as lockstep
-from p2pgan.sim.lockstep._time_limit import ProcessorLimit
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.sim.lockstep.time_limit import ProcessorLimit
 from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual import run as virtual
 
@@ -52,3 +66,56 @@ def train(
         done = lockstep.simulate(run, data_dir, out, on_round, on_interrupt)
     done.directory.state.unlink(missing_ok=True)  # comparisons restart stopped runs
     return done
+
+
+_TAUGHT_MAX: Final = 2000
+"""The most images that a classifier learns from, which keeps it to a few seconds."""
+
+
+def add_usefulness(config: RunConfig, directory: RunDirectory, data_dir: Path) -> None:
+    """Adds `usefulness` to the summary of a finished run on labeled images that lacks it.
+
+    Each entry is the balanced accuracy, on the test images of all sites, of a classifier that has
+    learned from nothing but: the best node's samples, or on average those of a node that trained
+    alone (`samples`); those of all such nodes (`together`); or the training images (`real`).
+    """
+    is_wanted = config.score.final_samples and config.train.conditional and has_own_images(config)
+    with suppress(CheckpointError, RecordError):  # the tables report diverged and damaged runs
+        summary = directory.read_summary()
+        if not is_wanted or "usefulness" in summary or not summary.get("quality"):
+            return
+        plan, run = prepare_all(config, data_dir), Run(directory, config)
+        if len(np.unique(plan.dataset.test_labels)) < 2:
+            return
+        is_alone = plan.algorithm.family == "alone" and config.final == "none"
+        best = (summary.get("best") or {}).get("node") or plan.generators[0]
+        nodes = plan.scoring.measured_nodes if is_alone else [best]
+        data, count = plan.dataset, min(len(plan.dataset.images), _TAUGHT_MAX)
+        sets = [
+            _samples(run, node, data.labels[plan.shards[node]] if is_alone else data.labels, count)
+            for node in nodes
+        ]
+        found = {
+            "samples": statistics.mean(_accuracy(plan, [one], count) for one in sets),
+            **({"together": _accuracy(plan, sets, count)} if is_alone else {}),
+            "real": _accuracy(plan, [(data.images, data.labels)], count),
+        }
+        directory.write_summary({**summary, "usefulness": found})
+
+
+def _samples(run: Run, node: str, like: Labels, count: int) -> tuple[ImagesU8, Labels]:
+    """Returns labeled samples of a node, in the proportions that its classes have in `like`."""
+    sampler = run.sampler([node], run.config.seed)
+    known = like[np.isin(like, known_classes(sampler))]
+    return synthetic_set(sampler, known if len(known) else like, count)
+
+
+def _accuracy(plan: Experiment, sets: Sequence[tuple[ImagesU8, Labels]], count: int) -> float:
+    """Trains a classifier on `count` images, equally many from each set, and tests it."""
+    data, rng = plan.dataset, stream(plan.config.seed, EVERYONE, "utility")
+    chosen = [rng.permutation(len(labels))[: -(-count // len(sets))] for _, labels in sets]
+    images = np.concatenate([one[0][places] for one, places in zip(sets, chosen, strict=True)])
+    labels = np.concatenate([one[1][places] for one, places in zip(sets, chosen, strict=True)])
+    network = trained_classifier(images, labels, data.classes, rng, plan.device)
+    guessed = guesses(network, data.test_images, plan.device)
+    return Accuracy.of(guessed, data.test_labels, data.classes).balanced

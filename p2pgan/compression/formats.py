@@ -19,7 +19,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import pad
 
-from p2pgan._devices import beside_float64
+from p2pgan.devices import beside_float64
 
 WORD_BYTES: Final = 4
 """The word size. Every format pads its output to whole words, like the chunks of a vector."""

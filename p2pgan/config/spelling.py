@@ -5,14 +5,20 @@ import tomllib
 from collections.abc import Mapping
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, Union, get_args, get_origin
+from typing import Any, Final, Union, get_args, get_origin
 
-from p2pgan.config._aliases import canonical
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import declared
 from p2pgan.errors import ConfigError
 from p2pgan.text.notes import note
 from p2pgan.text.numbers import GROUPED, ambiguous, readings
+
+_ALIASES: Final = {("algorithm", "centralized"): "centralised"}
+
+
+def canonical(key: str, value: Any) -> Any:
+    """Returns a value of the setting `key` in the one spelling that runs store and log."""
+    return _ALIASES.get((key, value), value) if isinstance(value, str) else value
 
 
 def toml_value(text: str) -> Any:

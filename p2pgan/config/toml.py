@@ -11,9 +11,9 @@ from typing import Any, Final, Literal, get_args, get_origin
 import msgspec
 import tomli_w
 
-from p2pgan.config._told_form import form_to_tell
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
+from p2pgan.config.told_form import form_to_tell
 from p2pgan.config.values import IF_SET, LOCAL, declared
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.stored.settings import GONE, current

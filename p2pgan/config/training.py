@@ -2,8 +2,7 @@
 
 from typing import Annotated, Literal
 
-from p2pgan.config._sample_form import RATIO_MAX, is_aspect, units_of
-from p2pgan.config._windows import CT_WINDOWS, plan_of, window_of
+from p2pgan.config.image_form import CT_WINDOWS, RATIO_MAX, is_aspect, plan_of, units_of, window_of
 from p2pgan.config.values import (
     AMOUNT,
     BELOW_ONE,

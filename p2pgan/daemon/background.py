@@ -22,13 +22,13 @@ from typing import Final
 
 import torch
 
-from p2pgan._temporary import exit_at_once
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.process import ABORTED, run_node
-from p2pgan.daemon.startup import NodePlan, Say
+from p2pgan.daemon.startup import Launch, Say
 from p2pgan.errors import P2PGanError
+from p2pgan.plan.experiment import Experiment
 from p2pgan.protocol import events as ev
-from p2pgan.run.experiment import Experiment
+from p2pgan.temporary import exit_at_once
 
 LOOK_S: Final = 0.1
 """Interval at which the daemon checks that its node and the parent program are still alive."""
@@ -53,7 +53,7 @@ class Background:
 
     def __init__(
         self,
-        launch: NodePlan,
+        launch: Launch,
         plan: Experiment,
         say: Say,
         beside: AbstractContextManager[object] | None = None,
@@ -127,7 +127,7 @@ class _Daemon:
     it fails, and finally `None`.
     """
 
-    def __init__(self, launch: NodePlan, plan: Experiment, pipe: Connection) -> None:
+    def __init__(self, launch: Launch, plan: Experiment, pipe: Connection) -> None:
         self._launch, self._plan, self._pipe = launch, plan, pipe
         self._sending, self._steering = threading.Lock(), threading.Lock()
         self._loop: NodeLoop | None = None
@@ -195,7 +195,7 @@ class _Daemon:
             self._pipe.send(news)
 
 
-def _failure(launch: NodePlan, message: str) -> P2PGanError:
+def _failure(launch: Launch, message: str) -> P2PGanError:
     return P2PGanError(
         message=message,
         at=f"node `{launch.node}` of run `{launch.run}`",

@@ -23,9 +23,9 @@ from typing import Any, Final
 
 import platformdirs
 
-from p2pgan._system import local_sockets
-from p2pgan._system.secret_files import is_ours, keep_secret
 from p2pgan.errors import TransportError
+from p2pgan.system import local_sockets
+from p2pgan.system.files import is_ours, keep_secret
 
 # Only its owner can reach a control socket.
 #

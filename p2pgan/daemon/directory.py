@@ -10,8 +10,6 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
-from p2pgan._system.folders import entries_of
-from p2pgan._system.locks import alone_in
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -23,7 +21,7 @@ from p2pgan.config.toml import (
     read_tables,
     to_toml,
 )
-from p2pgan.daemon._local import local_of, node_settings
+from p2pgan.daemon.local import local_of, node_settings
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.files import write_atomic
 from p2pgan.gan.checkpoint import save
@@ -32,18 +30,18 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
-from p2pgan.record._earlier import EARLIER
-from p2pgan.record._withdrawn import withdrawn
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.private_folder import keep_private
+from p2pgan.plan.resume import extend_daemons, extended, stored_config
+from p2pgan.plan.start import commit, start_of, versions
 from p2pgan.record.parts import is_there
 from p2pgan.record.reader import skimmed
-from p2pgan.record.rundir import RunDirectory, write_text_atomic
+from p2pgan.record.rundir import EARLIER, RunDirectory, withdrawn, write_text_atomic
 from p2pgan.record.schema import NodeStarted
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.private_folder import keep_private
-from p2pgan.run.results.saved import Run
-from p2pgan.run.resume import extend_daemons, extended, stored_config
-from p2pgan.run.start import commit, start_of, versions
+from p2pgan.results.saved import Run
 from p2pgan.stored.settings import FORMAT
+from p2pgan.system.files import entries_of
+from p2pgan.system.locks import alone_in
 
 
 @contextmanager

@@ -17,8 +17,6 @@ from pathlib import Path
 from typing import Final, Literal
 from urllib.parse import urlsplit
 
-from p2pgan._system import limits
-from p2pgan._system.local_sockets import has_unix_sockets
 from p2pgan.daemon import control_socket
 from p2pgan.daemon.network.client import HandshakeResult, greeting_of, numeric, welcome_of
 from p2pgan.daemon.network.keys import Keyring, visitor_keys
@@ -29,6 +27,8 @@ from p2pgan.data.datasets import DATASETS
 from p2pgan.errors import TransportError
 from p2pgan.overlay.addresses import host_of
 from p2pgan.overlay.graph import Overlay
+from p2pgan.system import limits
+from p2pgan.system.local_sockets import has_unix_sockets
 
 TESTED: Final[Mapping[str, str]] = {
     "python": "3.11",

@@ -12,13 +12,13 @@ from typing import Final, Literal
 
 import msgspec
 
-from p2pgan.inspect.terminal.sentences import way_in_words
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.statistics import PeerMachineStatistics
 from p2pgan.protocol.vectors.gate import reason_of
 from p2pgan.record.schema import LinkChanged
 from p2pgan.text.wording import duration_text, names_text
+from p2pgan.views.terminal.sentences import way_in_words
 
 ONE_WAY_S: Final = 5.0
 """The delay before a one-way link is reported: longer than opening a reverse circuit takes."""

@@ -14,15 +14,15 @@ from typing import Final, NamedTuple
 import msgspec
 
 from p2pgan.daemon import control
-from p2pgan.daemon._meeting import send_all
 from p2pgan.daemon.health import Health, Observed, Reach, WaitMeter, Watcher, standing
+from p2pgan.daemon.meeting import send_all
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.trainer import Trainer
 from p2pgan.node.host import Ended, Host, Recorder, Surroundings
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
-from p2pgan.protocol.links._handover import Giver
+from p2pgan.protocol.links.handover import Giver
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.messages import AskStart, ReadLog, StartPart
 from p2pgan.protocol.statistics import PeerMachineStatistics

@@ -1,4 +1,4 @@
-"""Runs one daemon process, from its `NodePlan` to its exit status."""
+"""Runs one daemon process, from its `Launch` to its exit status."""
 
 import os
 import secrets
@@ -15,19 +15,17 @@ from typing import Final, NoReturn
 
 import torch
 
-from p2pgan._system.signals import stopped_by_signals
-from p2pgan._temporary import exit_at_once
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon._local import keep_local
 from p2pgan.daemon.console import unblocked
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
+from p2pgan.daemon.local import keep_local
 from p2pgan.daemon.log import Log
 from p2pgan.daemon.loop import NodeLoop, Services
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.startup import (
-    NodePlan,
+    Launch,
     Say,
     keyring_of,
     known_members,
@@ -38,26 +36,27 @@ from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
-from p2pgan.gan.sites._shared.lanes import LANES_MAX
+from p2pgan.gan.joint.lanes import LANES_MAX
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
 from p2pgan.node.tape import Tape, TapeHeader
 from p2pgan.overlay import files as overlay_files
-from p2pgan.overlay._group import dials_out
+from p2pgan.overlay.group_file import dials_out
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.inheritance import StartFile
+from p2pgan.plan.prepare import prepare
+from p2pgan.plan.private_folder import keep_private
+from p2pgan.plan.promise import notice, recorded
 from p2pgan.protocol import events as ev
-from p2pgan.protocol.links._handover import Giver
-from p2pgan.record._closing import next_command, outcome_lines
-from p2pgan.record._problems import warnings_of
+from p2pgan.protocol.links.handover import Giver
+from p2pgan.record.closing import next_command, outcome_lines
+from p2pgan.record.problems import warnings_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.writer import RecordWriter
-from p2pgan.run._start_file import StartFile
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
-from p2pgan.run.privacy_notice import notice
-from p2pgan.run.private_folder import keep_private
-from p2pgan.run.promise import recorded
-from p2pgan.run.results._finished import to_sample
+from p2pgan.results.finished import to_sample
+from p2pgan.system.signals import stopped_by_signals
+from p2pgan.temporary import exit_at_once
 from p2pgan.text.escaping import printable, shell_word
 from p2pgan.types import COORDINATOR
 
@@ -83,9 +82,9 @@ Steering = Callable[[NodeLoop], AbstractContextManager[None]]
 
 
 def run_node(
-    launch: NodePlan,
+    launch: Launch,
     say: Say,
-    experiment: Experiment | None = None,
+    plan: Experiment | None = None,
     reached: Reached = unwatched,
     steering: Steering | None = None,
 ) -> int:
@@ -93,7 +92,7 @@ def run_node(
 
     Args:
         say: prints messages for the user, in another thread. It may block or raise `OSError`.
-        experiment: the data and model prepared from `launch.config`; `None` prepares them here.
+        plan: the data and model prepared from `launch.config`; `None` prepares them here.
         reached: a test hook that the training thread calls at each step of writing a checkpoint.
         steering: given the event loop, returns a context manager that passes stop requests to it
             while the node runs. With `None`, signals such as SIGTERM stop the node.
@@ -101,18 +100,16 @@ def run_node(
     torch.set_num_threads(launch.config.daemon.threads)
     directory = RunDirectory(launch.directory)
     with unblocked(say) as tell:
-        if experiment is None:
+        if plan is None:
             is_hub = launch.node == COORDINATOR
-            experiment = prepare(
-                launch.config, launch.data_dir, tell, is_coordinator=is_hub, _training=1
-            )
+            plan = prepare(launch.config, launch.data_dir, tell, is_coordinator=is_hub, _training=1)
         with node_lock(directory, launch.node):
             keep_private(launch.config, directory)
-            return _run_locked(launch, tell, experiment, reached, steering or _signals)
+            return _run_locked(launch, tell, plan, reached, steering or _signals)
 
 
 def _run_locked(
-    launch: NodePlan, say: Say, plan: Experiment, reached: Reached, steering: Steering
+    launch: Launch, say: Say, plan: Experiment, reached: Reached, steering: Steering
 ) -> int:
     plan = with_secret(plan)
     directory = RunDirectory(launch.directory)
@@ -190,7 +187,7 @@ def _run_locked(
     return log.outcome.status
 
 
-def _stop_if_diverged(launch: NodePlan, plan: Experiment, loop: NodeLoop, health: Health) -> None:
+def _stop_if_diverged(launch: Launch, plan: Experiment, loop: NodeLoop, health: Health) -> None:
     """Asks the node to stop if its training has diverged.
 
     A coordinator's worker keeps running, since the next model that it receives may be sound.
@@ -207,7 +204,7 @@ def _giver(config: RunConfig, nodes: Collection[str]) -> Giver:
     return Giver(nodes, config.edition, config.start_fingerprint, content)
 
 
-def _log_server(launch: NodePlan, directory: RunDirectory, transport: Transport) -> LogServer:
+def _log_server(launch: Launch, directory: RunDirectory, transport: Transport) -> LogServer:
     log, readers = directory.node_events(launch.node), launch.config.daemon.readers
     return LogServer(log, launch.node, launch.run, readers, transport.wake)
 
@@ -252,14 +249,14 @@ def _signals(loop: NodeLoop) -> AbstractContextManager[None]:
     )
 
 
-def _ready_line(launch: NodePlan, transport: Transport) -> str:
+def _ready_line(launch: Launch, transport: Transport) -> str:
     return (
         f"node `{launch.node}` of run `{launch.run}` listens at {transport.address} "
         f"(status: p2pgan node status --control {shell_word(str(transport.control))})"
     )
 
 
-def _tell(outcome: RunOutcome, ended: Ended, launch: NodePlan, plan: Experiment, say: Say) -> None:
+def _tell(outcome: RunOutcome, ended: Ended, launch: Launch, plan: Experiment, say: Say) -> None:
     """Prints the node's last lines, apart from an error that `_raise_error` raises."""
     is_raised = outcome.state == "failed"
     told = (one for one in outcome.problems if not (is_raised and one.text == ended.failure))
@@ -280,7 +277,7 @@ def _tell(outcome: RunOutcome, ended: Ended, launch: NodePlan, plan: Experiment,
         say(f"next: {next_command(outcome, launch.directory, model)}")
 
 
-def _raise_error(ended: Ended, launch: NodePlan, say: Say) -> None:
+def _raise_error(ended: Ended, launch: Launch, say: Say) -> None:
     """Raises the error that has ended the node, if one has."""
     at = f"node `{launch.node}` of run `{launch.run}`"
     if ended.reason == "refused":

@@ -14,8 +14,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from p2pgan._system import locks
-from p2pgan._system.folders import entries_of
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.daemon import joining
 from p2pgan.daemon.network.client import conversation
@@ -27,6 +25,8 @@ from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Message, ReadLog, R
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory, check_node_id, to_json, write_text_atomic
 from p2pgan.stored.settings import FORMAT
+from p2pgan.system import locks
+from p2pgan.system.files import entries_of
 
 # The client mirrors the logs of remote nodes into an ordinary run directory.
 #

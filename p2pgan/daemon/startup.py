@@ -1,4 +1,4 @@
-"""Defines `NodePlan` and gathers what a daemon starts with: checkpoint, keys, members, sockets."""
+"""Defines `Launch` and gathers what a daemon starts with: checkpoint, keys, members, sockets."""
 
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -12,8 +12,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     told_settings,
 )
-from p2pgan.daemon._local import Local
 from p2pgan.daemon.joining import Newcomer
+from p2pgan.daemon.local import Local
 from p2pgan.daemon.network.circuits.routing import Station
 from p2pgan.daemon.network.keys import Keyring, check_exposure, is_local, local_keys
 from p2pgan.daemon.network.names import is_wildcard, look_up
@@ -26,12 +26,12 @@ from p2pgan.node.members import KnownMembers
 from p2pgan.node.saving import NodePlace, Resumption, write_checkpoint
 from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.private_folder import is_private
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, VectorReceived
 from p2pgan.record.schema import Record as LogRecord
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.private_folder import is_private
 from p2pgan.types import COORDINATOR
 
 CONTACTS: Final = 8
@@ -47,7 +47,7 @@ Say = Callable[[str], None]
 
 
 @dataclass(frozen=True, kw_only=True)
-class NodePlan:
+class Launch:
     """The inputs of one daemon, as plain data that can be sent to another process."""
 
     config: RunConfig
@@ -88,7 +88,7 @@ def check_addresses(plan: Experiment, overlay: Overlay, node: str, address: str 
 
 
 def place_of(
-    launch: NodePlan, plan: Experiment, keys: Keyring | None, reached: Reached, say: Say
+    launch: Launch, plan: Experiment, keys: Keyring | None, reached: Reached, say: Say
 ) -> NodePlace:
     """Returns a starting node's identity, keys and checkpoint path.
 
@@ -120,13 +120,13 @@ def place_of(
     )
 
 
-def _has_taken_part(launch: NodePlan) -> bool:
+def _has_taken_part(launch: Launch) -> bool:
     """Returns whether the log shows that the node has received networks before this start."""
     records = earlier_records(launch) if launch.resume else ()
     return any(isinstance(record.body, VectorReceived) for record in records)
 
 
-def restores_checkpoint(launch: NodePlan, plan: Experiment) -> bool:
+def restores_checkpoint(launch: Launch, plan: Experiment) -> bool:
     """Returns whether the node should load its own checkpoint at startup.
 
     A resumed worker does not, since it gets its state from the coordinator.
@@ -134,7 +134,7 @@ def restores_checkpoint(launch: NodePlan, plan: Experiment) -> bool:
     return launch.resume and plan.system.is_owner(launch.node)
 
 
-def keyring_of(launch: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
+def keyring_of(launch: Launch, overlay: Overlay, say: Say) -> Keyring | None:
     """Loads the node's key pair and its peers' public keys; `None` if the run uses no keys.
 
     A node that joins late trusts only local key files, not keys in the overlay that it was sent.
@@ -151,7 +151,7 @@ def keyring_of(launch: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
         return None
     listed = overlay.public_keys if launch.newcomer is None else {}
     return Keyring(
-        folder, launch.node, listed, say, _old=launch.local.old_keys if launch.local else {}
+        folder, launch.node, listed, say, old=launch.local.old_keys if launch.local else {}
     )
 
 
@@ -183,7 +183,7 @@ def key_folder(
     return local_keys([node, *overlay.neighbors(node)])
 
 
-def known_members(launch: NodePlan, plan: Experiment, overlay: Overlay) -> KnownMembers:
+def known_members(launch: Launch, plan: Experiment, overlay: Overlay) -> KnownMembers:
     """Returns the members that the node knows at startup."""
     shared = told_settings(plan.config)
     address = launch.advertised or _new_address(launch, overlay)
@@ -202,7 +202,7 @@ def known_members(launch: NodePlan, plan: Experiment, overlay: Overlay) -> Known
     )
 
 
-def _contacts(launch: NodePlan, new: Newcomer) -> list[str]:
+def _contacts(launch: Launch, new: Newcomer) -> list[str]:
     """Returns the nodes that a joining node connects to in case its neighbors are unreachable.
 
     That is the node that it asked for admission. If no live node lists the address it asked at, the
@@ -213,7 +213,7 @@ def _contacts(launch: NodePlan, new: Newcomer) -> list[str]:
     return [row.node for row in asked or sorted(alive, key=lambda row: row.since)[:CONTACTS]]
 
 
-def earlier_records(launch: NodePlan) -> Iterator[LogRecord]:
+def earlier_records(launch: Launch) -> Iterator[LogRecord]:
     """Yields the readable records of a resuming node's existing log."""
     if launch.resume:
         with suppress(RecordError):
@@ -221,7 +221,7 @@ def earlier_records(launch: NodePlan) -> Iterator[LogRecord]:
 
 
 def open_transport(
-    launch: NodePlan, overlay: Overlay, peers: Sequence[str], keys: Keyring | None, say: Say
+    launch: Launch, overlay: Overlay, peers: Sequence[str], keys: Keyring | None, say: Say
 ) -> Transport:
     neighbors = {peer: _address(overlay, peer) for peer in peers}
     address = launch.address or _address(overlay, launch.node)
@@ -237,7 +237,7 @@ def _as_bytes(keys: Keyring | None) -> NodeKeys | None:
     return None if keys is None else NodeKeys(secret=keys.secret_bytes, public_of=keys.bytes_of)
 
 
-def _new_address(launch: NodePlan, overlay: Overlay) -> str:
+def _new_address(launch: Launch, overlay: Overlay) -> str:
     """Returns the node's address if it has changed since the node first ran, or an empty string.
 
     A changed address is announced to the other nodes. An address that has always differed from the

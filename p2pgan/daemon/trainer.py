@@ -18,10 +18,10 @@ import traceback
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from p2pgan.errors import out_of_memory
 from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.text._memory import out_of_memory
 
 SLICE_S: Final = 0.5
 """Interval at which training checks for a stop."""

@@ -6,8 +6,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from p2pgan.comparison.directory import ComparisonDirectory
-from p2pgan.comparison.search import RUNS, search
+from p2pgan.comparison.directory import RUNS, ComparisonDirectory, search
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record.rundir import Log, RunDirectory, open_log
 

@@ -15,24 +15,24 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from p2pgan.comparison._contests import COPIES, contests, winners
-from p2pgan.comparison._pooling import is_pool, with_pools
+from p2pgan.comparison.contests import COPIES, contests, winners
+from p2pgan.comparison.pooling import is_pool, with_pools
 from p2pgan.comparison.read import Group, median_of, read
-from p2pgan.config._sites import dataset_text
 from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import metrics_of, networks_of
+from p2pgan.config.sites import dataset_text
 from p2pgan.dashboard.cards.glance import Glance, glance
 from p2pgan.dashboard.cards.samples import thumbnail_of
 from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import WatchedRun, is_live
 from p2pgan.errors import P2PGanError, RecordError
-from p2pgan.inspect._diagnosis.findings import nodes_text
-from p2pgan.inspect._stored_outcome import outcome_of
 from p2pgan.record.rundir import Log, RunDirectory, event_files, is_summed_up
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import RunVerdict
 from p2pgan.text.wording import count_text
+from p2pgan.views.diagnosis.findings import nodes_text
+from p2pgan.views.stored_outcome import outcome_of
 
 T = TypeVar("T")
 

@@ -20,7 +20,7 @@ from starlette.responses import FileResponse, PlainTextResponse, Response, Strea
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
-from p2pgan.config._sites import node_of as node_of_site
+from p2pgan.config.sites import node_of as node_of_site
 from p2pgan.config.toml import flat
 from p2pgan.dashboard.access import OPEN, Access, Guard, Proxy, prefix_of
 from p2pgan.dashboard.answers import Json, number
@@ -32,15 +32,15 @@ from p2pgan.dashboard.catalog import Catalog, edition_of
 from p2pgan.dashboard.run_list import Overview
 from p2pgan.dashboard.state.watched import FRAME_S, Playback, WatchedRun
 from p2pgan.errors import P2PGanError, TransportError
-from p2pgan.inspect.vectors.exchanges import What
 from p2pgan.record.schema import encode
+from p2pgan.views.vectors.exchanges import What
 
 T = TypeVar("T")
 CardRoute = Callable[[WatchedRun, Request], Awaitable[Response]]
 
 PAGE: Final = Path(__file__).parent / "static"
 
-THEME: Final = Path(__file__).parents[1] / "inspect" / "static" / "theme.css"
+THEME: Final = Path(__file__).parents[1] / "views" / "static" / "theme.css"
 
 AWAKE_S: Final = 15.0
 """Keep-alive interval of event streams; proxies close idle ones."""

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config._mask_labels import VOID
+from p2pgan.config.mask_labels import VOID
 from p2pgan.data.benchmarks.read import (
     MissingDataError,
     elsewhere,

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import MEMORY
 from p2pgan.data.examples import Examples
+from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import usual_store
 from p2pgan.data.own import OwnImages, own_of_arrays, own_of_examples, read_own, with_all_classes

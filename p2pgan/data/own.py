@@ -12,27 +12,22 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.data._held_out import (
+from p2pgan.data.datasets import OWN, Dataset
+from p2pgan.data.examples import Examples, digests, read_examples
+from p2pgan.data.held_out import (
     ImageOrigin,
     ImageSpec,
     chosen_for_tests,
     held_out,
     with_enough_tests,
 )
-from p2pgan.data._site_places import site_places
-from p2pgan.data.datasets import OWN, Dataset
-from p2pgan.data.examples import Examples, digests, read_examples
-from p2pgan.data.images import _mask_survey, _patients
-from p2pgan.data.images._classes import are_ids, missing_from, with_classes
-from p2pgan.data.images._copies import COPIES, copied_tests, with_copies_joined
-from p2pgan.data.images._mask_files import check_complete
-from p2pgan.data.images._mask_fitting import mask_reader
-from p2pgan.data.images._plan import Place, planned
-from p2pgan.data.images._sequences import Sequences, channel_names, sequences_of
+from p2pgan.data.images import mask_survey, patients
 from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.burned_in import without_text
 from p2pgan.data.images.cache import forget_withdrawn, note_source, shape_name
+from p2pgan.data.images.classes import are_ids, missing_from, with_classes
+from p2pgan.data.images.copies import COPIES, copied_tests, with_copies_joined
 from p2pgan.data.images.fitting import (
     LOCALIZERS,
     SHOWN_MAX,
@@ -43,6 +38,10 @@ from p2pgan.data.images.fitting import (
     tests_first,
     with_array_masks,
 )
+from p2pgan.data.images.mask_files import check_complete
+from p2pgan.data.images.mask_fitting import mask_reader
+from p2pgan.data.images.plan import Place, planned
+from p2pgan.data.images.sequences import Sequences, channel_names, sequences_of
 from p2pgan.data.images.sources import (
     IMAGES_MIN,
     TEST_MIN,
@@ -53,6 +52,7 @@ from p2pgan.data.images.sources import (
     labelled,
 )
 from p2pgan.data.images.tree import ImageTree, spellings
+from p2pgan.data.site_places import site_places
 from p2pgan.data.split import Split, restored
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
@@ -154,7 +154,7 @@ def _parted(
         raise too_few(path, len(found.files))
     names = wanted.classes or _sorted({file.label for file in found.files})
     places = {name: place for place, name in enumerate(names)}
-    groups = _patients.grouped(path, found, wanted.together, say)
+    groups = patients.grouped(path, found, wanted.together, say)
     wanted = replace(wanted, together=groups.together)
     rules, name = wanted.rules, "held-out"
     if rules.least > 1:  # each limit spares other patients, and so has its own record
@@ -162,14 +162,14 @@ def _parted(
     ledger = None if kept is None or wanted.is_shared else kept / name
     if copies := copied_tests(path, found, groups.names, say):
         found, groups = found.without({COPIES: copies}), groups.without({*copies})
-    if shared := _patients.shared_tests(found, groups, say):
+    if shared := patients.shared_tests(found, groups, say):
         found = found.without({"test images of training patients": shared})
         groups = groups.without({*shared})
     labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
     joined = with_copies_joined(found, groups.names, say)
     whole = [""] * len(labels) if groups.is_divided else joined
     (is_test, origin), remarks = held_out(found, wanted, whole, ledger, say), found.remarks
-    _patients.tell(groups, is_test.tolist(), say)
+    patients.tell(groups, is_test.tolist(), say)
     needs_tests = rules.least == 1 or len({*found.digests}) < IMAGES_MIN
     has_only_copies = needs_tests and wanted.together == "none" and not is_test.any()
     if has_only_copies and wanted.is_shared and not rules.is_private:
@@ -346,7 +346,7 @@ def _fitted_tree(tree: ImageTree, wanted: ImageSpec, kept: Path | None, say: Say
         return fitted(tree, wanted.shape, cache, say)
     for line in check_complete(tree):
         say(line)
-    survey = _mask_survey.of_files(tree, kept)
+    survey = mask_survey.of_files(tree, kept)
     reader = mask_reader(wanted.rules, survey, say)
     cache = kept and kept / shape_name(wanted.rules, wanted.shape, reader.key)
     return replace(fitted(tree, wanted.shape, cache, say, reader), mask_marks=survey.marks)
@@ -413,7 +413,7 @@ def fitted_parts(
     found = fitted_arrays(wanted.rules, named, wanted.shape)
     if wanted.rules.masks:
         values = array_masks(parts, str(path))
-        survey = _mask_survey.of_arrays(wanted.rules, values, str(path))
+        survey = mask_survey.of_arrays(wanted.rules, values, str(path))
         found = with_array_masks(found, values, mask_reader(wanted.rules, survey, say), str(path))
         return replace(found, mask_marks=survey.marks)
     if any(part.needs_masks for part in parts):

@@ -17,7 +17,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan._devices import to_device
+from p2pgan.devices import to_device
 
 TARGET: Final = 0.6
 """The target for the mean sign of real images' logits. Higher values indicate overfitting."""

@@ -23,7 +23,7 @@ from torch import Tensor
 from p2pgan.errors import CheckpointError
 from p2pgan.files import write_atomic
 from p2pgan.gan.model import Model
-from p2pgan.gan.modules._local_state import with_state
+from p2pgan.gan.modules.task_network import with_state
 from p2pgan.stored import checkpoints as stored
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import one_line

@@ -17,10 +17,8 @@ import safetensors.torch
 import torch
 from torch import Tensor, nn
 
-from p2pgan.config._sample_form import ratio_of, sample_size
+from p2pgan.config.image_form import ratio_of, sample_size
 from p2pgan.errors import ConfigError
-from p2pgan.gan._masked import Masked
-from p2pgan.gan._stretching import stretching
 from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import (
@@ -36,11 +34,12 @@ from p2pgan.gan.layers import (
 )
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter
-from p2pgan.gan.modules.network import ModuleNetwork
+from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.modules.task_network import Samples, TaskNetwork
 from p2pgan.gan.networks import Network
-from p2pgan.gan.sampler import unknown_classes
+from p2pgan.gan.sampler import Masked, unknown_classes
+from p2pgan.gan.stretching import stretching
 from p2pgan.user_code import blamed
 
 # --------------------------------------------------------------------------------------------------

@@ -24,10 +24,10 @@ from typing import Literal
 
 import torch
 
-from p2pgan._system.limits import CGROUPS, cpu_quota
 from p2pgan.errors import ConfigError
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules.state import EXCLUSIVE
+from p2pgan.system.limits import CGROUPS, cpu_quota
 
 # --------------------------------------------------------------------------------------------------
 # Precision and cores.

@@ -10,7 +10,7 @@ from torch import Tensor
 from torch.nn import functional
 from torch.quasirandom import SobolEngine
 
-from p2pgan._devices import to_device
+from p2pgan.devices import to_device
 from p2pgan.gan.model import Model
 
 VALUES_AT_ONCE = 200_000

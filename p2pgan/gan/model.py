@@ -4,12 +4,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Literal, NamedTuple
 
-from p2pgan.config._model_kind import ModelKind, model_kind
+from p2pgan.config.model_kind import ModelKind, model_kind
 from p2pgan.errors import ConfigError
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
-from p2pgan.gan.sites._family import Family
+from p2pgan.gan.sites.family import Family
 from p2pgan.types import Net
 
 NO_DISCRIMINATOR: Final = Network((Linear(1, 1),))

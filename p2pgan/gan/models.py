@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Literal
 
-from p2pgan.config._model_kind import SIGNED, ModelKind, family_of, model_kind, pattern_of
+from p2pgan.config.model_kind import SIGNED, ModelKind, family_of, model_kind, pattern_of
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import (
@@ -353,10 +353,10 @@ def _named(kind: ModelKind) -> Model:
 
         return (PartsFamily if kind.slots else AveragedFamily).named(kind, 0)
     if kind.is_fitted:
-        from p2pgan.gan.mixture._family import MixtureFamily
+        from p2pgan.gan.mixture.family import MixtureFamily
 
         return MixtureFamily.named(kind, 0)
-    from p2pgan.gan.sites._joint.family import JointFamily
+    from p2pgan.gan.joint.family import JointFamily
 
     return JointFamily.named(kind, 0)
 

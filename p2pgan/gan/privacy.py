@@ -23,7 +23,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan._devices import to_device
+from p2pgan.devices import to_device
 from p2pgan.errors import ConfigError
 from p2pgan.gan.networks import Network
 from p2pgan.seeds import NoiseSource, SecretStream

@@ -32,7 +32,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan._devices import to_device
+from p2pgan.devices import to_device
 from p2pgan.gan.latents import ask_for
 from p2pgan.gan.model import Model
 from p2pgan.gan.training_step import Batch

@@ -31,7 +31,7 @@ from p2pgan.types import NETS, Net
 from p2pgan.user_code import Registry, is_own
 
 # Algorithms are grouped into families. Each family declares the configuration keys that it reads
-# and how it sends vectors. `p2pgan.run.compatibility` derives the settings that a family rejects.
+# and how it sends vectors. `p2pgan.plan.compatibility` derives the settings that a family rejects.
 
 Family = Literal[
     "alone", "pooled", "average", "swap", "feedback", "images",

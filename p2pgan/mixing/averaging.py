@@ -17,7 +17,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import embedding_bag
 
-from p2pgan._devices import float64_device, in_float64, to_device
+from p2pgan.devices import float64_device, in_float64, to_device
 from p2pgan.mixing.peer_selection import Arrivals
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from typing import ClassVar
 import torch
 from torch import Tensor
 
-from p2pgan._devices import beside_float64
 from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.devices import beside_float64
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.types import Net
 

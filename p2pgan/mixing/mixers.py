@@ -13,8 +13,8 @@ from typing import ClassVar, Final, Protocol
 import torch
 from torch import Tensor
 
-from p2pgan._devices import beside_float64
 from p2pgan.config.robust import RobustConfig, rule_text
+from p2pgan.devices import beside_float64
 from p2pgan.mixing import robust
 from p2pgan.mixing.averaging import Incoming, merge, shares
 from p2pgan.types import Net

@@ -15,8 +15,8 @@ from typing import Final
 import torch
 from torch import Tensor
 
-from p2pgan._devices import beside_float64, float64_device, in_float64
 from p2pgan.config.robust import RobustConfig, rule_text
+from p2pgan.devices import beside_float64, float64_device, in_float64
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.own import Rule
 from p2pgan.mixing.own_calls import checked_vector, is_finite

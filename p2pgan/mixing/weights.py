@@ -33,6 +33,12 @@ from p2pgan.mixing.averaging import Rows, shares, sparse_matrix
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 
+
+def rounded_up(images: int) -> int:
+    """Rounds a number of images up to a quarter octave, so that no site seems too small."""
+    return int(2 ** (math.ceil(4 * math.log2(max(1, images))) / 4))
+
+
 Merging = Literal["average", "sum-weights", "push-sum", "pairwise", "keep"]
 """The rule for merging arrivals. `average` weights them by age. `sum-weights` and `push-sum` use
 weights that are sent with the vectors; only `push-sum` conserves the weight of a lost vector.

@@ -28,7 +28,7 @@ from p2pgan.node.vectors import (
     of_networks,
     of_updates,
 )
-from p2pgan.node.work import _md_joint as md_joint
+from p2pgan.node.work import md_joint
 from p2pgan.node.work.fl_gan import (
     AsyncModelWork,
     MaskedModelWork,
@@ -37,6 +37,10 @@ from p2pgan.node.work.fl_gan import (
     UpdateWork,
 )
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.md_gan import Parties, Payloads, discriminator_bytes
+from p2pgan.plan.md_joint import JointPayloads
+from p2pgan.plan.updates import most_update_bytes
 from p2pgan.protocol.coordinator.settings import (
     CoordinatorSettings,
     FlGan,
@@ -51,10 +55,6 @@ from p2pgan.protocol.settings import (
     Inspection,
 )
 from p2pgan.protocol.timers import DeadlineSettings
-from p2pgan.run._md_joint import JointPayloads
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
-from p2pgan.run.updates import most_update_bytes
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR
 

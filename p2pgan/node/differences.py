@@ -18,13 +18,13 @@ from torch import Tensor
 from p2pgan.compression.copies import Decoded
 from p2pgan.compression.formats import words
 from p2pgan.node.vectors import MALFORMED
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Nets, VectorAck
 from p2pgan.protocol.settings import Inspection
 from p2pgan.protocol.vectors.gate import NO_COPY
-from p2pgan.run.plan import RunPlan
 from p2pgan.types import Net
 
 

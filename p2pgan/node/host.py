@@ -19,7 +19,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Chunk, Credit, Message, Nets, VectorAck
-from p2pgan.record._problems import warnings_of
+from p2pgan.record.problems import warnings_of
 from p2pgan.record.schema import Body, Evaluated, PeerRefused, Traffic
 from p2pgan.types import Net
 

@@ -12,13 +12,13 @@ from p2pgan.node.members import (
 )
 from p2pgan.node.saving import NodePlace, SealedState, positions, set_positions
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.settings import (
     NodeSettings,
     SumSettings,
 )
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.plan import RunPlan
 from p2pgan.types import COORDINATOR, Net
 
 _OF_A_SITE: Final = ("batch_size", "attack", "allow_disconnected")

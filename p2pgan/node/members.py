@@ -14,6 +14,7 @@ from p2pgan.overlay.analysis import metropolis_hastings_of, spectral_gap
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.mending import adjacency_now
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol.coordinator.settings import JoinSettings
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
@@ -24,7 +25,6 @@ from p2pgan.protocol.settings import (
     OverlayView,
     Timing,
 )
-from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 
 GAP_NODES_MAX: Final = 200

@@ -18,6 +18,8 @@ from p2pgan.node.saving import NodePlace
 from p2pgan.overlay.addresses import check_address
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph, RawNode, assemble, is_id
+from p2pgan.plan.compatibility import conflicts
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.links.handshake import PARTIAL_VIEWS
 from p2pgan.protocol.messages import Contact, Member
@@ -28,8 +30,6 @@ from p2pgan.protocol.settings import (
     Timing,
     ViewSettings,
 )
-from p2pgan.run.compatibility import conflicts
-from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 
 INVITED: Final = 8

@@ -40,15 +40,15 @@ from p2pgan.node.tape import (
 )
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay, assemble
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.images import without_images
+from p2pgan.plan.plan import model_of
+from p2pgan.plan.scheduled import with_schedule
+from p2pgan.plan.start import versions
+from p2pgan.plan.systems import system_of
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.machine import Machine
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import without_images
-from p2pgan.run.plan import model_of
-from p2pgan.run.scheduled import with_schedule
-from p2pgan.run.start import versions
-from p2pgan.run.systems import system_of
 from p2pgan.stored.recordings import check_tape
 
 STORY_EVENTS: Final = 12

@@ -10,22 +10,22 @@ from p2pgan.config.toml import to_tables
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import Quality
-from p2pgan.inspect.summary import gate_warnings, read_summary
 from p2pgan.mixing.averaging import consensus_distance
 from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.node.partial_views import has_partial_views
 from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import ledger_beside
-from p2pgan.record._outcome import Facts
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.guarantee import read_ledger
+from p2pgan.plan.md_gan import Parties
+from p2pgan.plan.plan import RunPlan
+from p2pgan.record.outcome import Facts
 from p2pgan.record.rundir import RunDirectory, records_of, skimmed
 from p2pgan.record.schema import Agreed, Problem, Scores, VectorSent
 from p2pgan.record.traffic import measure
-from p2pgan.run._guarantee import read_ledger
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import Parties
-from p2pgan.run.plan import RunPlan
-from p2pgan.run.results.summary import LastStep, Outcome, Standing, summary
+from p2pgan.results.summary import LastStep, Outcome, Standing, summary
 from p2pgan.types import COORDINATOR, Net
+from p2pgan.views.summary import gate_warnings, read_summary
 
 
 class Simulated(NamedTuple):

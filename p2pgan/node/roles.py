@@ -41,6 +41,11 @@ from p2pgan.node.vectors import (
 )
 from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan import compatibility
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.merging import has_exact_mean, push_guard
+from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.validation import check_own_draw
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import (
@@ -50,11 +55,6 @@ from p2pgan.protocol.settings import (
     PeerSettings,
     SwapSettings,
 )
-from p2pgan.run import compatibility
-from p2pgan.run._merging import has_exact_mean, push_guard
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.plan import RunPlan
-from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import stream
 
 _SLOW_TRANSFER_S: Final = 2.0

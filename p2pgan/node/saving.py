@@ -17,16 +17,16 @@ from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import Reached, inherit_privacy, unwatched, write_atomic
 from p2pgan.gan import privacy
-from p2pgan.gan._stretching import stretched
 from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.model import Model
+from p2pgan.gan.stretching import stretched
 from p2pgan.mixing.own_calls import OwnState
 from p2pgan.node.wire import NodeKeys
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.guarantee import LEDGER, read_ledger, stored
+from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.promise import recorded_in
 from p2pgan.record.schema import SamplesSaved
-from p2pgan.run._guarantee import LEDGER, read_ledger, stored
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.plan import RunPlan
-from p2pgan.run.promise import recorded_in
 from p2pgan.seeds import go_to, position
 
 # -- resuming --------------------------------------------------------------------------------------

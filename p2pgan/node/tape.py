@@ -27,6 +27,8 @@ from p2pgan.node.members import KnownMembers
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.start import versions
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.settings import CoordinatorSettings, JoinSettings
@@ -34,8 +36,6 @@ from p2pgan.protocol.frames import Arrival, Digest
 from p2pgan.protocol.messages import MAX_VECTOR_BYTES, Member
 from p2pgan.protocol.settings import Masks, NodeSettings, PeerSettings
 from p2pgan.protocol.structs import Value
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.start import versions
 from p2pgan.stored.recordings import TAPE_FORMAT
 
 Plain = Sequence[Any]

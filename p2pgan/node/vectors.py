@@ -17,14 +17,14 @@ from p2pgan.gan.networks import Network
 from p2pgan.mixing import attacks
 from p2pgan.mixing.norms import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.md_gan import Parties, Payloads
+from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.updates import read_update
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import OPAQUE
 from p2pgan.protocol.settings import Inspection
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import Parties, Payloads
-from p2pgan.run.plan import RunPlan
-from p2pgan.run.updates import read_update
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
 
@@ -206,7 +206,7 @@ def of_updates(plan: Experiment, place: NodePlace) -> Inspection:
 def _of_changes(plan: RunPlan) -> Inspection:
     """Builds the norm check for worker updates that hold weight changes followed by a loss.
 
-    `p2pgan.run.updates` defines that format. The loss only has to be finite.
+    `p2pgan.plan.updates` defines that format. The loss only has to be finite.
     """
     pieces = []
     for net, network in plan.model.networks.items():

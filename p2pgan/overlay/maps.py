@@ -9,8 +9,8 @@ from typing import Any, TypeAlias
 import networkx as nx
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay._properties import link_values, property_of, with_units_in_names
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph
+from p2pgan.overlay.properties import link_values, property_of, with_units_in_names
 
 Topology: TypeAlias = nx.Graph
 """The graph of an overlay, as networkx has it."""

@@ -9,8 +9,8 @@ from typing import Final, TypeVar
 import msgspec
 
 from p2pgan.errors import LocalProtocolError
-from p2pgan.protocol._time_limit import SAVING_SHARE, Chore
 from p2pgan.protocol.messages import Missing
+from p2pgan.protocol.stopping import SAVING_SHARE, Chore
 from p2pgan.protocol.vectors.gate import LatestDecisions, SavedWindow
 
 RETRY_FIRST_S: Final = 2.0

@@ -6,7 +6,7 @@ at the end, with a default.
 
 from typing import Final
 
-from p2pgan.config._uncertainty import Uncertainty
+from p2pgan.config.uncertainty import Uncertainty
 from p2pgan.protocol.messages import Message
 from p2pgan.protocol.structs import Value
 

@@ -13,11 +13,11 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any, Final
 
-from p2pgan._temporary import temporary_folder
 from p2pgan.errors import RecordError
 from p2pgan.record import reader
 from p2pgan.record.parts import BROKEN, members_of
 from p2pgan.record.schema import Record, encode
+from p2pgan.temporary import temporary_folder
 
 UNPACKED_BYTES_MAX: Final = 4 * 1024**3
 MEMBERS_MAX: Final = 200_000

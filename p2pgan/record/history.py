@@ -9,11 +9,10 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
-from p2pgan.config._metrics import shown_metrics
-from p2pgan.config.scorers import scorer_of
+from p2pgan.config.scorers import scorer_of, shown_metrics
 from p2pgan.files import natural
 from p2pgan.record import schema, verdict
-from p2pgan.record._comparable import (
+from p2pgan.record.comparable import (
     BY_CHANCE,
     Comparability,
     initial_fid,
@@ -21,7 +20,6 @@ from p2pgan.record._comparable import (
     mean_uncertainty,
     stand_apart,
 )
-from p2pgan.record._young import is_young
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
 from p2pgan.record.scores import (
@@ -34,6 +32,7 @@ from p2pgan.record.scores import (
     spread,
 )
 from p2pgan.record.verdict import Ranked, RunStatus, RunVerdict, mean_course
+from p2pgan.record.young import is_young
 from p2pgan.text.wording import figure_text
 from p2pgan.types import COORDINATOR
 

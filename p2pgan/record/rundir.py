@@ -27,15 +27,16 @@ from typing import Any, Final, Self
 
 import msgspec
 
-from p2pgan._system.folders import entries_of
+from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import worded
 from p2pgan.config.toml import RUN_TABLE, read_tables
 from p2pgan.errors import RecordError
-from p2pgan.files import write_atomic
+from p2pgan.files import natural, write_atomic
 from p2pgan.record import bundles, reader
 from p2pgan.record.order import Gulps, LogMerger
 from p2pgan.record.parts import is_there
 from p2pgan.record.schema import Record, encode
+from p2pgan.system.files import entries_of
 from p2pgan.text.decoding import decode
 from p2pgan.text.escaping import shell_word
 
@@ -364,3 +365,62 @@ def _written_s(log: Path) -> float:
         return log.stat().st_mtime
     except FileNotFoundError:
         return log.parent.stat().st_mtime
+
+
+EARLIER: Final = "earlier"
+"""The folder of these results, each of which is a whole run directory."""
+
+_UNTIL: Final = "-until-"
+
+
+def earlier_name(edition: int, extended: RunConfig | None = None) -> str:
+    """Names an edition's last result, or one whose run is then `extended` with `--resume`."""
+    length = f"{_UNTIL}{extended.minutes or extended.iterations}" if extended else ""
+    return f"edition-{edition}{length}"
+
+
+def earlier_runs(directory: RunDirectory) -> list[RunDirectory]:
+    """Returns the earlier results in a directory, the latest first."""
+
+    def age(name: str) -> tuple[object, ...]:
+        edition, _, length = name.partition(_UNTIL)
+        return natural(edition), not length, natural(length)
+
+    folders = (path.parent for path in directory.path.glob(f"{EARLIER}/[!.]*/run.toml"))
+    return [*map(RunDirectory, sorted(folders, key=lambda path: age(path.name), reverse=True))]
+
+
+_FILE: Final = "withdrawn.json"
+
+
+def withdrawn(directory: RunDirectory) -> dict[str, bool]:
+    """Returns the nodes that have withdrawn, and for each whether the erasing has finished.
+
+    Raises:
+        RecordError: if the list cannot be read.
+    """
+    path = directory.path / _FILE
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=dict[str, bool])
+    except (FileNotFoundError, NotADirectoryError):
+        return {}
+    except (OSError, ValueError, msgspec.DecodeError) as error:
+        message = f"cannot read which sites have withdrawn: {error}"
+        raise RecordError(message=message, at=str(path)) from None
+
+
+def note_withdrawal(directory: RunDirectory, node: str, *, is_finished: bool) -> None:
+    """Notes that the erasing of a node has begun, or that it `is_finished`."""
+    write_text_atomic(directory.path / _FILE, to_json(withdrawn(directory) | {node: is_finished}))
+
+
+def check_erased(directory: RunDirectory) -> None:
+    """Raises a `RecordError` if some checkpoints may still hold a site that has withdrawn."""
+    for node, is_finished in withdrawn(directory).items():
+        if not is_finished:
+            raise RecordError(
+                message="the withdrawal of a site from this run was interrupted",
+                at=str(directory),
+                hint=f"finish it with `p2pgan withdraw {shell_word(directory.path)} "
+                f"{shell_word(node)}`",
+            )

@@ -17,7 +17,6 @@ from typing import Final, Self
 
 import msgspec
 
-from p2pgan._system.locks import alone_in
 from p2pgan.config.daemon import LogConfig
 from p2pgan.errors import RecordError
 from p2pgan.files import NO_ROOM, inherit_privacy, made_whole, with_room, write_atomic
@@ -33,6 +32,7 @@ from p2pgan.record.parts import (
 )
 from p2pgan.record.reader import skimmed, skimmed_on
 from p2pgan.record.schema import LESSER, SCHEMA, Body, Envelope, RecordsDropped, encode, kind_of
+from p2pgan.system.locks import alone_in
 
 
 def rewind(log: Path, records: int) -> None:

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from types import FrameType, TracebackType
 from typing import Any, Self
 
-from p2pgan._system.signals import ENDING
 from p2pgan.errors import RankLostError
+from p2pgan.system.signals import ENDING
 
 
 @dataclass

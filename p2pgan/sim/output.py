@@ -10,10 +10,10 @@ import msgspec
 from torch import Tensor
 
 from p2pgan.node.saving import save_samples
+from p2pgan.plan.plan import RunPlan
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
-from p2pgan.run.plan import RunPlan
 
 RECORDS_AT_ONCE: Final = 1000
 """Records that may wait in memory between two flushes."""

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from torch import Tensor
 
-from p2pgan.config._model_kind import SIGNED, model_kind
+from p2pgan.config.model_kind import SIGNED, model_kind
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.model import NO_DISCRIMINATOR, Model
 

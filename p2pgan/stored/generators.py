@@ -15,11 +15,11 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from p2pgan.config._model_kind import ModelKind
+from p2pgan.config.model_kind import ModelKind
 from p2pgan.gan.model import Model
-from p2pgan.gan.sites._family import Family
-from p2pgan.gan.sites._shared.ages import iterations_of
 from p2pgan.gan.sites.building import model_from
+from p2pgan.gan.sites.family import Family
+from p2pgan.gan.sites.groups import iterations_of
 
 
 class SiteGenerator(nn.Module):

@@ -10,15 +10,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from p2pgan.config._model_kind import model_kind
+from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import read_tables
 from p2pgan.data.datasets import DATASETS, OWN
 from p2pgan.errors import RecordError
 from p2pgan.gan.privacy import epsilon
-from p2pgan.record.rundir import RunDirectory, records_of
-from p2pgan.record.schema import Scores
-from p2pgan.run._guarantee import (
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.guarantee import (
     LEDGER,
     Guarantee,
     Unit,
@@ -30,7 +29,8 @@ from p2pgan.run._guarantee import (
     stored,
     unit_of,
 )
-from p2pgan.run.experiment import Experiment
+from p2pgan.record.rundir import RunDirectory, records_of
+from p2pgan.record.schema import Scores
 from p2pgan.stored.settings import FORMAT, revision_of
 
 _OF_THE_READER: Final = (

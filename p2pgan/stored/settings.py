@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from p2pgan.config._model_kind import model_kind
+from p2pgan.config.model_kind import model_kind
 from p2pgan.errors import ConfigError
 
 FORMAT: Final = 10

@@ -12,12 +12,12 @@ from zipfile import BadZipFile, ZipFile
 import numpy as np
 from msgspec.structs import replace
 
-from p2pgan.config._model_kind import model_kind
+from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import read_tables
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.reading import asks_for_limit, has_own, is_public
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._reading import asks_for_limit, has_own, is_public
-from p2pgan.run.experiment import Experiment
 from p2pgan.stored.settings import FORMAT, revision_of
 
 

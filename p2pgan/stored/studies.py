@@ -18,7 +18,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from p2pgan.config._model_kind import model_kind
+from p2pgan.config.model_kind import model_kind
 from p2pgan.errors import RecordError
 
 Content = TypeVar("Content")

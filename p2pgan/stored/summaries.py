@@ -6,8 +6,8 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from p2pgan.config._sites import listed_names, names_by_node
-from p2pgan.record._outcome import Facts, assess
+from p2pgan.config.sites import listed_names, names_by_node
+from p2pgan.record.outcome import Facts, assess
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStopped, Problem, RunOutcome
 from p2pgan.stored.logs import current_problems

@@ -4,7 +4,7 @@ import os
 import re
 from typing import TYPE_CHECKING, Final
 
-from p2pgan._system.shell import quoted
+from p2pgan.system.shell import quoted
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

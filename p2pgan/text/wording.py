@@ -65,3 +65,18 @@ def names_text(names: Iterable[str], most: int = 6) -> str:
     if len(ordered) > most:
         return f"{', '.join(shown)} and {len(ordered) - most} more"
     return " and ".join([", ".join(shown[:-1]), shown[-1]] if len(shown) > 1 else shown)
+
+
+def time_left_s(done: float, total: float, spent_s: float) -> float | None:
+    """Estimates the seconds remaining, given that `done` of `total` steps took `spent_s` seconds.
+
+    Returns `None` if nothing is done yet.
+    """
+    return max(total - done, 0) * spent_s / done if done > 0 else None
+
+
+def left_text(left_s: float) -> str:
+    """Formats a remaining time coarsely, such as `8 s`, `12 min` or `2 h 5 min`."""
+    if left_s < 100:
+        return f"{math.ceil(left_s)} s"
+    return f"{left_s / 60:.0f} min" if left_s < 3600 else duration_text(left_s)

@@ -13,8 +13,8 @@ from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.plan import model_of
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.plan import model_of
 from p2pgan.types import Net
 
 Networks = Mapping[str, Mapping[Net, Tensor]]

@@ -12,9 +12,9 @@ import pytest
 import typer
 
 import p2pgan
+from p2pgan.api.sources import Sources
 from p2pgan.config.toml import keys
 from p2pgan.errors import P2PGanError
-from p2pgan.library.sources import Sources
 from tests.docs.parsing import ROOT_COMMAND, leaf_commands
 
 PACKAGE = Path(p2pgan.__file__).parent
@@ -51,18 +51,18 @@ OTHER_OPTIONS = {
 
 READERS = {
     "comparison/": "compare",
-    "library/_comparing": "compare",
-    "library/grid": "compare",
-    "library/training": "train",
-    "library/node": "node start",
-    "library/_other_sites": "node start",
+    "api/comparing": "compare",
+    "api/grid": "compare",
+    "api/training": "train",
+    "api/node": "node start",
+    "api/other_sites": "node start",
     "daemon/doctor": "doctor",
     "daemon/process": "node start",
     "dashboard/": "dashboard",
-    "inspect/_diagnosis/": "node start",  # its remedies are for the next start of the nodes
-    "inspect/": "logs",
+    "views/diagnosis/": "node start",  # its remedies are for the next start of the nodes
+    "views/": "logs",
     "record/verdict": "simulate",
-    "inspect/terminal/result": "simulate",
+    "views/terminal/result": "simulate",
     **{f"cli/{name.split()[0]}.py": name.split()[0] for name in COMMANDS},
 }
 """The command, or group of commands, that shows the messages of each part of the package."""

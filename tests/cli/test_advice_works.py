@@ -9,14 +9,14 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from p2pgan.api.sources import Sources
 from p2pgan.cli.app import main
 from p2pgan.config.toml import to_tables
 from p2pgan.gan.models import BUILT_IN
-from p2pgan.library.sources import Sources
+from p2pgan.plan import compatibility
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.prepare import with_model
 from p2pgan.record import verdict
-from p2pgan.run import compatibility
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.prepare import with_model
 from tests.docs.parsing import leaf_commands
 from tests.sites import write_shaded, write_sites
 
@@ -151,8 +151,8 @@ def run(inputs, tmp_path, monkeypatch, capsys, no_forecasts):
     (tmp_path / "old.npy").touch()
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "excepthook", sys.excepthook)  # Typer replaces it
-    monkeypatch.setattr("p2pgan.run.results.saved.Run.draw_pictures", lambda run: [])
-    monkeypatch.setattr("p2pgan.run.results.sheets.draw_comparison", lambda *drawn: None)
+    monkeypatch.setattr("p2pgan.results.saved.Run.draw_pictures", lambda run: [])
+    monkeypatch.setattr("p2pgan.results.sheets.draw_comparison", lambda *drawn: None)
     monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
     monkeypatch.setattr("p2pgan.comparison.results.publish", lambda figure, path: None)
     monkeypatch.setattr("p2pgan.daemon.process.run_node", accepted)

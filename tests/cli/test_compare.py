@@ -9,12 +9,12 @@ import pytest
 import typer
 from typer.testing import CliRunner, Result
 
+from p2pgan.api.sources import Sources
 from p2pgan.cli.compare import compare, grid_of
 from p2pgan.cli.options import RUN_OPTIONS
 from p2pgan.comparison.grid import Grid
 from p2pgan.comparison.recipes import Recipe, recipe
 from p2pgan.errors import ConfigError, P2PGanError
-from p2pgan.library.sources import Sources
 from p2pgan.sim.lockstep.gossip import Lockstep
 
 TINY = ["-i", "4", "--exchange-every", "2", "--set", "score.samples=20", "--device", "cpu"]

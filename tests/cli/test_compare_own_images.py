@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.comparison._design import WAYS
 from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.play import WAYS
 from p2pgan.config.toml import flat, read_settings
 from p2pgan.errors import P2PGanError
-from p2pgan.run import _resolver
-from p2pgan.run.defaults import _Row
+from p2pgan.plan import resolver
+from p2pgan.plan.defaults import _Row
 from tests.docs.terminal import done, p2pgan
 from tests.sites import write_shaded, write_sites
 
@@ -103,7 +103,7 @@ def test_stored_runs_keep_their_defaults_when_the_table_of_defaults_changes(monk
     done(f"compare {DATA} --algorithms default -i 2 {QUICK}")
     ((name, first),) = stored().items()
     row = _Row(("own images",), {"algorithm": "gosgd", "batch_size": 3}, "it is new")
-    monkeypatch.setattr(_resolver, "TABLE", (row, *_resolver.TABLE))
+    monkeypatch.setattr(resolver, "TABLE", (row, *resolver.TABLE))
     done("compare --out c --seeds 2")
     assert stored() == {name: first, name.replace("-s0", "-s1"): first | {"seed": 1}}
 

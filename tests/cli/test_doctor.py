@@ -94,7 +94,7 @@ def test_a_device_that_disagrees_with_the_cpu_fails(tmp_path, monkeypatch, agree
     trial = SimpleNamespace(name="steps", agreement=agreement, per_s=2.0, cpu_per_s=1.0, fault="")
     monkeypatch.setattr("p2pgan.daemon.doctor.machine", lambda *_: [])
     monkeypatch.setattr("p2pgan.gan.scoring.resnet.fetched", lambda *_: None)
-    monkeypatch.setattr("p2pgan.run.device_check.trials", lambda *_, **__: [trial])
+    monkeypatch.setattr("p2pgan.plan.device_check.trials", lambda *_, **__: [trial])
     result = run_doctor(tmp_path, "--device", "cuda", "--json")
     assert result.exit_code == status
     assert findings(result)["steps"]["verdict"] == ("failed" if status else "ok")

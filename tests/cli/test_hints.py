@@ -6,7 +6,7 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
-from p2pgan.cli._advice import for_command
+from p2pgan.cli.advice import for_command
 from p2pgan.cli.app import app, main
 from p2pgan.cli.options import RUN_OPTIONS
 from p2pgan.config.run import RunConfig
@@ -55,7 +55,7 @@ def test_train_prints_the_rewritten_hint(monkeypatch, capsys):
     def refuse(*arguments):
         raise ConfigError(message="too large", at="batch_size", hint="use `--batch-size 2`")
 
-    monkeypatch.setattr("p2pgan.library.training.train_sites", refuse)
+    monkeypatch.setattr("p2pgan.api.training.train_sites", refuse)
     monkeypatch.setattr(sys, "argv", ["p2pgan", "train"])
     monkeypatch.setattr(sys, "excepthook", sys.excepthook)  # Typer replaces it
     with pytest.raises(SystemExit):

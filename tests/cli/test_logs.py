@@ -354,9 +354,9 @@ def test_a_simulation_has_no_daemon_to_track(run):
 def test_too_many_nodes_get_edges_and_no_matrix(
     run: RunDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("p2pgan.inspect.terminal.tables.MATRIX_NODES_MAX", 1)
-    monkeypatch.setattr("p2pgan.inspect.terminal.tables.DENSE_NODES_MAX", 1)
-    monkeypatch.setattr("p2pgan.inspect.vectors.exchanges.DENSE_NODES_MAX", 1)
+    monkeypatch.setattr("p2pgan.views.terminal.tables.MATRIX_NODES_MAX", 1)
+    monkeypatch.setattr("p2pgan.views.terminal.tables.DENSE_NODES_MAX", 1)
+    monkeypatch.setattr("p2pgan.views.vectors.exchanges.DENSE_NODES_MAX", 1)
     document = json.loads(output("exchanges", run.path, "--json"))
     assert (document["matrix"], len(document["edges"])) == (None, 1)
     assert "at most 1 nodes" in str(invoke("exchanges", run.path, "--by", "matrix").exception)
@@ -421,9 +421,9 @@ def test_a_story_takes_a_name_or_an_id_and_keeps_the_id_for_programs(sites, caps
 
 def test_tracking_gets_the_daemon_that_is_named_and_whether_to_follow(sites, monkeypatch):
     sent = []
-    monkeypatch.setattr("p2pgan.inspect.exports.trackers.targets_of", lambda to, at: to)
+    monkeypatch.setattr("p2pgan.views.exports.trackers.targets_of", lambda to, at: to)
     monkeypatch.setattr(
-        "p2pgan.inspect.exports.live.send",
+        "p2pgan.views.exports.live.send",
         lambda source, to, _, follow: sent.append((source.folder, source.node, to, follow)),
     )
     logs.track(sites, ["board"], follow=True, node="south")
@@ -454,7 +454,7 @@ def test_a_difference_keeps_the_order_of_its_runs(run, mixed, capsys):
 
 def test_the_summary_lists_every_node_only_on_request(run, monkeypatch, capsys):
     monkeypatch.setattr(
-        "p2pgan.inspect.terminal.overview.summary_text",
+        "p2pgan.views.terminal.overview.summary_text",
         lambda _, every_node, **more: f"{every_node}",
     )
     logs.summary(run.path)

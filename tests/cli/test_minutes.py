@@ -9,15 +9,15 @@ import pytest
 from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.config.run import ENDLESS, RunConfig
 from p2pgan.config.toml import common_settings, config_from, told_settings
 from p2pgan.errors import P2PGanError
-from p2pgan.library.sources import Sources
+from p2pgan.plan.resolver import best_settings
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.traffic import measure
-from p2pgan.run._resolver import best_settings
-from p2pgan.sim.lockstep import _time_limit
+from p2pgan.sim.lockstep import time_limit
 
 SMALL = "-n 2 --exchange-every 5 --batch-size 8 --set score.samples=16 --no-pictures --out run"
 VIRTUAL = f"simulate {SMALL} --clock virtual --set virtual.iteration_s=1"
@@ -163,7 +163,7 @@ def test_lockstep_fits_its_iterations_to_the_time(monkeypatch):
     def times_s(_, simulation):
         return simulation.iterations, end_s[0] - simulation.iterations
 
-    monkeypatch.setattr(_time_limit.WallLimit, "_times_s", times_s)
+    monkeypatch.setattr(time_limit.WallLimit, "_times_s", times_s)
     said(f"simulate {SMALL} --minutes 1")
     assert summary()["iterations"] == 60
     end_s[0] += 60

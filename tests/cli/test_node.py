@@ -17,6 +17,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
+from p2pgan.api.node_options import NodeOptions, Role
 from p2pgan.cli import node as commands
 from p2pgan.cli.app import app
 from p2pgan.cli.node_control import _tell_faults
@@ -26,11 +27,10 @@ from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect.summary import unaccounted
-from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped
 from p2pgan.record.writer import RecordWriter
+from p2pgan.views.summary import unaccounted
 from tests.cli.overlays import overlay_file
 from tests.daemon.forked import Forked
 
@@ -421,7 +421,7 @@ def test_a_status_in_a_pipe_is_not_cut(monkeypatch: pytest.MonkeyPatch) -> None:
     answer = {"node": "coordinator", "phase": "collecting", **counts}
     answer |= dict.fromkeys(("alive", "suspects", "dead", "peers", "peers_ready"), 100)
     answer |= {"is_degraded": False, "is_encrypted": True}
-    monkeypatch.setattr("p2pgan.cli._asking._ask_all", lambda *_: [answer])
+    monkeypatch.setattr("p2pgan.cli.node_control._ask_all", lambda *_: [answer])
     monkeypatch.setenv("COLUMNS", "80")
     shown = CliRunner().invoke(app, ["node", "status", "--control", "unused"]).stdout
     assert {"coordinator", "collecting", "iterations"} <= {*shown.split()}
@@ -443,9 +443,9 @@ def test_every_option_of_a_start_reaches_the_nodes_plan(monkeypatch):
     planned, left, tracking = [], [], MagicMock()
     plan = SimpleNamespace(directory=Path("there"), node="7")
     monkeypatch.setattr(
-        "p2pgan.library.node_plan.plan_node", lambda *given: planned.append(given) or (plan, None)
+        "p2pgan.api.node_plan.plan_node", lambda *given: planned.append(given) or (plan, None)
     )
-    monkeypatch.setattr("p2pgan.library.tracking.Tracking", tracking)
+    monkeypatch.setattr("p2pgan.api.tracking.Tracking", tracking)
     monkeypatch.setattr("p2pgan.daemon.process.run_node", lambda *_: 5)
     monkeypatch.setattr("p2pgan.daemon.process.leave_process", left.append)
     own, seen, member = (f"tcp://127.0.0.1:{port}" for port in (1, 2, 3))

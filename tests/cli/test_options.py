@@ -7,11 +7,11 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
+from p2pgan.api.sources import Sources
 from p2pgan.cli.options import RUN_OPTIONS, with_sources
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.errors import ConfigError
-from p2pgan.library.sources import Sources
 
 SHARED = {
     "--labels",

@@ -261,7 +261,7 @@ def test_stats_warn_once_of_an_invalid_property(
     name: str, value: object, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     notes: list[str] = []
-    monkeypatch.setattr("p2pgan.overlay._properties.note", lambda text, at: notes.append(text + at))
+    monkeypatch.setattr("p2pgan.overlay.properties.note", lambda text, at: notes.append(text + at))
     edges = [{"source": "a", "target": end, name: value} for end in "bc"]
     path = tmp_path / "odd.json"
     path.write_text(json.dumps({"nodes": [{"id": node} for node in "abc"], "edges": edges}))

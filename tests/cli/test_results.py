@@ -16,11 +16,11 @@ from p2pgan.cli import results
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
-from p2pgan.inspect.summary import summarise
 from p2pgan.pixels import to_uint8
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 from p2pgan.sim.lockstep.run import simulate
+from p2pgan.views.summary import summarise
 
 from .results import complaint, invoke, output
 from .saved_runs import CLASSES, initial, save_run
@@ -270,12 +270,12 @@ def library(monkeypatch):
     library.write_export.return_value = ""
     for module, names in {
         "cli.results": ["open_run"],
-        "cli._score_tables": ["print_document", "print_personal"],
-        "library.audit": ["audit"],
-        "library.evaluation": ["Evaluation", "quality_document"],
-        "library.generators": ["choose", "interpolation", "write_gif"],
-        "library.releasing": ["write_export", "sampler_for_release"],
-        "run.results.personal": ["personalise"],
+        "cli.score_tables": ["print_document", "print_personal"],
+        "api.audit": ["audit"],
+        "api.evaluation": ["Evaluation", "quality_document"],
+        "api.generators": ["choose", "interpolation", "write_gif"],
+        "api.releasing": ["write_export", "sampler_for_release"],
+        "results.personal": ["personalise"],
     }.items():
         for name in names:
             monkeypatch.setattr(f"p2pgan.{module}.{name}", getattr(library, name))

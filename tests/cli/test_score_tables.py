@@ -5,7 +5,7 @@ import math
 
 import pytest
 
-from p2pgan.cli._score_tables import print_document, print_personal
+from p2pgan.cli.score_tables import print_document, print_personal
 
 
 def test_the_worst_class_is_one_with_test_images(capsys):

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from p2pgan.cli.app import app
 from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 from p2pgan.text.wording import figure_text
 from tests.sites import write_sites
 

@@ -9,13 +9,13 @@ from PIL import Image
 from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.api import training
 from p2pgan.cli.app import app
-from p2pgan.data._briefing import HEADING
+from p2pgan.data.briefing import HEADING
 from p2pgan.errors import CheckpointError, ConfigError, DataError
-from p2pgan.gan.sites._joint.family import JointFamily
-from p2pgan.library import training
-from p2pgan.run.results import collapse
-from p2pgan.sim.lockstep import _time_limit
+from p2pgan.gan.joint.family import JointFamily
+from p2pgan.results import collapse
+from p2pgan.sim.lockstep import time_limit
 from p2pgan.text.wording import bytes_text
 from tests.sites import write_shaded
 
@@ -97,19 +97,19 @@ def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatc
     """On this clock a round takes 10 seconds, and all else none."""
     now = [0.0]
     play, clock = (
-        _time_limit.WallLimit.after_round,
+        time_limit.WallLimit.after_round,
         type("Clock", (), {"monotonic": lambda: now[0]}),
     )
     monkeypatch.setattr(training, "time", clock)
-    monkeypatch.setattr("p2pgan.library.time_limit.time", clock)
-    monkeypatch.setattr(_time_limit, "time", clock)
+    monkeypatch.setattr("p2pgan.api.time_limit.time", clock)
+    monkeypatch.setattr(time_limit, "time", clock)
     monkeypatch.setattr(training.Simulation, "busy_s", property(lambda self: 10.0 * self.round))
 
     def after_round(limit, simulation):
         now[0] += 10
         play(limit, simulation)
 
-    monkeypatch.setattr(_time_limit.WallLimit, "after_round", after_round)
+    monkeypatch.setattr(time_limit.WallLimit, "after_round", after_round)
     small = {"batch_size": 2, "exchange_every": 1, "size": 16, "score": {"every": 0}}
     first = p2pgan.train("north", minutes=1, out="run", progress=False, **small)
     assert first.summary["iterations"] == first.settings["iterations"] in (6, 7, 8)

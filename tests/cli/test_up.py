@@ -16,9 +16,9 @@ from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect.summary import unaccounted
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import NodeStarted, NodeStopped
+from p2pgan.views.summary import unaccounted
 from tests.daemon.forked import Forked
 
 pytestmark = pytest.mark.slow

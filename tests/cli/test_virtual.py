@@ -10,10 +10,10 @@ import pytest
 import typer
 from typer.testing import CliRunner, Result
 
+from p2pgan.api.progress import STOPPING_ALL, virtual_progress
 from p2pgan.cli import logs, results
 from p2pgan.cli.simulate import simulate
 from p2pgan.errors import P2PGanError
-from p2pgan.library.progress import STOPPING_ALL, virtual_progress
 from p2pgan.sim.virtual import run as sim
 
 TINY = ["--clock", "virtual", "-n", "3", "-i", "40", "--exchange-every", "10", "--device", "cpu"]

@@ -10,8 +10,8 @@ from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, Consensus, RunStarted, Scores, VectorSent
 from p2pgan.types import Net
-from tests.inspect.conftest import lines as lines
-from tests.inspect.conftest import run as run
+from tests.views.conftest import lines as lines
+from tests.views.conftest import run as run
 
 Line = tuple[str, Body]
 Write = Callable[[Path, Iterable[Line]], None]

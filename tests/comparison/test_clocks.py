@@ -14,6 +14,10 @@ from msgspec import inspect
 from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.api.comparing import Planner
+from p2pgan.api.grids import GivenAxes, grid_from
+from p2pgan.api.planning import new_config
+from p2pgan.api.sources import Sources
 from p2pgan.cli.app import app
 from p2pgan.cli.compare import _overlays
 from p2pgan.comparison.curves import read_virtual_curve
@@ -24,14 +28,10 @@ from p2pgan.comparison.recipes import names, recipe
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import nested, read_tables, value_of
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
-from p2pgan.library._comparing import Planner
-from p2pgan.library.grids import GivenAxes, grid_from
-from p2pgan.library.planning import new_config
-from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
-from p2pgan.run.compatibility import idle
-from p2pgan.run.images import unheard
+from p2pgan.plan.compatibility import idle
+from p2pgan.plan.images import unheard
 
 pytestmark = pytest.mark.usefixtures("unrendered")
 

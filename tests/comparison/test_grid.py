@@ -19,7 +19,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.run import compatibility
+from p2pgan.plan import compatibility
 
 BASE = RunConfig()
 

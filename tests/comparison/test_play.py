@@ -270,7 +270,7 @@ def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.M
     monkeypatch.setitem(sys.modules, "fcntl", None)
     windows = types.SimpleNamespace(locking=locking, LK_NBLCK=2, LK_UNLCK=0)
     monkeypatch.setitem(sys.modules, "msvcrt", windows)
-    monkeypatch.setattr("p2pgan._system.locks.sys", types.SimpleNamespace(platform="win32"))
+    monkeypatch.setattr("p2pgan.system.locks.sys", types.SimpleNamespace(platform="win32"))
     with compare_module._locked(ComparisonDirectory(out)):
         assert locked == [1]
         with (

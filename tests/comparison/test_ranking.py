@@ -2,9 +2,9 @@
 
 import pytest
 
-from p2pgan.comparison._differences import differences_of, differences_text
-from p2pgan.comparison._ranking import ranking_text
+from p2pgan.comparison.differences import differences_of, differences_text
 from p2pgan.comparison.directory import Cell, Manifest
+from p2pgan.comparison.ranking import ranking_text
 from p2pgan.comparison.read import GridResults, Row
 
 

@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.comparison.search import default_path, search
+from p2pgan.comparison.directory import default_path, search
 
 
 def test_runs_are_found_in_folders_and_comparisons_but_not_hidden_or_deep(tmp_path):

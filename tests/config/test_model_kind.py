@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import p2pgan
-from p2pgan.config._model_kind import model_kind
+from p2pgan.config.model_kind import model_kind
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import BUILT_IN, model
 

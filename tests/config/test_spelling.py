@@ -1,9 +1,9 @@
 import pytest
 
+from p2pgan.api.sources import Sources
 from p2pgan.config.spelling import fitted, typed_value
 from p2pgan.config.toml import value_of
 from p2pgan.errors import ConfigError
-from p2pgan.library.sources import Sources
 
 
 @pytest.fixture(params=["file", "option", "variable"])

@@ -9,8 +9,8 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings, config_from, read_settings, to_toml
 from p2pgan.errors import ConfigError
-from p2pgan.run.md_gan import Parties
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.md_gan import Parties
+from p2pgan.plan.prepare import prepare
 from p2pgan.stored.settings import FORMAT
 
 NEW = RunConfig(algorithm="md-gan", nodes=10)

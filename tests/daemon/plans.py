@@ -11,8 +11,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.overlay import files as overlay_files
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 
 CONFIG = RunConfig(
     algorithm="standalone",
@@ -28,7 +28,7 @@ def experiment_of(tmp_path: Path, **changes: Any) -> Experiment:
     return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
 
 
-def plan_of(experiment: Experiment, tmp_path: Path, **changes: Any) -> process.NodePlan:
+def plan_of(experiment: Experiment, tmp_path: Path, **changes: Any) -> process.Launch:
     overlay_file = tmp_path / "overlay.json"
     overlay_files.write(experiment.overlay, overlay_file)
     fields: dict[str, Any] = {
@@ -40,7 +40,7 @@ def plan_of(experiment: Experiment, tmp_path: Path, **changes: Any) -> process.N
         "overlay_file": overlay_file,
         "address": "tcp://127.0.0.1:*",
     }
-    return process.NodePlan(**{**fields, **changes})
+    return process.Launch(**{**fields, **changes})
 
 
 def addressed(tmp_path, **addresses):

@@ -23,9 +23,9 @@ from p2pgan.daemon.up import children, processes, supervisor
 from p2pgan.daemon.up.processes import Progress, RestartPolicy
 from p2pgan.daemon.up.supervisor import UpOptions, reserve_ports
 from p2pgan.daemon.up.supervisor import config_of as config_of_run
-from p2pgan.inspect.summary import unaccounted
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble, whole_overlay
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import (
@@ -37,8 +37,8 @@ from p2pgan.record.schema import (
     SumFailed,
     VectorMixed,
 )
-from p2pgan.run.prepare import prepare
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
+from p2pgan.views.summary import unaccounted
 from tests.daemon.forked import node_start
 from tests.daemon.logs import bodies, is_gone, kill, pid_of
 from tests.node.seats import seat_of

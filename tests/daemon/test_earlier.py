@@ -6,12 +6,11 @@ import pytest
 import torch
 
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon._earlier import set_aside
+from p2pgan.daemon.earlier import set_aside
 from p2pgan.gan.checkpoint import Checkpoint, save
-from p2pgan.record._earlier import earlier_name, earlier_runs
-from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._fingerprint import fingerprint_of
-from p2pgan.run._start_file import earlier_iterations
+from p2pgan.plan.fingerprint import fingerprint_of
+from p2pgan.plan.inheritance import earlier_iterations
+from p2pgan.record.rundir import RunDirectory, earlier_name, earlier_runs
 from tests.daemon.plans import experiment_of
 
 

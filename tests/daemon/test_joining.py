@@ -24,6 +24,8 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.schedules import schedule_of
+from p2pgan.plan.prepare import prepare, with_worker
+from p2pgan.plan.slots import size_table_of
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
 from p2pgan.record.rundir import RunDirectory
@@ -36,8 +38,6 @@ from p2pgan.record.schema import (
     VectorMixed,
     VectorReceived,
 )
-from p2pgan.run._slots import size_table_of
-from p2pgan.run.prepare import prepare, with_worker
 from tests.daemon.forked import node_start
 from tests.daemon.logs import bodies
 from tests.sites import write_sites

@@ -5,14 +5,14 @@ import random
 import networkx as nx
 import pytest
 
+from p2pgan.api.node_options import NodeOptions, Role
+from p2pgan.api.node_plan import plan_node
+from p2pgan.api.sources import Sources
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
-from p2pgan.daemon._local import Local, keep_local, local_of, node_settings, unshared
+from p2pgan.daemon.local import Local, keep_local, local_of, node_settings, unshared
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.library.node_options import NodeOptions, Role
-from p2pgan.library.node_plan import plan_node
-from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory

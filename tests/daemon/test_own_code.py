@@ -13,13 +13,13 @@ from p2pgan.cli.app import app
 from p2pgan.daemon import joining
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.gan.models import OWN_MODELS
-from p2pgan.run.results.saved import Run
-from tests.library.given import QUICK, pair
+from p2pgan.results.saved import Run
+from tests.api.given import QUICK, pair
 
 pytestmark = pytest.mark.slow
 
 ANY = "tcp://127.0.0.1:*"
-MODEL = "--model tests.library.given:pair"
+MODEL = "--model tests.api.given:pair"
 
 
 def other():

@@ -11,11 +11,11 @@ import numpy as np
 import pytest
 
 from p2pgan.daemon.up.supervisor import reserve_ports
-from p2pgan.data._held_out import ImageSpec
+from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.own import read_own
 from p2pgan.pixels import to_float
-from p2pgan.run.images import unheard
-from p2pgan.run.results.saved import Run
+from p2pgan.plan.images import unheard
+from p2pgan.results.saved import Run
 from tests.daemon.forked import node_start
 from tests.sites import write_shaded, write_sites
 

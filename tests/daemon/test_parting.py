@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from p2pgan.config.daemon import DaemonConfig
-from p2pgan.daemon._meeting import Attendance
+from p2pgan.daemon.meeting import Attendance
 from p2pgan.errors import ConfigError
 from p2pgan.protocol import events as ev
-from p2pgan.protocol.links._meeting import NO_IMAGES, READING, Meeting, Proposal
+from p2pgan.protocol.links.meeting import NO_IMAGES, READING, Meeting, Proposal
 
 
 class SlowCaller:
@@ -45,7 +45,7 @@ class SlowCaller:
 def attend(monkeypatch):
     def attend(transport, images=NO_IMAGES):
         clock = SimpleNamespace(monotonic=lambda: transport.now_s)
-        monkeypatch.setattr("p2pgan.daemon._meeting.time", clock)
+        monkeypatch.setattr("p2pgan.daemon.meeting.time", clock)
         meeting = Meeting("a", "ab", images, (), "1-a", Proposal("1-a"))
         return Attendance(meeting, lambda: transport, DaemonConfig(), print)
 

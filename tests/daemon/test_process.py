@@ -36,12 +36,12 @@ from p2pgan.node import roles
 from p2pgan.node.host import Ended
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.overlay import files as overlay_files
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
-from p2pgan.record._problems import INCOMPLETE, SUCCEEDED
+from p2pgan.record.problems import INCOMPLETE, SUCCEEDED
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, PeerJoined, Problem
-from p2pgan.run.prepare import prepare
 from tests.daemon.plans import CONFIG, addressed, experiment_of, plan_of
 from tests.daemon.statistics import health_of
 

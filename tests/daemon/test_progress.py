@@ -3,9 +3,9 @@
 from itertools import pairwise
 
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon._meeting import Reminder, waiting_lines
-from p2pgan.daemon._progress import Progress
-from p2pgan.protocol.links._meeting import NO_IMAGES, Meeting
+from p2pgan.daemon.log import Progress
+from p2pgan.daemon.meeting import Reminder, waiting_lines
+from p2pgan.protocol.links.meeting import NO_IMAGES, Meeting
 
 
 def test_the_time_left_follows_from_the_rounds_of_this_process():

@@ -14,11 +14,11 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.node.saving import previous_of
-from p2pgan.record._problems import INCOMPLETE, SUCCEEDED
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
+from p2pgan.record.problems import INCOMPLETE, SUCCEEDED
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import CheckpointFailed, CheckpointRestored, CheckpointSaved
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from tests.daemon.logs import bodies
 from tests.daemon.plans import plan_of
 from tests.node.seats import contents
@@ -40,7 +40,7 @@ def experiment_of(tmp_path: Path, **changes: Any) -> Experiment:
     return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
 
 
-def stopped_after(plan: process.NodePlan, experiment: Experiment, scores: int) -> None:
+def stopped_after(plan: process.Launch, experiment: Experiment, scores: int) -> None:
     """Runs it until it has told so many scores; it may have begun its next round by then."""
     told = [0]
 

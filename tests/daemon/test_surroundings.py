@@ -7,14 +7,14 @@ import threading
 import pytest
 from rich.console import Console
 
+from p2pgan.api.progress import DaemonBar
+from p2pgan.api.tracking import Tracking
 from p2pgan.cli import up
 from p2pgan.daemon import console, process
 from p2pgan.daemon.network import keys
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up.processes import Progress
 from p2pgan.daemon.up.supervisor import reserve_ports
-from p2pgan.library.progress import DaemonBar
-from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.text.notes import note
 from tests.daemon.forked import Forked, node_start

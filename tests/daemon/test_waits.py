@@ -5,10 +5,10 @@ import random
 import networkx as nx
 import pytest
 
+from p2pgan.api.planning import new_config
+from p2pgan.api.sources import Sources
 from p2pgan.daemon.health import WaitMeter, Waits
 from p2pgan.daemon.log import Log
-from p2pgan.library.planning import new_config
-from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.machine import Machine

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.comparison.search import default_path
+from p2pgan.comparison.directory import default_path
 from p2pgan.dashboard.catalog import OPEN_MAX, Catalog
 from p2pgan.errors import RecordError
 
@@ -58,7 +58,7 @@ def test_without_a_path_runs_are_looked_for_where_they_lie(folder, monkeypatch):
 def test_a_missing_folder_and_one_of_other_things_are_refused(tmp_path, monkeypatch):
     with pytest.raises(RecordError, match="no such folder"):
         Catalog([tmp_path / "typo"])
-    monkeypatch.setattr("p2pgan.comparison.search.ENTRIES_MAX", 2)
+    monkeypatch.setattr("p2pgan.comparison.directory.ENTRIES_MAX", 2)
     for name in "abc":
         (tmp_path / name).touch()
     with pytest.raises(RecordError, match="2 unrelated files"):

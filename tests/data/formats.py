@@ -9,7 +9,7 @@ import tifffile
 from PIL import Image
 from pydicom import Dataset, uid
 
-from p2pgan.data._held_out import ImageSpec
+from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.own import read_own
 
 SIDE = 16

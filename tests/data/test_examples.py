@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.examples import examples_of, read_examples
+from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
 

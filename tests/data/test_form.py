@@ -7,16 +7,16 @@ import pytest
 import tifffile
 from PIL import Image, ImageDraw
 
-from p2pgan.config._sample_form import aspect_text, is_aspect, sample_size, units_of
+from p2pgan.config.image_form import aspect_text, is_aspect, sample_size, units_of
 from p2pgan.config.run import RunConfig
-from p2pgan.data.images._units import encoded, in_units
+from p2pgan.data.images.units import encoded, in_units
 from p2pgan.errors import ConfigError
-from p2pgan.gan._stretching import stretched
 from p2pgan.gan.models import model
+from p2pgan.gan.stretching import stretched
 from p2pgan.pixels import to_float
-from p2pgan.run._resolver import best_settings
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import own_images
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.images import own_images
+from p2pgan.plan.resolver import best_settings
 from tests.data.formats import FORMATS, SIDE, dicom, organs, picture, stored, volume, write
 
 

@@ -7,19 +7,19 @@ import pytest
 from PIL import Image
 from scipy import ndimage
 
-from p2pgan.config._inherited import carried_config, carried_settings
-from p2pgan.config._mask_labels import MASK_KEYS, VOID, Meaning
+from p2pgan.config.inherited import carried_config, carried_settings
+from p2pgan.config.mask_labels import MASK_KEYS, VOID, Meaning
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings, told_settings
-from p2pgan.data._mask_pictures import overlaid
-from p2pgan.data.images._mask_fitting import mask_reader
-from p2pgan.data.images._mask_pixels import packed
-from p2pgan.data.images._mask_survey import of_arrays
-from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.decode import Geometry
+from p2pgan.data.images.mask_fitting import mask_reader
+from p2pgan.data.images.mask_pixels import packed
+from p2pgan.data.images.mask_survey import of_arrays
+from p2pgan.data.images.rules import Rules
+from p2pgan.data.sheets import overlaid
 from p2pgan.errors import ConfigError, DataError
-from p2pgan.run._inheritance import inherited
-from p2pgan.run.defaults import with_settings
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.inheritance import inherited
 from tests.data.masks import COLORS, blurred, drawn, paletted, read, save, site
 
 

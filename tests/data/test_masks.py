@@ -11,14 +11,14 @@ import pytest
 import tifffile
 from PIL import Image
 
-from p2pgan.data._mask_pictures import overlaid
-from p2pgan.data.images._mask_agreement import agreed_labels, shortened
-from p2pgan.data.images._mask_fitting import mask_reader
-from p2pgan.data.images._mask_survey import of_arrays
-from p2pgan.data.images._nifti import label_volume
-from p2pgan.data.images._rules import Rules
+from p2pgan.api.data import settings_of
+from p2pgan.data.images.mask_agreement import agreed_labels, shortened
+from p2pgan.data.images.mask_fitting import mask_reader
+from p2pgan.data.images.mask_survey import of_arrays
+from p2pgan.data.images.nifti import label_volume
+from p2pgan.data.images.rules import Rules
+from p2pgan.data.sheets import overlaid
 from p2pgan.errors import DataError
-from p2pgan.library.data import settings_of
 from tests.data.formats import dicom, volume
 from tests.data.masks import COLORS, GRAYS, blurred, drawn, paletted, read, save, site
 

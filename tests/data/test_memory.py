@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pgan.data._held_out import ImageSpec
+from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.memory import held, hold
 from p2pgan.errors import DataError
-from tests.library.given import pixels
+from tests.api.given import pixels
 
 
 def numbered():

@@ -11,9 +11,9 @@ import tifffile
 from PIL import Image, ImageFilter
 
 from p2pgan.config.toml import config_from
-from p2pgan.data._small_classes import patients_by_class
-from p2pgan.data.images import _tiff
-from p2pgan.run._reading import read_sites, wanted_shape
+from p2pgan.data.images import tiff
+from p2pgan.data.small_classes import patients_by_class
+from p2pgan.plan.reading import read_sites, wanted_shape
 from tests.data.formats import dicom, picture, volume
 
 GRAY, COLOR = (1, 32, 32), (3, 16, 16)
@@ -115,7 +115,7 @@ DEEP_COLOR = {
 
 @pytest.mark.parametrize("name", DEEP_COLOR)
 def test_color_of_12_bits_gets_the_window_of_12_bits(tmp_path, name, monkeypatch):
-    monkeypatch.setattr(_tiff, "is_installed", lambda: False)
+    monkeypatch.setattr(tiff, "is_installed", lambda: False)
     images = np.random.default_rng(0).integers(0, 4096, (4, 16, 16, 3)).astype(np.uint16)
     for number, values in enumerate(images):
         DEEP_COLOR[name](tmp_path / f"{number} {name}", values)

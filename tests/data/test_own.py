@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from PIL import Image
 
-from p2pgan.data._held_out import ImageOrigin, ImageSpec, chosen_for_tests
-from p2pgan.data.images._rules import Rules
+from p2pgan.data.held_out import ImageOrigin, ImageSpec, chosen_for_tests
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.images.tree import ImageTree, images_below
 from p2pgan.data.own import OwnImages, read_folders, read_own

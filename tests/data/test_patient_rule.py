@@ -8,11 +8,11 @@ import numpy as np
 import pytest
 
 from p2pgan.config.run import RunConfig
-from p2pgan.data.images._rules import ChoiceError
+from p2pgan.data.images.rules import ChoiceError
 from p2pgan.errors import DataError
-from p2pgan.run._resolver import best_settings
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.prepare import prepare
+from p2pgan.plan.resolver import best_settings
 from tests.data.formats import dicom, picture
 
 LIMIT = 16

@@ -9,19 +9,19 @@ import pytest
 import tifffile
 from typer.testing import CliRunner
 
-from p2pgan._system.secret_files import exposure
+from p2pgan.api.data import settings_of
 from p2pgan.cli.app import app
-from p2pgan.config._windows import COMMON_READING
+from p2pgan.config.image_form import COMMON_READING
 from p2pgan.config.toml import config_from, value_of
-from p2pgan.data.images import _tiff
-from p2pgan.data.images._rules import Rules
-from p2pgan.data.images._survey import Findings
+from p2pgan.data.images import tiff
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.sources import findings_of, images_at, survey_sites
+from p2pgan.data.images.survey import Findings
 from p2pgan.errors import ConfigError, DataError
-from p2pgan.inspect.pictures import rows_figure
-from p2pgan.library.data import settings_of
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import named, own_images
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.images import named, own_images
+from p2pgan.system.files import exposure
+from p2pgan.views.pictures import rows_figure
 from tests.data.formats import (
     FORMATS,
     SIDE,
@@ -377,7 +377,7 @@ def test_many_bands_need_a_choice(tmp_path, rng, compression):
 
 @pytest.mark.parametrize("name", ["float64 stack", "ImageJ channels"])
 def test_without_tifffile_the_extra_is_named(tmp_path, rng, monkeypatch, name):
-    monkeypatch.setattr(_tiff, "is_installed", lambda: False)
+    monkeypatch.setattr(tiff, "is_installed", lambda: False)
     with pytest.raises(DataError, match=r"p2pgan\[tiff\]"):
         Read(write(name, tmp_path / "scans", groups_of(name, rng)))
 
@@ -400,7 +400,7 @@ def test_check_shows_each_site_and_class_and_what_is_skipped(tmp_path, rng, monk
         rows.update(drawn)
         return rows_figure(drawn, title)
 
-    monkeypatch.setattr("p2pgan.library._checking.rows_figure", figure)
+    monkeypatch.setattr("p2pgan.api.checking.rows_figure", figure)
     for site in ("north", "south"):
         fill(tmp_path / site, rng, [f"{'ab'[n % 2]}/{n}.png" for n in range(10)])
     picture(tmp_path / "south" / "a" / "0_mask.png", np.tri(SIDE, dtype="u1"))

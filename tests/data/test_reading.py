@@ -17,13 +17,13 @@ from typer.testing import CliRunner
 from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, without_places
-from p2pgan.data.images import _rules
-from p2pgan.data.images._rules import Rules
+from p2pgan.data.images import rules
 from p2pgan.data.images.decode import read_image
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.sources import survey_sites
 from p2pgan.errors import ConfigError, DataError
-from p2pgan.run.images import own_images, shared_images
-from p2pgan.run.results.export import folder_names
+from p2pgan.plan.images import own_images, shared_images
+from p2pgan.results.export import folder_names
 
 SHAPE = (1, 16, 16)
 CONDITIONAL = {"train": {"conditional": True}}
@@ -306,7 +306,7 @@ def test_many_images_lie_on_the_disk(scans, monkeypatch):
     fill(scans, [f"{site}/{number}.png" for site in "ab" for number in range(20)])
     config = RunConfig(dataset=f"sites:{scans}")
     held = own_images(config, SHAPE, print).dataset.images
-    monkeypatch.setattr(_rules, "_IN_MEMORY_BYTES", 1000)
+    monkeypatch.setattr(rules, "_IN_MEMORY_BYTES", 1000)
     paged = own_images(config, SHAPE, print).dataset.images
     assert (mapped(held), mapped(paged), (held == paged).all()) == (False, True, True)
 
@@ -317,7 +317,7 @@ def test_no_room_is_one_line(scans, monkeypatch, number, word):
         raise OSError(number, "refused")
 
     fill(scans, [f"{number}.png" for number in range(20)])
-    monkeypatch.setattr(_rules, "_IN_MEMORY_BYTES", 1000)
+    monkeypatch.setattr(rules, "_IN_MEMORY_BYTES", 1000)
     monkeypatch.setattr(mmap, "mmap", refuse)
     with pytest.raises(DataError, match=f"20 images need 5.1 kB.*{word}"):
         read(scans)
@@ -412,8 +412,8 @@ def test_files_named_as_masks_with_many_shades_are_a_question(scans):
 
 def test_large_images_stay_in_memory_without_a_cache(tmp_path, monkeypatch):
     (tmp_path / "file").touch()
-    monkeypatch.setattr(_rules, "_IN_MEMORY_BYTES", 0)
-    assert _rules.room_for((2, 1, 4, 4), tmp_path / "file" / "store").flags.owndata
+    monkeypatch.setattr(rules, "_IN_MEMORY_BYTES", 0)
+    assert rules.room_for((2, 1, 4, 4), tmp_path / "file" / "store").flags.owndata
 
 
 def test_a_second_table_is_refused(scans):

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from p2pgan.data._small_classes import Census, classes_text, patients_by_class, small_classes
 from p2pgan.data.datasets import Dataset
+from p2pgan.data.small_classes import Census, classes_text, patients_by_class, small_classes
 
 PATIENTS = {"a": {"big": 10, "full": 9, "short": 4}, "b": {"big": 1, "full": 1, "short": 5}}
 

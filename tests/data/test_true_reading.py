@@ -10,9 +10,9 @@ import pytest
 import tifffile
 from PIL import Image
 
-from p2pgan.data.images import _tiff
-from p2pgan.data.images._rules import Rules
+from p2pgan.data.images import tiff
 from p2pgan.data.images.decode import read_image
+from p2pgan.data.images.rules import Rules
 from p2pgan.errors import DataError
 from tests.data import masks
 from tests.data.formats import picture
@@ -137,7 +137,7 @@ def test_a_file_of_another_format_is_named_for_what_it_is(monkeypatch, head, nam
 
 @pytest.mark.parametrize("has_tifffile", [False, True])
 def test_tiff_files_of_many_bands_print_nothing_of_pillows(monkeypatch, capsys, has_tifffile):
-    monkeypatch.setattr(_tiff, "is_installed", lambda: has_tifffile)
+    monkeypatch.setattr(tiff, "is_installed", lambda: has_tifffile)
     monkeypatch.setattr(logging.getLogger("PIL"), "propagate", False)  # as without pytest's handler
     Path("a").mkdir()
     for n in range(6):

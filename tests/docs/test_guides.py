@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 import torch
 
-from p2pgan.run.own_code.loading import admit
-from p2pgan.run.results.saved import Run
+from p2pgan.plan.own_code.loading import admit
+from p2pgan.results.saved import Run
 from tests.daemon.forked import Forked
 from tests.docs.pages import FENCE, GUIDES, INDENTED, ROOT, blocks, files, prompts
 from tests.docs.terminal import NOT_RUN, VARIABLES, Terminal, done, follow

@@ -8,8 +8,8 @@ import pytest
 
 from p2pgan import open as open_run
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.run.own_code.loading import admit
-from p2pgan.run.results.saved import Run
+from p2pgan.plan.own_code.loading import admit
+from p2pgan.results.saved import Run
 from tests.docs.pages import files
 from tests.docs.terminal import done, p2pgan, write_files
 

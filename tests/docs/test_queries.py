@@ -8,10 +8,10 @@ from typing import Any
 import duckdb
 import pytest
 
-from p2pgan.inspect.exports.tables import write_parquet
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import VectorReceived, VectorSent
 from p2pgan.record.writer import RecordWriter
+from p2pgan.views.exports.tables import write_parquet
 
 pytestmark = pytest.mark.slow
 

@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from p2pgan.gan._moving_average import decay_of, follow_round
+from p2pgan.gan.players import decay_of, follow_round
 
 
 @pytest.mark.parametrize(

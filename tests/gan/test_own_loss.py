@@ -7,7 +7,7 @@ import torch
 
 import p2pgan
 from p2pgan.gan import own_loss
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 
 BRIEF = {"nodes": 3, "iterations": 3, "score": {"samples": 20}, "progress": False}
 

@@ -9,8 +9,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings, told_settings
 from p2pgan.gan import hardware
 from p2pgan.gan.hardware import Precision, cores, products_in
-from p2pgan.run import device_check
-from p2pgan.run.defaults import with_settings
+from p2pgan.plan import device_check
+from p2pgan.plan.defaults import with_settings
 from tools.studies.precision import Bfloat16ByRounding
 
 
@@ -115,7 +115,7 @@ def test_cores_follow_a_containers_quota(tmp_path, monkeypatch, files, count):
 @pytest.mark.parametrize("version", [1, 2])
 def test_the_lowest_quota_among_the_parents_counts(tmp_path, monkeypatch, version, seed):
     monkeypatch.setattr(torch, "get_num_threads", lambda: 8)
-    monkeypatch.setattr("p2pgan._system.limits._MEMBERSHIP", tmp_path / "own")
+    monkeypatch.setattr("p2pgan.system.limits._MEMBERSHIP", tmp_path / "own")
     (tmp_path / "own").write_text("0::/a/b/c\n" if version == 2 else "3:cpu,cpuacct:/a/b/c\n0::/\n")
     quotas = np.random.default_rng(seed).choice([0, 0, 2, 3, 5, 12], 4).tolist()
     for cgroup, quota in zip(["", "a", "a/b", "a/b/c", "a/other"], [*quotas, 1], strict=True):

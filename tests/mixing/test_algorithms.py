@@ -14,7 +14,7 @@ from p2pgan.mixing.algorithms import ALGORITHMS, OPTIONAL, TRAITS, Algorithm, al
 from p2pgan.mixing.averaging import consensus_distance, mix, mixing_rows, unique_rows
 from p2pgan.mixing.own import Algorithm as OwnAlgorithm
 from p2pgan.mixing.peer_selection import Neighbors
-from p2pgan.run.own_code.loading import admit
+from p2pgan.plan.own_code.loading import admit
 from p2pgan.types import NETS, Net
 
 COMPLETE = [[j for j in range(8) if j != i] for i in range(8)]

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.mixing._guard import CLIPPED, Guard, Verdict, step_of
 from p2pgan.mixing.averaging import Incoming, merge
+from p2pgan.mixing.guard import CLIPPED, Guard, Verdict, step_of
 
 SIZE = 400
 

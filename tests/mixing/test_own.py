@@ -6,11 +6,11 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.inspect.vectors.mixing import mixing_of
 from p2pgan.mixing import own
 from p2pgan.mixing.own import Algorithm, Exchange, Rule
 from p2pgan.record.rundir import RunDirectory, skimmed
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
+from p2pgan.views.vectors.mixing import mixing_of
 
 BRIEF = {"nodes": 4, "iterations": 6, "exchange_every": 2, "score": {"samples": 20, "every": 0}}
 BRIEF["final"] = "none"

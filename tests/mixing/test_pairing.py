@@ -4,7 +4,7 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from p2pgan.mixing._pairing import Pairing, Pairings
+from p2pgan.mixing.pairing import Pairing, Pairings
 
 
 def neighbors_of(graph):

@@ -19,11 +19,11 @@ from p2pgan.node.members import KnownMembers, Views, timing_of
 from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.mending import overlay_now
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.coordinator.settings import JoinSettings
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member, MemberState
 from p2pgan.protocol.settings import PRESETS
-from p2pgan.run.prepare import prepare
 from tests.node.seats import seat_of
 
 RING = generate("ring", 6, np.random.default_rng(0))

@@ -14,9 +14,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.privacy import Spending, epsilon
-from p2pgan.inspect.summary import summarise
 from p2pgan.node.results import Simulated, consensus, epsilon_of, last_step, sum_up
 from p2pgan.node.saving import ledger_beside
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     Agreed,
@@ -31,10 +32,9 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.record.writer import RecordWriter
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
-from p2pgan.run.results.summary import Standing
+from p2pgan.results.summary import Standing
 from p2pgan.types import NETS
+from p2pgan.views.summary import summarise
 
 
 @pytest.fixture(scope="module")

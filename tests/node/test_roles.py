@@ -30,15 +30,15 @@ from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.overlay import files as overlay_files
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.md_gan import Parties
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.coordinator.coordinator import CoordinatorMachine
 from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator, FlGanWorker
 from p2pgan.protocol.coordinator.md_gan import MdGanCoordinator
 from p2pgan.protocol.coordinator.md_gan_worker import MdGanWorker
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.settings import PeerSettings
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import Parties
-from p2pgan.run.prepare import prepare
 from tests.node.seats import seat_of
 from tests.sim.lockstep.untrained import small_plan
 

@@ -14,11 +14,11 @@ from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.node.saving import AHEAD, Ledger, NodePlace, ledger_beside, ledger_of
 from p2pgan.node.work.gossip import CohortWork, own_cohort
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.guarantee import read_ledger
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Scores
-from p2pgan.run._guarantee import read_ledger
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.run import simulate
 
 

@@ -12,8 +12,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import SamplesConfig
 from p2pgan.errors import ConfigError
 from p2pgan.node.saving import save_samples
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 
 
 def experiment_of(tmp_path: Path, **settings: Any) -> Experiment:

@@ -14,10 +14,10 @@ from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.node.vectors import NORM, NOT_FINITE, VectorEncoder, attacker_of, of_networks, part
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS, Net
 from tests.node.seats import seat_of
 

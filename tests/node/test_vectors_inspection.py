@@ -29,13 +29,13 @@ from p2pgan.node.vectors import (
     of_networks,
     of_updates,
 )
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.md_gan import Parties, Payloads
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Nets, Purpose
 from p2pgan.protocol.settings import Inspection
 from p2pgan.protocol.vectors.gate import FAULTS
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import Parties, Payloads
-from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
 

@@ -10,11 +10,11 @@ import pytest
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import OverlayError
-from p2pgan.overlay._properties import link_values, unread_attributes
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.properties import link_values, unread_attributes
 from p2pgan.overlay.resolve import overlay_of_graph
-from p2pgan.run.systems import system_of
+from p2pgan.plan.systems import system_of
 
 WRITERS = {
     ".graphml": nx.write_graphml,

@@ -6,8 +6,8 @@ import networkx as nx
 import pytest
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay._properties import Routed, is_stated, link_values
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.properties import Routed, is_stated, link_values
 
 
 def pair(**attributes):

@@ -11,8 +11,8 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.mixing.weights import SumWeights
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol._time_limit import Chore
 from p2pgan.protocol.checkpoints import PeerState
+from p2pgan.protocol.stopping import Chore
 
 PartyOf = Callable[..., Any]
 PAIR = [("A", "B")]

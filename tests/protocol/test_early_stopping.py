@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.protocol.early_stopping import Patience
+from p2pgan.protocol.stopping import Patience
 
 
 @pytest.mark.parametrize(

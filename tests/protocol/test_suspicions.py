@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from p2pgan.protocol._suspicions import Steps, Suspicions
+from p2pgan.protocol.suspicions import Steps, Suspicions
 
 
 def news_of(arrivals):

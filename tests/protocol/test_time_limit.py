@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from p2pgan.protocol._time_limit import Chore, TimeLimit
+from p2pgan.protocol.stopping import Chore, TimeLimit
 
 
 def test_the_clock_goes_on_from_the_checkpoint_and_starts_only_once():

@@ -10,7 +10,7 @@ from p2pgan.node.members import shuffled
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.links.partial import ViewLinks
-from p2pgan.protocol.membership.views import PartialViews
+from p2pgan.protocol.membership.hyparview import PartialViews
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Contact, Hello, Member, Message
 from p2pgan.protocol.settings import PRESETS, MembershipSettings, OverlaySettings, ViewSettings
 from tests.protocol.company import ROUND_S, Company, address

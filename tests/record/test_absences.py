@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from p2pgan.daemon.up.supervisor import reserve_ports
-from p2pgan.record._problems import warnings_of
 from p2pgan.record.absences import Absences
+from p2pgan.record.problems import warnings_of
 from p2pgan.record.schema import PeerJoined, PeerLost, RoundFinished, VectorReceived
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done, wait_until

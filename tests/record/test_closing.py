@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from p2pgan.record._closing import next_command, outcome_lines, with_names
-from p2pgan.record._problems import KINDS, warnings_of, worded
+from p2pgan.record.closing import next_command, outcome_lines, with_names
+from p2pgan.record.problems import KINDS, warnings_of, worded
 from p2pgan.record.schema import Problem, RunOutcome
 
 OUTCOME = RunOutcome(

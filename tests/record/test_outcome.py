@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from p2pgan.record._closing import outcome_lines
-from p2pgan.record._outcome import Facts, assess
-from p2pgan.record._problems import KINDS, is_lasting, status_of
+from p2pgan.record.closing import outcome_lines
+from p2pgan.record.outcome import Facts, assess
+from p2pgan.record.problems import KINDS, is_lasting, status_of
 from p2pgan.record.schema import (
     Averaged,
     Confirmed,

@@ -5,11 +5,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from p2pgan.inspect.pictures import png
-from p2pgan.inspect.run_figures import recognition_figure
-from p2pgan.inspect.terminal.tables import recognition_text
 from p2pgan.record.recognition import Recognitions, recognition_statistics
 from p2pgan.record.schema import Recognition, Record, RoundFinished
+from p2pgan.views.pictures import png
+from p2pgan.views.run_figures import recognition_figure
+from p2pgan.views.terminal.tables import recognition_text
 
 Looks = list[tuple[int, str, list[float | None]]]
 

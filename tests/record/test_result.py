@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.record._result import is_majority, missing_from
+from p2pgan.record.result import is_majority, missing_from
 
 
 @pytest.mark.parametrize("members", range(1, 9))

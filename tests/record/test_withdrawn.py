@@ -3,8 +3,7 @@
 import pytest
 
 from p2pgan.errors import RecordError
-from p2pgan.record._withdrawn import check_erased, note_withdrawal, withdrawn
-from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.rundir import RunDirectory, check_erased, note_withdrawal, withdrawn
 
 
 def test_a_run_is_refused_until_every_withdrawal_has_finished(tmp_path):

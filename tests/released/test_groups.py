@@ -9,13 +9,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from p2pgan.api.node_options import NodeOptions, Role
+from p2pgan.api.node_plan import plan_node
+from p2pgan.api.sources import Sources
 from p2pgan.daemon.up.supervisor import reserve_ports
-from p2pgan.library.node_options import NodeOptions, Role
-from p2pgan.library.node_plan import plan_node
-from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
-from p2pgan.overlay._editions import slots_of
-from p2pgan.run.results.saved import Run
+from p2pgan.overlay.editions import slots_of
+from p2pgan.results.saved import Run
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done
 from tests.released.archives import unpack

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 from tests.docs.terminal import done
 from tests.released.archives import unpack
 

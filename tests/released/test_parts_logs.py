@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from p2pgan.errors import RecordError
-from p2pgan.inspect.report.page import report
-from p2pgan.inspect.vectors.mixing import mixing_of
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.views.report.page import report
+from p2pgan.views.vectors.mixing import mixing_of
 from tests.docs.terminal import p2pgan
 
 BOTH = pytest.mark.parametrize("run", ["sites", "swap"])

@@ -14,19 +14,19 @@ import pytest
 import torch
 
 import p2pgan
+from p2pgan.api.changed_images import UNKNOWN, split_doubt
+from p2pgan.api.sources import Sources
 from p2pgan.compression.formats import numbers
 from p2pgan.gan.privacy import epsilon
-from p2pgan.library._changed_images import UNKNOWN, split_doubt
-from p2pgan.library.sources import Sources
 from p2pgan.node.saving import Ledger
+from p2pgan.plan import guarantee
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.prepare import prepare
+from p2pgan.plan.promise import recorded_in
+from p2pgan.plan.resume import stored_config
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run import _guarantee
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.prepare import prepare
-from p2pgan.run.promise import recorded_in
-from p2pgan.run.results.export import privacy_of
-from p2pgan.run.results.saved import Run
-from p2pgan.run.resume import stored_config
+from p2pgan.results.export import privacy_of
+from p2pgan.results.saved import Run
 
 
 @pytest.fixture(autouse=True)
@@ -90,7 +90,7 @@ def test_a_daemon_sends_its_stored_statistics_again_and_spends_nothing():
 def test_a_ledger_of_dp_sgd_counts_towards_a_larger_budget():
     path = Path("dp-sgd/nodes/0/privacy.json")
     before = claimed("dp-sgd")["epsilon"]
-    assert before == epsilon(_guarantee.read_ledger(path), 1e-5) > 0
+    assert before == epsilon(guarantee.read_ledger(path), 1e-5) > 0
     assert Ledger(plan_of("dp-sgd"), "0", path).left == 0
     ledger = Ledger(plan_of("dp-sgd", iterations=8, **{"privacy.budget": 1}), "0", path)
     ledger.spend(ledger.left)

@@ -12,8 +12,8 @@ import pytest
 import torch
 
 from p2pgan.gan.models import model
-from p2pgan.run._fingerprint import digest_of
-from p2pgan.run.results.saved import Run
+from p2pgan.plan.fingerprint import digest_of
+from p2pgan.results.saved import Run
 from tests.docs.terminal import done, p2pgan
 from tests.released.archives import unpack
 

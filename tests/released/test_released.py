@@ -23,7 +23,7 @@ from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.record.reader import merged
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStopped
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 from p2pgan.stored.settings import revision_of
 from tests.released.archives import unpack
 from tools import make_released

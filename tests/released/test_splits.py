@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan.api.changed_images import UNKNOWN, split_doubt
 from p2pgan.errors import DataError
-from p2pgan.library._changed_images import UNKNOWN, split_doubt
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.images import unheard
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import unheard
-from p2pgan.run.results._site_images import training_images
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
+from p2pgan.results.site_images import training_images
 from p2pgan.stored.splits import other_cause
 from tests.released.archives import unpack
 

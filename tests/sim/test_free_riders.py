@@ -11,9 +11,9 @@ from p2pgan.config.robust import AttackConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import FaultInjected, RoundFinished
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.output import Finished
 
 pytestmark = pytest.mark.slow

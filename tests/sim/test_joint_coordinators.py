@@ -5,19 +5,19 @@ import pytest
 import torch
 
 import p2pgan
+from p2pgan.api.resuming import resumed
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.sites._joint import blends, md_gan_step
-from p2pgan.gan.sites._joint.site_table import SiteTable
+from p2pgan.gan.joint import blends, md_gan_step
+from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.gan.sites.groups import SIZE_UNIT
-from p2pgan.library.resuming import resumed
 from p2pgan.mixing.md_gan import first_places, moved
 from p2pgan.node.saving import Resumption
-from p2pgan.node.work._md_joint import JointCriticWork, JointGeneratorWork
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
+from p2pgan.node.work.md_joint import JointCriticWork, JointGeneratorWork
+from p2pgan.plan.md_gan import Parties
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback
-from p2pgan.run.md_gan import Parties
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.types import COORDINATOR, NETS
 from tests.gan.sites.plans import SMALL, defaults_of

@@ -21,8 +21,8 @@ from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.peer_selection import Tours
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers

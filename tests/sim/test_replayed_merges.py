@@ -15,7 +15,7 @@ from p2pgan.gan.cohort import Cohort
 from p2pgan.mixing.robust import aggregate, aggregator
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import RoundFinished, VectorMixed, VectorReturned, VectorSent
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 
 pytestmark = [
     pytest.mark.slow,

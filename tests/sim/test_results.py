@@ -8,12 +8,12 @@ import pytest
 import p2pgan
 from p2pgan.dashboard.state.frames import Frame
 from p2pgan.dashboard.state.timeline import Timeline
-from p2pgan.inspect.summary import summarise
 from p2pgan.node import coordinated
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import VectorSent
-from p2pgan.run.prepare import prepare
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
+from p2pgan.views.summary import summarise
 
 pytestmark = pytest.mark.slow
 

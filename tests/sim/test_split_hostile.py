@@ -14,10 +14,10 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.md_gan import first_places, moved
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
+from p2pgan.plan.md_gan import Parties
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback
-from p2pgan.run.md_gan import Parties
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR
 from tests.node.seats import SEALED, seat_of

@@ -17,10 +17,10 @@ from p2pgan.config.training import TrainConfig as Train
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.models import model
 from p2pgan.mixing.md_gan import first_places, moved
+from p2pgan.plan.md_gan import Parties
+from p2pgan.plan.prepare import prepare
 from p2pgan.record import schema
 from p2pgan.record.reader import read
-from p2pgan.run.md_gan import Parties
-from p2pgan.run.prepare import prepare
 from p2pgan.seeds import stream
 from p2pgan.sim.output import Finished
 

@@ -16,7 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from p2pgan.errors import RecordError
-from p2pgan.inspect.report.page import report
-from p2pgan.inspect.summary import summarise
-from p2pgan.inspect.vectors.mixing import mixing_of
 from p2pgan.record.rundir import RunDirectory, records_of, skimmed
+from p2pgan.views.report.page import report
+from p2pgan.views.summary import summarise
+from p2pgan.views.vectors.mixing import mixing_of
 
 RELEASED = Path(__file__).parents[1] / "released"
 

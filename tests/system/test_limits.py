@@ -5,9 +5,9 @@ import os
 import numpy as np
 import pytest
 
-from p2pgan._system import limits
-from p2pgan.data.images import _rules
+from p2pgan.data.images import rules
 from p2pgan.errors import DataError
+from p2pgan.system import limits
 
 
 @pytest.mark.parametrize("seed", range(8))
@@ -38,9 +38,9 @@ def test_free_memory_is_the_least_of_the_machine_and_all_cgroups(
 
 
 def test_images_that_exceed_the_free_memory_are_refused_before_they_are_read(monkeypatch):
-    monkeypatch.setattr(_rules, "free_memory", lambda: 1 << 27)
+    monkeypatch.setattr(rules, "free_memory", lambda: 1 << 27)
     with pytest.raises(DataError, match="more memory"):
-        _rules.room_for((1 << 14, 1, 128, 128))
+        rules.room_for((1 << 14, 1, 128, 128))
 
 
 @pytest.mark.parametrize(

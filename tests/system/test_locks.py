@@ -7,7 +7,7 @@ import stat
 
 import pytest
 
-from p2pgan._system.locks import LOCK_FILE, alone_in, is_in_use
+from p2pgan.system.locks import LOCK_FILE, alone_in, is_in_use
 
 
 class TakenError(Exception):

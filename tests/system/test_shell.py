@@ -7,7 +7,7 @@ import pytest
 
 PROGRAM = """
 import os, sys
-from p2pgan._system.shell import open_closed_streams
+from p2pgan.system.shell import open_closed_streams
 
 open_closed_streams()
 with open(sys.argv[1], "w") as log:

@@ -5,7 +5,7 @@ from signal import SIGHUP, SIGINT, SIGTERM
 
 import pytest
 
-from p2pgan._system.signals import stopped_by_signals
+from p2pgan.system.signals import stopped_by_signals
 
 
 @pytest.mark.parametrize(

@@ -12,16 +12,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from p2pgan._system import local_sockets, replacing, shell
 from p2pgan.daemon.control_socket import ControlSocket, ask, check_alive, path_of
 from p2pgan.errors import TransportError
+from p2pgan.system import files, local_sockets, shell
 
 SIMULATION = """
 import sys
 from p2pgan.cli.app import app
 words = "simulate -n 2 -i 1 --no-pictures --set score.samples=8 --set score.times=1"
 app(words.split(), standalone_mode=False)
-import p2pgan.library.training
+import p2pgan.api.training
 print([name for name in sys.modules if name.startswith(("zmq", "p2pgan.daemon"))])
 """
 
@@ -74,15 +74,15 @@ def test_the_port_of_a_killed_node_is_not_asked_even_if_another_program_has_it(c
 
 @pytest.mark.parametrize(("refusals", "is_replaced"), [(0, True), (30, True), (999, False)])
 def test_replacing_waits_a_while_for_a_reader(monkeypatch, refusals, is_replaced):
-    monkeypatch.setattr(replacing, "sys", SimpleNamespace(platform="win32"))
-    monkeypatch.setattr(replacing, "_AGAIN_S", 0)
+    monkeypatch.setattr(files, "sys", SimpleNamespace(platform="win32"))
+    monkeypatch.setattr(files, "_AGAIN_S", 0)
     source = Mock(**{"replace.side_effect": [*[PermissionError()] * refusals, None]})
     if is_replaced:
-        replacing.replace_file(source, Path("target"))
+        files.replace_file(source, Path("target"))
         assert source.replace.call_count == refusals + 1
     else:
         with pytest.raises(PermissionError):
-            replacing.replace_file(source, Path("target"))
+            files.replace_file(source, Path("target"))
 
 
 @pytest.mark.parametrize(

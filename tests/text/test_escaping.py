@@ -8,13 +8,13 @@ import networkx as nx
 import pytest
 
 from p2pgan.errors import ConfigError
-from p2pgan.inspect.exports.tables import write_csv
 from p2pgan.overlay.formats import markup
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.picture import draw
 from p2pgan.record.schema import PeerJoined
 from p2pgan.record.writer import RecordWriter
 from p2pgan.text.escaping import csv_cell, markdown_code, markdown_text, shell_word
+from p2pgan.views.exports.tables import write_csv
 
 
 @pytest.mark.parametrize("name", ["=1+1", "+A1", "-2+3", "@A1", " =A1", "\t=A1", "a\r=A1", "a;=A1"])

@@ -8,7 +8,7 @@ import pytest
 import torch
 
 from p2pgan.cli import app
-from p2pgan.text._memory import out_of_memory
+from p2pgan.errors import out_of_memory
 
 TOO_MUCH = 2**60
 

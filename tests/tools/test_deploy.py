@@ -16,9 +16,9 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
+from p2pgan.api.sources import Sources
 from p2pgan.config.daemon import http_place
 from p2pgan.daemon.network.keys import Keyring, create
-from p2pgan.library.sources import Sources
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory

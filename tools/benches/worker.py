@@ -24,6 +24,7 @@ import msgspec
 import numpy as np
 import torch
 
+from p2pgan.api.paths import data_dir
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
@@ -31,14 +32,13 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.data.datasets import load
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.models import model
-from p2pgan.library.paths import data_dir
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import resolve
 from p2pgan.pixels import to_float
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.output import RECORDS_AT_ONCE
 from p2pgan.sim.parallel.collectives import RankNodes

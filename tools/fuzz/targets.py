@@ -28,12 +28,12 @@ from p2pgan.node.vectors import written
 from p2pgan.node.wire import Tallies, is_finite, received
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay, assemble
+from p2pgan.plan.md_gan import Payloads
 from p2pgan.protocol import frames as wire
 from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.links.charter import read as read_charter
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Inquire, Invitation
 from p2pgan.record.reader import read as read_log
-from p2pgan.run.md_gan import Payloads
 from p2pgan.seeds import stream
 from tools.fuzz import dialogue, samples
 from tools.fuzz.mutation import JSON, MSGPACK, Form

@@ -19,14 +19,14 @@ import networkx as nx
 import numpy as np
 
 from p2pgan.config.toml import config_from, merge
-from p2pgan.inspect._diagnosis.findings import Finding
-from p2pgan.inspect.summary import summarise
+from p2pgan.plan.start import begin, first_record
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.start import begin, first_record
 from p2pgan.sim.output import open_log
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.links import Delivery, Links
 from p2pgan.sim.virtual.run import VirtualRun, physics_of, prepared
+from p2pgan.views.diagnosis.findings import Finding
+from p2pgan.views.summary import summarise
 from tools.reliability.agreement import BASE, END_S, MODEL, PERIOD, ROUND_S, drawn_graph
 
 ROUNDS = 40

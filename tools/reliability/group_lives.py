@@ -28,33 +28,32 @@ import networkx as nx
 import numpy as np
 import torch
 
-from p2pgan.cli._group_file import Changes, first_edition, next_edition
+from p2pgan.api.arrival import Arrival
+from p2pgan.api.edition_at_site import EditionAtSite
+from p2pgan.api.sources import Sources
+from p2pgan.cli.group_file import Changes, first_edition, next_edition
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon._meeting import check_latest
-from p2pgan.daemon.network._identity import check_member, retire
+from p2pgan.daemon.meeting import check_latest
+from p2pgan.daemon.network.identity import check_member, retire
 from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, create
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, encode
-from p2pgan.library._arrival import Arrival
-from p2pgan.library._edition_at_site import EditionAtSite
-from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
-from p2pgan.overlay._editions import history_of
+from p2pgan.overlay.editions import history_of
 from p2pgan.overlay.resolve import resolve
+from p2pgan.plan.fingerprint import fingerprint_of
+from p2pgan.plan.inheritance import StartFile
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import frames
 from p2pgan.protocol.instructions import Send
-from p2pgan.protocol.links._handover import Taker
-from p2pgan.protocol.links._meeting import NO_IMAGES, Meeting, Proposal
-from p2pgan.protocol.links._settings import listed
+from p2pgan.protocol.links.handover import Taker
 from p2pgan.protocol.links.handshake import Identity, other_run
+from p2pgan.protocol.links.meeting import NO_IMAGES, Meeting, Proposal
+from p2pgan.protocol.links.settings import listed
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, StartPart
-from p2pgan.record._earlier import earlier_runs
-from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.rundir import RunDirectory, earlier_runs
 from p2pgan.record.schema import RunOutcome
-from p2pgan.run._fingerprint import fingerprint_of
-from p2pgan.run._start_file import StartFile
-from p2pgan.run.results._finished import to_sample
+from p2pgan.results.finished import to_sample
 
 MODEL = CheckpointHeader(model="stand-in", layout="", run="", node="", iterations=0, sha256="")
 WEIGHTS = 4000
@@ -105,9 +104,7 @@ class Node:
         self.config = msgspec.structs.replace(config, edition=self.edition.code)
         self.arrival = Arrival.new(self.config, site.name, self.edition, unsaid)
         self.start, code = self.arrival.start, self.edition.code
-        self.keys = Keyring(
-            site.keys, site.name, self.group.public_keys, _old=self.arrival.old_keys
-        )
+        self.keys = Keyring(site.keys, site.name, self.group.public_keys, old=self.arrival.old_keys)
         proposal = Proposal(code, self.start.offer or msgspec.UNSET)
         self.meeting = Meeting(site.name, self.group.nodes, NO_IMAGES, (), code, proposal)
         self.giver = self.taker = None

@@ -24,15 +24,15 @@ from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon.process import run_node
-from p2pgan.daemon.startup import NodePlan
+from p2pgan.daemon.startup import Launch
 from p2pgan.files import POINTS, Reached, unwatched
 from p2pgan.node.saving import Resumption
 from p2pgan.overlay import files as overlay_files
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RoundFinished
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 
 EVERY: Final = 10
@@ -54,7 +54,7 @@ class LostError(Exception):
     """What a killed daemon should have kept."""
 
 
-def plan_of(folder: Path, iterations: int = 10**8) -> tuple[NodePlan, Experiment]:
+def plan_of(folder: Path, iterations: int = 10**8) -> tuple[Launch, Experiment]:
     """A node that trains alone and saves after every round."""
     config = RunConfig(
         algorithm="standalone",
@@ -69,7 +69,7 @@ def plan_of(folder: Path, iterations: int = 10**8) -> tuple[NodePlan, Experiment
     folder.mkdir(parents=True, exist_ok=True)
     overlay_file = folder / "overlay.json"
     overlay_files.write(experiment.overlay, overlay_file)
-    plan = NodePlan(
+    plan = Launch(
         config=experiment.config,
         node=NODE,
         run="kills",
@@ -82,7 +82,7 @@ def plan_of(folder: Path, iterations: int = 10**8) -> tuple[NodePlan, Experiment
     return plan, experiment
 
 
-def life(plan: NodePlan, experiment: Experiment, reached: Reached = unwatched) -> int:
+def life(plan: Launch, experiment: Experiment, reached: Reached = unwatched) -> int:
     """Begins a process that runs the node; its id."""
     pid = os.fork()
     if not pid:
@@ -90,7 +90,7 @@ def life(plan: NodePlan, experiment: Experiment, reached: Reached = unwatched) -
     return pid
 
 
-def _live(plan: NodePlan, experiment: Experiment, reached: Reached) -> NoReturn:
+def _live(plan: Launch, experiment: Experiment, reached: Reached) -> NoReturn:
     status = 1
     try:
         status = run_node(plan, lambda line: None, experiment, reached)

@@ -17,9 +17,9 @@ import typer
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.inspect.vectors.accounts import holders
 from p2pgan.record.reader import read
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.views.vectors.accounts import holders
 from tools.reliability.chaos import Chaos, chaos
 
 NODES: Final = 4

@@ -14,10 +14,10 @@ from typing import Final
 import networkx as nx
 import numpy as np
 
+from p2pgan.plan.fingerprint import fingerprint_of
 from p2pgan.protocol.instructions import Record
-from p2pgan.record._outcome import Facts, assess
+from p2pgan.record.outcome import Facts, assess
 from p2pgan.record.schema import CheckpointSaved, Confirmed, NodeStopped, RunOutcome
-from p2pgan.run._fingerprint import fingerprint_of
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.run import VirtualRun
 from p2pgan.sim.virtual.world import MachineStep

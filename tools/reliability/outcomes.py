@@ -15,7 +15,7 @@ from collections.abc import Sequence
 import networkx as nx
 import numpy as np
 
-from p2pgan.record._outcome import Facts, assess
+from p2pgan.record.outcome import Facts, assess
 from p2pgan.record.schema import RunOutcome
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.types import COORDINATOR

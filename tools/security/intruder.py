@@ -54,7 +54,7 @@ class Intruder:
         self._run, self.node, self.victim = run, node, victim
         self.boot = f"{time.monotonic_ns() % 10**8:08d}"
         self._counter = 0
-        self._is_paired = run.family.experiment.config.exchange.draw == "pairs"
+        self._is_paired = run.family.plan.config.exchange.draw == "pairs"
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.dealer = self._context.socket(zmq.DEALER)
         self.dealer.setsockopt(zmq.LINGER, 0)
@@ -108,9 +108,9 @@ class Intruder:
             **{
                 "run": self._run.family.run,
                 "node": self.node,
-                "architecture": self._run.family.experiment.architecture,
+                "architecture": self._run.family.plan.architecture,
                 "boot": self.boot,
-                "settings": self._run.family.experiment.listed_settings,
+                "settings": self._run.family.plan.listed_settings,
                 **changes,
             },
         )
@@ -164,7 +164,7 @@ class Intruder:
 
 def numbers(run: Chaos) -> np.ndarray:
     """Networks as every node of the run began with: what an honest newcomer would send."""
-    experiment = run.family.experiment
+    experiment = run.family.plan
     return np.concatenate([experiment.first_vectors[net].numpy().ravel() for net in ("G", "D")])
 
 

@@ -178,7 +178,7 @@ def _trained(asked: Asked, attack: Callable[[Chaos], None] | None) -> dict[str, 
                 attack(run)
         run.wait("its end", lambda: bool(run.logged("node_stopped", [VICTIM])))
         path = run.family.directory.node_events(VICTIM).with_name("checkpoint.safetensors")
-        saved = load(Path(path), run.family.experiment.model)
+        saved = load(Path(path), run.family.plan.model)
         return {net: saved.vectors[net].numpy().tobytes() for net in NETS}
 
 

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from typing import Any
 
+from p2pgan.api.paths import data_dir
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat
-from p2pgan.library.paths import data_dir
-from p2pgan.run._resolver import best_settings
-from p2pgan.run.defaults import with_settings
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.resolver import best_settings
 
 
 def with_defaults(tables: Mapping[str, Any], *, at: str) -> RunConfig:

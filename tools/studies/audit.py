@@ -16,12 +16,12 @@ from types import SimpleNamespace
 
 import numpy as np
 
+from p2pgan.api.audit import _SAMPLES, _findings
+from p2pgan.api.paths import data_dir
 from p2pgan.data.datasets import Dataset, load
 from p2pgan.gan.scoring.scorer import load_scorer
-from p2pgan.library.audit import _SAMPLES, _findings
-from p2pgan.library.paths import data_dir
 from p2pgan.pixels import to_float
-from p2pgan.run.results.audit import Auditor
+from p2pgan.results.audit import Auditor
 
 POPULATIONS = ("patterns", "slices", "blanks", "mnist", "cifar10")
 CHANGES = ("exact", "noisy", "shifted", "flipped")

@@ -23,12 +23,12 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import p2pgan
+from p2pgan.api.paths import data_dir
 from p2pgan.config.toml import config_from, flat, merge
 from p2pgan.gan.scoring import resnet
-from p2pgan.library.paths import data_dir
-from p2pgan.run._resolver import resolve
-from p2pgan.run._situation import Situation
-from p2pgan.run.prepare import prepare_all
+from p2pgan.plan.prepare import prepare_all
+from p2pgan.plan.resolver import resolve
+from p2pgan.plan.situation import Situation
 
 ALONE, STOPPED = "alone, pooled", "alone, stopped early"
 WAYS = ("gossip", "alone", "fl-gan", "md-gan", "gossip-swap")

@@ -27,7 +27,7 @@ from matplotlib.figure import Figure
 
 import p2pgan
 from p2pgan.files import write_atomic
-from p2pgan.run._situation import LONG_BATCH
+from p2pgan.plan.situation import LONG_BATCH
 from tools.studies import gossip, worth
 from tools.studies.judge import IMAGES, Judge
 

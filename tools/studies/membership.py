@@ -30,14 +30,14 @@ import typer
 from sklearn.metrics import roc_auc_score, roc_curve
 from torch import Tensor
 
+from p2pgan.api.paths import data_dir
 from p2pgan.config.toml import config_from, merge, nested
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.losses import loss
 from p2pgan.gan.md_gan import Batches
-from p2pgan.library.paths import data_dir
 from p2pgan.pixels import to_float
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from tools.studies._settings import with_defaults
 from tools.studies.sent import images_of, logits, rounds_of, unrecorded

@@ -23,14 +23,14 @@ from typing import Any, NamedTuple
 import numpy as np
 from PIL import Image
 
+from p2pgan.api.paths import data_dir
 from p2pgan.config.run import RunConfig
 from p2pgan.data import datasets
 from p2pgan.errors import DataError, P2PGanError
 from p2pgan.gan.models import model
-from p2pgan.library.paths import data_dir
-from p2pgan.run._resolver import best_settings
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.images import own_images
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.images import own_images
+from p2pgan.plan.resolver import best_settings
 from tools.studies.gossip import JUDGING, files_by_class
 
 COUNT, SIDE = 800 + JUDGING, 64

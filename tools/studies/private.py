@@ -20,16 +20,16 @@ from PIL import Image
 from scipy.stats import beta
 
 import p2pgan
+from p2pgan.api.paths import data_dir
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import merge, nested
 from p2pgan.gan.scoring.utility import Accuracy, guesses, trained_classifier
-from p2pgan.library.paths import data_dir
-from p2pgan.run._resolver import best_settings
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.prepare import prepare
-from p2pgan.run.results._site_images import training_images
-from p2pgan.run.results.evaluation import synthetic_set
-from p2pgan.run.results.saved import Run
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.prepare import prepare
+from p2pgan.plan.resolver import best_settings
+from p2pgan.results.evaluation import synthetic_set
+from p2pgan.results.saved import Run
+from p2pgan.results.site_images import training_images
 
 
 def worth(settings: dict, seed: int, samples: int) -> tuple[float, float]:

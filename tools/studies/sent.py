@@ -12,8 +12,8 @@ import torch
 from torch import Tensor
 
 from p2pgan.pixels import to_float
+from p2pgan.plan.experiment import Experiment
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.experiment import Experiment
 from p2pgan.sim.lockstep.gossip import Exchanged, Lockstep
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.collectives import RankNodes

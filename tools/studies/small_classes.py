@@ -17,10 +17,10 @@ import torch
 from torch import Tensor
 
 import p2pgan
+from p2pgan.gan.joint.family import JointFamily
 from p2pgan.gan.scoring.leaks import thumbnails
-from p2pgan.gan.sites._joint.family import JointFamily
 from p2pgan.pixels import to_uint8
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 
 _SIZES = (1, 1, 3, 3, 5, 5, 8, 8, 10, 10, 12, 12, 16, 16, 20, 20, 32, 200)
 _OTHERS, _SAMPLES, _SLICES = 1000, 300, 20

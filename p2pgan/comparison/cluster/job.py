@@ -21,8 +21,8 @@ from p2pgan.comparison.training import Step, prepared, train
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import own_code
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
-from p2pgan.run._reading import held_images
-from p2pgan.run.own_code.loading import admit, sources_of
+from p2pgan.plan.own_code.loading import admit, sources_of
+from p2pgan.plan.reading import held_images
 
 EXIT_STOPPED: Final = 130
 

@@ -32,7 +32,7 @@ from p2pgan.daemon.network.sockets import (
 )
 from p2pgan.errors import TransportError
 from p2pgan.node.wire import RECONNECT_MAX_MS, RECONNECT_MS, Frames, Outbox
-from p2pgan.overlay._group import dials_out
+from p2pgan.overlay.group_file import dials_out
 from p2pgan.protocol import events as ev
 
 AGAIN_S: Final = 1.0

@@ -23,12 +23,11 @@ from platformdirs import user_state_path
 from zmq.auth import create_certificates
 from zmq.utils import z85
 
-from p2pgan._system.replacing import replace_file
-from p2pgan._system.secret_files import closing_command, exposure, keep_secret
 from p2pgan.daemon.network.names import is_loopback, look_up
 from p2pgan.errors import ConfigError
 from p2pgan.overlay.addresses import is_public_key
 from p2pgan.overlay.graph import ID_LENGTH_MAX, is_id
+from p2pgan.system.files import closing_command, exposure, keep_secret, replace_file
 from p2pgan.text.decoding import decode
 from p2pgan.text.escaping import shell_word
 
@@ -185,7 +184,7 @@ class Keyring:
         folder: holds the node's key pair and the `authorized_keys` folder.
         listed: the public keys listed in the overlay file, by node id.
         say: receives warnings about key files.
-        _old: the modification times of key files that do not count until they are written again.
+        old: the modification times of key files that do not count until they are written again.
     """
 
     def __init__(
@@ -195,9 +194,9 @@ class Keyring:
         listed: Mapping[str, str] | None = None,
         say: Callable[[str], None] = lambda line: None,
         *,
-        _old: Mapping[str, int] | None = None,
+        old: Mapping[str, int] | None = None,
     ) -> None:
-        self._old = {(f"{node}{PUBLIC}", written) for node, written in (_old or {}).items()}
+        self._old = {(f"{node}{PUBLIC}", written) for node, written in (old or {}).items()}
         self._own_name = _name_of_pair(folder, node, (listed or {}).get(node))
         self.own = own_pair(folder, self._own_name)
         self.folder = folder / AUTHORIZED

@@ -14,7 +14,6 @@ from typing import Final, NamedTuple
 
 import zmq
 
-from p2pgan._system.limits import allow_open_files, open_files
 from p2pgan.daemon.network.keys import KeyPair
 from p2pgan.daemon.network.names import interface_names, look_up
 from p2pgan.errors import TransportError
@@ -27,6 +26,7 @@ from p2pgan.node.wire import (
 )
 from p2pgan.overlay.addresses import host_of
 from p2pgan.protocol.frames import MAX_FRAME_BYTES
+from p2pgan.system.limits import allow_open_files, open_files
 
 Context = zmq.Context["zmq.Socket[bytes]"]
 Socket = zmq.Socket[bytes]

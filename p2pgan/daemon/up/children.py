@@ -28,11 +28,10 @@ from pathlib import Path
 from typing import Final
 
 from p2pgan.daemon.process import run_node
-from p2pgan.daemon.startup import NodePlan
+from p2pgan.daemon.startup import Launch
 from p2pgan.daemon.up.forks import listen
-from p2pgan.errors import P2PGanError
-from p2pgan.run.own_code.loading import admit
-from p2pgan.text._memory import out_of_memory
+from p2pgan.errors import P2PGanError, out_of_memory
+from p2pgan.plan.own_code.loading import admit
 
 STOP_EXTRA_S: Final = 10.0
 """Time beyond `daemon.drain_s` for a node to finish a training slice and save before a kill."""
@@ -48,7 +47,7 @@ PR_SET_PDEATHSIG: Final = 1
 class ChildPlan:
     """The arguments that the supervisor passes to the process of one node."""
 
-    launch: NodePlan
+    launch: Launch
     stderr: Path
     """The file that receives the child's stdout and stderr."""
     lifeline: Connection

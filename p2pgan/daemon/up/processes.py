@@ -18,27 +18,26 @@ import msgspec
 from p2pgan.config.daemon import DaemonConfig, http_place
 from p2pgan.config.toml import flat, to_tables
 from p2pgan.config.values import check_least
-from p2pgan.daemon.startup import NodePlan
+from p2pgan.daemon.startup import Launch
 from p2pgan.daemon.up import children
 from p2pgan.daemon.up.children import ChildPlan, grace_s, guard
 from p2pgan.daemon.up.forks import warm_up
 from p2pgan.data.datasets import OWN, SITES, kind_of
-from p2pgan.inspect.progress import time_left_s
-from p2pgan.inspect.terminal.sentences import MergedView, node_name
 from p2pgan.node.roles import whole_overlay
-from p2pgan.record._problems import is_lasting
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.images import place_of
+from p2pgan.plan.own_code.loading import sources_of
+from p2pgan.plan.placement import Placement, spread
 from p2pgan.record.order import in_time
+from p2pgan.record.problems import is_lasting
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, RunOutcome, Scores
 from p2pgan.record.scores import moment_of
-from p2pgan.run._placement import Placement, spread
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import place_of
-from p2pgan.run.own_code.loading import sources_of
 from p2pgan.text.escaping import printable
-from p2pgan.text.wording import count_text
+from p2pgan.text.wording import count_text, time_left_s
 from p2pgan.types import COORDINATOR
+from p2pgan.views.terminal.sentences import MergedView, node_name
 
 WINDOW_S: Final = 60.0
 """The window in which restarts are counted."""
@@ -185,7 +184,7 @@ class NodeProcesses:
         resume: whether the nodes continue from their existing logs and checkpoints.
     """
 
-    experiment: Experiment
+    plan: Experiment
     directory: RunDirectory
     run: str
     data_dir: Path
@@ -234,7 +233,7 @@ class NodeProcesses:
 
     def start(self, but: Collection[str] = ()) -> None:
         """Starts a process for each node except those in `but`; a stop request ends this early."""
-        for node in whole_overlay(self.experiment).nodes:
+        for node in whole_overlay(self.plan).nodes:
             if self.is_interrupted:
                 break
             if node in but:
@@ -258,7 +257,7 @@ class NodeProcesses:
         context = warm_up()
         # A guard dies with its fork server.
         if self._guard is None or self._guard.exitcode is not None:
-            patience_s = grace_s(self.experiment.config.daemon.drain_s)
+            patience_s = grace_s(self.plan.config.daemon.drain_s)
             watching = context.Process(
                 target=guard, args=(self._lifelines, patience_s), name="guard", daemon=True
             )
@@ -279,10 +278,10 @@ class NodeProcesses:
         if self._sent_signal is not None:
             _signal(child, self._sent_signal)
 
-    def _launch(self, node: str, *, resume: bool) -> NodePlan:
+    def _launch(self, node: str, *, resume: bool) -> Launch:
         overlay_file = self.directory.overlay_json
         # The overlay has already been generated, so children read it from the file.
-        config, nodes = self.experiment.config, self.experiment.nodes
+        config, nodes = self.plan.config, self.plan.nodes
         has_own = kind_of(config.dataset) == SITES  # a coordinator scores on all sites' test sets
         config = msgspec.structs.replace(
             config,
@@ -293,7 +292,7 @@ class NodeProcesses:
             daemon=self._daemon_config(node),
             device=self._device(node),
         )
-        return NodePlan(
+        return Launch(
             config=config,
             node=node,
             run=self.run,
@@ -306,25 +305,25 @@ class NodeProcesses:
     @cached_property
     def _placements(self) -> list[Placement]:
         return spread(
-            self.experiment.config,
-            self.experiment._place,
-            len(whole_overlay(self.experiment).nodes),
+            self.plan.config,
+            self.plan._place,
+            len(whole_overlay(self.plan).nodes),
         )
 
     def _device(self, node: str) -> str:
         """Returns a node's setting `device`. The nodes take the usable cards in turn."""
         cards = [str(one.device) for one in self._placements if one.device.type == "cuda"]
         if not cards:
-            return self.experiment.device.type
-        return cards[whole_overlay(self.experiment).nodes.index(node) % len(cards)]
+            return self.plan.device.type
+        return cards[whole_overlay(self.plan).nodes.index(node) % len(cards)]
 
     def _daemon_config(self, node: str) -> DaemonConfig:
         """Returns a node's daemon settings, with the HTTP port offset by the node's index."""
-        daemon = self.experiment.config.daemon
+        daemon = self.plan.config.daemon
         if not daemon.http:
             return daemon
         host, port = http_place(daemon.http)
-        number = whole_overlay(self.experiment).nodes.index(node)
+        number = whole_overlay(self.plan).nodes.index(node)
         place = f"{host}:{port + number if port else 0}"
         return msgspec.structs.replace(daemon, http=place)
 
@@ -427,14 +426,14 @@ class NodeProcesses:
         return error or f"ended with exit status {code}"
 
     def _progress(self) -> Progress:
-        honest = [child for child in self.children if child.node not in self.experiment.attackers]
-        system = self.experiment.system
+        honest = [child for child in self.children if child.node not in self.plan.attackers]
+        system = self.plan.system
         counted = [child for child in self.children if system.is_owner(child.node)]
         living = [child for child in counted if not child.is_over]
-        total, share = self.experiment.config.iterations, None
+        total, share = self.plan.config.iterations, None
         lefts_s = [child.left_s(total) for child in living]
-        if self.experiment.config.minutes:
-            limit_s = self.experiment.limit_s
+        if self.plan.config.minutes:
+            limit_s = self.plan.limit_s
             share = min(1.0, max(child.used_s for child in counted) / limit_s)
             total, lefts_s = 0, [(1 - share) * limit_s]
         return Progress(
@@ -451,7 +450,7 @@ class NodeProcesses:
         )
 
     def _moment(self, child: Child, body: RoundFinished | Scores) -> int:
-        plan, score = self.experiment, self.experiment.config.score
+        plan, score = self.plan, self.plan.config.score
         if not plan.config.minutes or plan.system.hubs:
             return body.iterations
         return moment_of(body.round, child.used_s / plan.limit_s, score.every, score.times)
@@ -470,7 +469,7 @@ class NodeProcesses:
     def stop(self) -> None:
         """Asks all nodes to stop gracefully."""
         self.is_interrupted = True
-        self._ask(signal.SIGTERM, grace_s(self.experiment.config.daemon.drain_s))
+        self._ask(signal.SIGTERM, grace_s(self.plan.config.daemon.drain_s))
 
     def abort(self) -> None:
         """Tells all nodes to stop at once."""
@@ -490,7 +489,7 @@ class NodeProcesses:
 
     def _kill_orphans(self) -> None:
         """Kills workers long after their coordinator has ended; a frozen one would never exit."""
-        hubs = self.experiment.system.hubs
+        hubs = self.plan.system.hubs
         hub = next((child for child in self.children if child.node in hubs), None)
         if hub is None or hub.again_at_s is not None or hub.gone_s is None:
             return
@@ -504,7 +503,7 @@ class NodeProcesses:
     @property
     def _left_after_s(self) -> float:
         """The time that a worker may need after its coordinator ends, to wait, drain and save."""
-        config = self.experiment.config
+        config = self.plan.config
         return config.coordinator.wait_s + grace_s(config.daemon.drain_s)
 
 

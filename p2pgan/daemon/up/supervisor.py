@@ -16,25 +16,25 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from p2pgan._system.signals import stopped_by_signals
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.directory import name_of, node_lock, resumed_config
 from p2pgan.daemon.network.keys import provide
 from p2pgan.daemon.up.forks import warm_up
 from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy
 from p2pgan.errors import P2PGanError, RecordError, TransportError
-from p2pgan.inspect._named import site_names
-from p2pgan.inspect.terminal.sentences import MergedView
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
+from p2pgan.plan.defaults import on_one_machine
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.placement import spread_lines
+from p2pgan.plan.prepare import prepare, prepare_all
+from p2pgan.plan.resume import extend_daemons
+from p2pgan.plan.start import begin
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._placement import spread_lines
-from p2pgan.run.defaults import on_one_machine
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare, prepare_all
-from p2pgan.run.resume import extend_daemons
-from p2pgan.run.start import begin
+from p2pgan.system.signals import stopped_by_signals
+from p2pgan.views.site_names import site_names
+from p2pgan.views.terminal.sentences import MergedView
 
 Told = TypeVar("Told")
 
@@ -176,7 +176,7 @@ def up(
         raise _nothing_logged(family, directory)
     assessed = {child.node for child in family.children if child.lasting}
     result = sum_up(
-        family.experiment,
+        family.plan,
         directory,
         wall_s=time.monotonic() - start_s,
         interrupted=family.is_interrupted,
@@ -223,7 +223,7 @@ def gathered(
             extend_daemons(plan, directory)
         provide(plan.config.keys, directory.keys, whole_overlay(plan).nodes)
         family = NodeProcesses(
-            experiment=plan,
+            plan=plan,
             directory=directory,
             run=name_of(directory),
             data_dir=data_dir,

@@ -17,16 +17,15 @@ from p2pgan.dashboard.answers import Json, number
 from p2pgan.dashboard.state.timeline import SENT
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect.liveness import STATUSES, Status
-from p2pgan.inspect.progress import left_text, time_left_s
-from p2pgan.inspect.summary import progress_of, result_of
-from p2pgan.record._closing import traffic_text
+from p2pgan.record.closing import traffic_text
 from p2pgan.record.history import figure_in
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RunOutcome
 from p2pgan.record.verdict import Ranked, RunStatus, Trend, status_and_title
-from p2pgan.text.wording import duration_text
+from p2pgan.text.wording import duration_text, left_text, time_left_s
 from p2pgan.types import COORDINATOR
+from p2pgan.views.liveness import STATUSES, Status
+from p2pgan.views.summary import progress_of, result_of
 
 Mask = npt.NDArray[np.bool_]
 

@@ -27,11 +27,11 @@ from p2pgan.dashboard.state.timeline import (
     Timeline,
 )
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX, What
 from p2pgan.record.verdict import (
     are_uneven,
 )
 from p2pgan.text.wording import bytes_text, count_text, duration_text
+from p2pgan.views.vectors.exchanges import DENSE_NODES_MAX, What
 
 STORY_MAX: Final = 500
 """The most lines in a node's history. The latest ones are kept."""

@@ -12,6 +12,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
+from p2pgan.api.paths import data_dir
 from p2pgan.config.scorers import TRAINED
 from p2pgan.config.training import SAMPLED_MAX
 from p2pgan.dashboard.answers import Json, number
@@ -21,13 +22,12 @@ from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.data.sheets import PIXELS_MAX, png_sheet, rearranged
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.files import natural
-from p2pgan.inspect.pictures import file_inside
-from p2pgan.library.paths import data_dir
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.types import COORDINATOR
+from p2pgan.views.pictures import file_inside
 
 if TYPE_CHECKING:
-    from p2pgan.run.results.saved import SampleStrip
+    from p2pgan.results.saved import SampleStrip
 
 _OF_PROXIES: Final = ("x-forwarded", "x-real-ip", "forwarded", "via")
 
@@ -106,7 +106,7 @@ async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "SampleStrip
 
 def _make(run_toml: Path, paths: list[Path], iterations: float) -> "SampleStrip | None":
     with _GENERATING:
-        from p2pgan.run.results.saved import kept_samples  # PyTorch takes seconds to load
+        from p2pgan.results.saved import kept_samples  # PyTorch takes seconds to load
 
         return kept_samples(run_toml, paths, iterations)
 
@@ -173,7 +173,7 @@ def _real_sheet(path: Path, _edition: object) -> bytes | None:
     `_edition` is only a cache key, which changes when the run is replaced.
     """
     with _GENERATING, suppress(P2PGanError, OSError):
-        from p2pgan.run.results.saved import Run  # PyTorch takes seconds to load
+        from p2pgan.results.saved import Run  # PyTorch takes seconds to load
 
         return png_sheet(Run.open(path).real_images(data_dir(), 6), 2)
     return None

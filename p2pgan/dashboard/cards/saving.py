@@ -17,7 +17,10 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
-from p2pgan.inspect.drawing.charts import (
+from p2pgan.paper import COLUMN_INCHES, PAGE_INCHES, class_bars, class_bars_inches, rendered
+from p2pgan.text.escaping import csv_cell, printable
+from p2pgan.text.wording import number_text
+from p2pgan.views.drawing.charts import (
     SOME,
     Cell,
     Chart,
@@ -28,11 +31,8 @@ from p2pgan.inspect.drawing.charts import (
     figure_of,
     pixels_of,
 )
-from p2pgan.inspect.drawing.overlay_map import Map
-from p2pgan.inspect.pictures import Pixels, draw_sheets, sheets_inches
-from p2pgan.paper import COLUMN_INCHES, PAGE_INCHES, class_bars, class_bars_inches, rendered
-from p2pgan.text.escaping import csv_cell, printable
-from p2pgan.text.wording import number_text
+from p2pgan.views.drawing.overlay_map import Map
+from p2pgan.views.pictures import Pixels, draw_sheets, sheets_inches
 
 if TYPE_CHECKING:
     from matplotlib.figure import SubFigure

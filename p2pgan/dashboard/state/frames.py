@@ -21,9 +21,9 @@ from p2pgan.dashboard.state.timeline import (
     SENT,
     Timeline,
 )
-from p2pgan.inspect.liveness import STATUSES
 from p2pgan.record.traffic import COUNTED
 from p2pgan.types import COORDINATOR
+from p2pgan.views.liveness import STATUSES
 
 FIGURES: Final[Mapping[str, Any]] = {
     "status": 0,

@@ -4,8 +4,11 @@ from typing import Final
 
 import msgspec
 
-from p2pgan.inspect._named import Names, renamed
-from p2pgan.inspect.terminal.sentences import (
+from p2pgan.record.schema import Record
+from p2pgan.text.escaping import printable
+from p2pgan.types import COORDINATOR
+from p2pgan.views.site_names import Names, renamed
+from p2pgan.views.terminal.sentences import (
     DETAILS,
     Narrator,
     StatusChange,
@@ -13,9 +16,6 @@ from p2pgan.inspect.terminal.sentences import (
     text_of,
     weigh,
 )
-from p2pgan.record.schema import Record
-from p2pgan.text.escaping import printable
-from p2pgan.types import COORDINATOR
 
 UNTOLD: Final = (DETAILS - {"run_started"}) | {"round_finished"}
 """Frequent record kinds that are counted and drawn but make no line."""

@@ -18,10 +18,6 @@ import numpy.typing as npt
 from p2pgan.config.scorers import metrics_of, networks_of, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.dashboard.state.rows import BEFORE, Rows
-from p2pgan.inspect.algorithms import LogTraits, has_partial_views, traits_of
-from p2pgan.inspect.liveness import STATUSES, Liveness, Status
-from p2pgan.inspect.vectors.accounts import Accounts, Drop
-from p2pgan.inspect.vectors.exchanges import AnyVector
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record import schema
 from p2pgan.record.history import PAUSE_S, RunHistory, figure_in
@@ -30,6 +26,10 @@ from p2pgan.record.scores import KINDS as OF_SCORES
 from p2pgan.record.traffic import COUNTED, counted_in
 from p2pgan.record.verdict import VERDICTS, RunVerdict
 from p2pgan.types import COORDINATOR
+from p2pgan.views.algorithms import LogTraits, has_partial_views, traits_of
+from p2pgan.views.liveness import STATUSES, Liveness, Status
+from p2pgan.views.vectors.accounts import Accounts, Drop
+from p2pgan.views.vectors.exchanges import AnyVector
 
 STEPS: Final = ("sent", "received", "mixed", "judged", "dropped", "discarded", "found")
 """The events of a vector, by code. `found`: given up by its sender, yet received."""

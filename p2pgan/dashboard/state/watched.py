@@ -11,9 +11,9 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config._metrics import shown_metrics
-from p2pgan.config._sites import dataset_text
 from p2pgan.config.run import partition_of
+from p2pgan.config.scorers import shown_metrics
+from p2pgan.config.sites import dataset_text
 from p2pgan.dashboard.state.frames import (
     FIGURES,
     Frame,
@@ -28,21 +28,21 @@ from p2pgan.dashboard.state.news import NewsLine
 from p2pgan.dashboard.state.rows import BEFORE, thinned
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
-from p2pgan.inspect._diagnosis.findings import Finding
-from p2pgan.inspect._named import named, site_names
-from p2pgan.inspect._stored_outcome import outcome_of
-from p2pgan.inspect.algorithms import as_used, setup_of
-from p2pgan.inspect.pictures import file_inside
-from p2pgan.inspect.sharing import shared_settings
-from p2pgan.inspect.summary import RunState
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
-from p2pgan.record._closing import with_names
+from p2pgan.record.closing import with_names
 from p2pgan.record.rundir import GrowingLog, Log, RunDirectory, is_summed_up, last_written_s, retold
 from p2pgan.record.schema import Record, RunOutcome
 from p2pgan.stored.settings import current
 from p2pgan.types import COORDINATOR
+from p2pgan.views.algorithms import as_used, setup_of
+from p2pgan.views.diagnosis.findings import Finding
+from p2pgan.views.pictures import file_inside
+from p2pgan.views.sharing import shared_settings
+from p2pgan.views.site_names import named, site_names
+from p2pgan.views.stored_outcome import outcome_of
+from p2pgan.views.summary import RunState
 
 # --------------------------------------------------------------------------------------------------
 # Node positions on the page: x and y in [0, 1], y downwards.

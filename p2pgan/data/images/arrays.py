@@ -16,11 +16,11 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config._windows import Plan, Window
-from p2pgan.data.images import _levels
-from p2pgan.data.images._levels import WHITES
-from p2pgan.data.images._rules import ChoiceError, Rules, room_for
+from p2pgan.config.image_form import Plan, Window
+from p2pgan.data.images import levels as _levels
 from p2pgan.data.images.archive import refuse_pointer_file
+from p2pgan.data.images.levels import WHITES
+from p2pgan.data.images.rules import ChoiceError, Rules, room_for
 from p2pgan.data.images.tree import TESTS, TRAINING
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError

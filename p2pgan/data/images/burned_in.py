@@ -7,9 +7,9 @@ import re
 from pathlib import Path
 from typing import Final
 
-from p2pgan.data.images._layout import are_few
-from p2pgan.data.images._rules import ChoiceError
 from p2pgan.data.images.fitting import FittedImages
+from p2pgan.data.images.layout import are_few
+from p2pgan.data.images.rules import ChoiceError
 from p2pgan.data.images.tree import plain
 from p2pgan.data.types import Say
 

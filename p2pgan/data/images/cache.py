@@ -20,13 +20,13 @@ import msgspec
 import numpy as np
 from platformdirs import user_cache_path
 
-from p2pgan._system.secret_files import keep_secret
-from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.decode import DIGEST_BYTES
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole
+from p2pgan.system.files import keep_secret
 
 MAGIC: Final = b"p2pgan images 3\n"
 """The trailer that identifies this file layout."""

@@ -14,17 +14,17 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image, ImageOps
 
-from p2pgan.config._sample_form import ratio_of, sample_size
-from p2pgan.data.images import _nifti, _tiff, dicom
-from p2pgan.data.images._deep_frames import (
+from p2pgan.config.image_form import ratio_of, sample_size
+from p2pgan.data.images import dicom, nifti, tiff
+from p2pgan.data.images.archive import HEAD_BYTES, refuse_pointer
+from p2pgan.data.images.deep_frames import (
     Frame,
     deep_color_frames,
     has_deep_color,
     measured_frame,
     no_data_of,
 )
-from p2pgan.data.images._rules import Rules
-from p2pgan.data.images.archive import HEAD_BYTES, refuse_pointer
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
 
@@ -102,13 +102,13 @@ class Page:
 def scans_of(rules: Rules, path: Path, file: IO[bytes]) -> Iterator[Frame] | None:
     """Returns the frames of a DICOM, NIfTI, scientific TIFF or 16-bit color file, or `None`."""
     file.seek(0)
-    if path.name.lower().endswith(_nifti.SUFFIXES):
-        return _nifti.slices(rules, file.read())
+    if path.name.lower().endswith(nifti.SUFFIXES):
+        return nifti.slices(rules, file.read())
     head = file.read(HEAD_BYTES)
     file.seek(0)
     if dicom.is_dicom(head):
         return dicom.frames(rules, file)
-    if _tiff.is_tiff(head) and (frames := _tiff.frames(rules, file)):
+    if tiff.is_tiff(head) and (frames := tiff.frames(rules, file)):
         return iter(frames)
     return _deep_color(rules, file) if head[:2] in _DEEP_STARTS else None
 

@@ -20,17 +20,17 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 import numpy as np
 
-from p2pgan.config._windows import PLANES, Window, window_of
-from p2pgan.data.images import _levels
-from p2pgan.data.images._deep_frames import (
+from p2pgan.config.image_form import PLANES, Window, window_of
+from p2pgan.data.images import levels as _levels
+from p2pgan.data.images.deep_frames import (
     Frame,
     Values,
     leveled_frame,
     measured_frame,
     rounded_to_bytes,
 )
-from p2pgan.data.images._rules import Rules
-from p2pgan.data.images._sequences import NOTE, sequence_in
+from p2pgan.data.images.rules import Rules
+from p2pgan.data.images.sequences import NOTE, sequence_in
 
 if TYPE_CHECKING:
     from pydicom import Dataset

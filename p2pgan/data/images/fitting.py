@@ -17,22 +17,21 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image
 
-from p2pgan._system.limits import usable_cores
-from p2pgan.config._sample_form import ratio_of
-from p2pgan.config._windows import PLANES
+from p2pgan.config.image_form import PLANES, ratio_of
 from p2pgan.data.images import dicom
-from p2pgan.data.images._levels import BLANK
-from p2pgan.data.images._mask_fitting import MaskReader
-from p2pgan.data.images._mask_pixels import Values
-from p2pgan.data.images._rules import PROGRESS, Rules, room_for, with_progress
-from p2pgan.data.images._sequences import Sequences
 from p2pgan.data.images.archive import Files, files_in
 from p2pgan.data.images.arrays import ArrayPart, scaled_by_plan
 from p2pgan.data.images.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
 from p2pgan.data.images.decode import Geometry, byte_page, read_image
+from p2pgan.data.images.levels import BLANK
+from p2pgan.data.images.mask_fitting import MaskReader
+from p2pgan.data.images.mask_pixels import Values
+from p2pgan.data.images.rules import PROGRESS, Rules, room_for, with_progress
+from p2pgan.data.images.sequences import Sequences
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.data.types import ImagesU8, Say, silent
 from p2pgan.errors import DataError
+from p2pgan.system.limits import usable_cores
 
 DARK: Final = 64
 """Images with no brighter pixel are reported: their value range may have been misread."""

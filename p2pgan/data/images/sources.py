@@ -7,26 +7,27 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple
 
-from p2pgan.config._sample_form import SQUARE
+from p2pgan.config.image_form import SQUARE
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
-from p2pgan.data.images import _mask_survey, _survey
-from p2pgan.data.images._classes import (
+from p2pgan.data.images import mask_survey
+from p2pgan.data.images import survey as _survey
+from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
+from p2pgan.data.images.arrays import ArrayPart, read_arrays
+from p2pgan.data.images.cache import private_folder
+from p2pgan.data.images.classes import (
     are_ids,
     are_patients,
     check_not_patients,
     spellings_of,
     with_classes,
 )
-from p2pgan.data.images._layout import placed
-from p2pgan.data.images._mask_files import check_complete, named_masks, paired
-from p2pgan.data.images._mask_pixels import Values, array_planes
-from p2pgan.data.images._masks import without_masks
-from p2pgan.data.images._people import are_known_people
-from p2pgan.data.images._rules import ChoiceError, Rules
-from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
-from p2pgan.data.images.arrays import ArrayPart, read_arrays
-from p2pgan.data.images.cache import private_folder
+from p2pgan.data.images.layout import placed
+from p2pgan.data.images.mask_files import check_complete, named_masks, paired
+from p2pgan.data.images.mask_pixels import Values, array_planes
+from p2pgan.data.images.masks import without_masks
+from p2pgan.data.images.people import are_known_people
+from p2pgan.data.images.rules import ChoiceError, Rules
 from p2pgan.data.images.tree import ImageTree, images_below
 from p2pgan.data.types import Say, silent
 from p2pgan.errors import DataError
@@ -99,12 +100,12 @@ def mask_marks(rules: Rules, place: Path | Sequence[ArrayPart]) -> frozenset[str
 
 def _mask_marks(rules: Rules, source: ImageTree | Arrays, at: str = "data") -> frozenset[str]:
     if isinstance(source, Arrays):
-        return _mask_survey.of_arrays(rules, array_masks(source.parts, at), at).marks
+        return mask_survey.of_arrays(rules, array_masks(source.parts, at), at).marks
     with suppress(DataError):  # a stray picture needs no mask
         source = placed(source, (), [])
     check_complete(source)
     kept = kept_folder(rules.scratch, source.root, silent)
-    return _mask_survey.of_files(source, kept).marks
+    return mask_survey.of_files(source, kept).marks
 
 
 def _refuse_split_column(rules: Rules, path: Path) -> None:

@@ -21,9 +21,7 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image
 
-from p2pgan.data.images import _nifti, dicom
-from p2pgan.data.images._rules import Rules
-from p2pgan.data.images._words import MASK, common_folders, is_list_name, side_of, speaks_of_tests
+from p2pgan.data.images import dicom, nifti
 from p2pgan.data.images.archive import (
     FETCH,
     HEAD_BYTES,
@@ -35,6 +33,8 @@ from p2pgan.data.images.archive import (
 )
 from p2pgan.data.images.archive import SUFFIXES as ARCHIVES
 from p2pgan.data.images.decode import SUFFIXES, UNREADABLE
+from p2pgan.data.images.rules import Rules
+from p2pgan.data.images.words import MASK, common_folders, is_list_name, side_of, speaks_of_tests
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import natural
 from p2pgan.text.wording import names_text
@@ -110,7 +110,7 @@ ADVICE: Final = {
     "masks": "`--masks` generates masks too; `--set site.keep_masks=true` takes them for images",
     ".xlsx": "saved as `metadata.csv`, a table gives classes and patients",
     ".csv": "`--labels FILE` reads classes and patients from a table of file names",
-    **dict.fromkeys(_nifti.SUFFIXES, _nifti.INSTALL),
+    **dict.fromkeys(nifti.SUFFIXES, nifti.INSTALL),
     DICOM: dicom.INSTALL,
     f"{POINTER}s": FETCH,
     DISC: "the folders beside it are not classes unless `classes` names them",
@@ -231,7 +231,7 @@ class _Listing:
         """
         name = file.inside[-1]
         suffix, rules = _suffix(name), self.rules
-        is_volume = suffix in _nifti.SUFFIXES and _nifti.is_installed()
+        is_volume = suffix in nifti.SUFFIXES and nifti.is_installed()
         if patterns := {one for one in rules.skip if _matches(file.inside, one)}:
             self.matched |= patterns
             self.others[_SKIPPED] += 1
@@ -349,14 +349,14 @@ def _is_mask(rules: Rules, file: ImageEntry, read: Callable[[], bytes]) -> bool:
         return False
     if _DECLARED_MASK.search(path):
         return True
-    is_volume, key = path.lower().endswith(_nifti.SUFFIXES), (file.inside, file.stamp)
+    is_volume, key = path.lower().endswith(nifti.SUFFIXES), (file.inside, file.stamp)
     if not (MASK.search(path) or (is_volume and _LABEL_MAP.search(path))):
         return False
     if is_volume and rules.is_private and not rules.has_whole_files:
         # One slice must not decide about the others, so the name alone does.
         return bool(MASK.search("/".join(file.inside[-2:])) or _LABEL_MAP.search(file.inside[-1]))
     if key not in _KNOWN_MASKS:
-        _KNOWN_MASKS[key] = is_volume and _nifti.is_mask(read)
+        _KNOWN_MASKS[key] = is_volume and nifti.is_mask(read)
         with suppress(*UNREADABLE), Image.open(io.BytesIO(read())) as image:
             values = np.asarray(image if len(image.getbands()) == 1 else image.convert("L"))
             # JPEG blurs a mask's edges.

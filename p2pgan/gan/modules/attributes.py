@@ -25,7 +25,7 @@ from torch.nn.parameter import is_lazy
 from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
-from p2pgan.gan.modules._contents import TABLES, Pair, attributes_of, dotted_name, is_plain_object
+from p2pgan.gan.modules.contents import TABLES, Pair, attributes_of, dotted_name, is_plain_object
 from p2pgan.gan.serialisation import packed
 
 _DEPTH_MAX: Final = 32

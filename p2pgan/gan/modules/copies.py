@@ -14,7 +14,7 @@ import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
-from p2pgan.gan.modules._contents import HOOKS, lazy_buffers, reachable
+from p2pgan.gan.modules.contents import HOOKS, lazy_buffers, reachable
 
 Module = TypeVar("Module", bound=nn.Module)
 

@@ -15,18 +15,7 @@ from torch import Tensor, nn
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.model import Model as Built
-from p2pgan.gan.modules import _lazy, task_network, trial
-from p2pgan.gan.modules._preparing import (
-    FROZEN,
-    called,
-    filled,
-    for_training,
-    frozen_names,
-    is_function,
-    layer_for,
-)
-from p2pgan.gan.modules._randomness import all_seeded
-from p2pgan.gan.modules._single import single_of
+from p2pgan.gan.modules import preparing, task_network, trial
 from p2pgan.gan.modules.adapters import (
     Adapter,
     DiscriminatorAdapter,
@@ -35,12 +24,23 @@ from p2pgan.gan.modules.adapters import (
 )
 from p2pgan.gan.modules.copies import copy_of
 from p2pgan.gan.modules.game import PlainGan
+from p2pgan.gan.modules.layer import ModuleNetwork
 from p2pgan.gan.modules.learner import (
     Learner,
 )
 from p2pgan.gan.modules.model import Model
-from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.modules.outline import outline
+from p2pgan.gan.modules.preparing import (
+    FROZEN,
+    called,
+    filled,
+    for_training,
+    frozen_names,
+    is_function,
+    layer_for,
+)
+from p2pgan.gan.modules.randomness import all_seeded
+from p2pgan.gan.modules.single import single_of
 from p2pgan.gan.modules.state import seeded, values_of
 from p2pgan.gan.modules.task import Task, has
 from p2pgan.types import Net
@@ -117,7 +117,7 @@ def _task_of(code: Brought, text_of: Callable[[object], str]) -> Built:
     methods = [getattr(type(first), name) for name in ("step", "sample") if has(first, name)]
     layers = sorted({type(part).__name__ for part in first.modules() if part is not first})
     text = " ".join([*map(text_of, methods), *(name for name in layers if hasattr(nn, name))])
-    return _lazy.pending(task_network.model_of(made, code.label, code.place, text))
+    return preparing.pending(task_network.model_of(made, code.label, code.place, text))
 
 
 def _of_any_shape(code: Brought) -> Built:

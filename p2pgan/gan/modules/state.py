@@ -16,9 +16,9 @@ from torch.nn.modules.batchnorm import _NormBase
 from torch.nn.utils.parametrizations import _SpectralNorm
 from torch.nn.utils.spectral_norm import SpectralNorm
 
-from p2pgan._devices import global_generator
+from p2pgan.devices import global_generator
 from p2pgan.gan.layers import Role, Slot
-from p2pgan.gan.modules._contents import lazy_buffers
+from p2pgan.gan.modules.contents import lazy_buffers
 
 INTEGER_MAX: Final = 2**20
 """The largest integer that a mean in float32 still rounds back to."""

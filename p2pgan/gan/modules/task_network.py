@@ -11,23 +11,25 @@ from typing import Any, cast
 import numpy as np
 import torch
 from torch import Tensor, nn
+from torch.nn.parameter import is_lazy
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Layer, Linear, Slot
 from p2pgan.gan.model import Model as Built
-from p2pgan.gan.modules import _shared
-from p2pgan.gan.modules._contents import selected_state
-from p2pgan.gan.modules._shared import put, shared_entries
-from p2pgan.gan.modules._task_calls import lazy_names, task_samples, warn_of_lost
+from p2pgan.gan.modules import shared
 from p2pgan.gan.modules.adapters import Adapter
-from p2pgan.gan.modules.attributes import restore_module
+from p2pgan.gan.modules.attributes import restore_module, saved_module
+from p2pgan.gan.modules.contents import selected_state, settings_of
 from p2pgan.gan.modules.copies import copy_of, in_training
+from p2pgan.gan.modules.randomness import all_seeded, reseed
+from p2pgan.gan.modules.shared import put, shared_entries
 from p2pgan.gan.modules.state import CPU, Entry, renewed
 from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.networks import Init, Network
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.serialisation import unpacked
+from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.wording import names_text
 from p2pgan.user_code import blamed, own_name
 
@@ -103,7 +105,7 @@ class TaskLayer(Layer):
             torch.inference_mode(False),
             blamed("a task that a checkpoint can restore", self.place),
         ):
-            task = in_training(_shared.moved(copy_of(self.task), self.entries, device))
+            task = in_training(shared.moved(copy_of(self.task), self.entries, device))
             if self.state:
                 state = unpacked(self.state, CPU)
                 # A setting that training has not changed, such as a sampler's, follows the code.
@@ -145,7 +147,7 @@ class TaskNetwork(Network):
     def initial_vector(self, rng: np.random.Generator, init: Init) -> Tensor:
         del init
         (layer,) = self.started(rng).layers
-        values = _shared.values_in(layer.task, layer.entries, layer.place)
+        values = shared.values_in(layer.task, layer.entries, layer.place)
         return torch.cat([one.flatten() for one in values])
 
     def started(self, rng: np.random.Generator) -> "TaskNetwork":
@@ -210,7 +212,7 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
         name = own_name(label or type(task).__name__.lower(), whole.generator.digest())
         return replace(whole, name=name)
 
-    new, old = named(layer), replace(layer, sharing=_shared.registered_entries)
+    new, old = named(layer), replace(layer, sharing=shared.registered_entries)
     if lazy or old.entries == layer.entries or not old.entries:
         return new
     stored = named(old)
@@ -223,7 +225,7 @@ def with_layer(
 ) -> Built:
     """Returns `model` with the network of `layer`, whose outline begins with the lines `head`."""
     lines = (*head, *(f"task: {e.names[0]} of {e.shape}" for e in layer.entries))
-    values = _shared.values_in(layer.task, layer.entries, layer.place)
+    values = shared.values_in(layer.task, layer.entries, layer.place)
     weights = b"".join(one.numpy().tobytes() for one in values)
     return replace(
         model,
@@ -243,12 +245,12 @@ def _check(task: Task, place: str) -> None:
         raise ConfigError(expected=expected, got=f"`{task.local!r}`", at=place)
     for name in task.local:
         try:
-            _shared.part_at(task, name)
+            shared.part_at(task, name)
         except LookupError:
             own = sorted({key.split(".")[0] for key in task.state_dict()})
             hint = f"the task has {names_text(own)}"
             raise ConfigError(expected=expected, got=f"`{name}`", at=place, hint=hint) from None
-    if strays := _shared.stray_optimizers(task):
+    if strays := shared.stray_optimizers(task):
         raise ConfigError(
             message=f"the optimizer {names_text(strays)} holds tensors that are no part of the "
             "task, so nodes would not train them",
@@ -279,3 +281,69 @@ def _sample_shape(task: Task, place: str) -> tuple[int, ...]:
             stacklevel=1,
         )
     return tuple(first.shape[1:])
+
+
+# --------------------------------------------------------------------------------------------------
+# Samples from a user's `Task`, and names its tensors that have no shape or cannot be saved.
+
+
+def warn_of_lost(names: Sequence[str], place: str) -> None:
+    if names:
+        warnings.warn(
+            f"checkpoints cannot hold {names_text(names)} of the task at {place}, which results "
+            "and resumed runs therefore see as `__init__` left it; create such objects in "
+            "`__init__`, and keep what changes in tensors, numbers or a `state_dict`",
+            stacklevel=1,
+        )
+
+
+def task_samples(
+    task: Task, count: int, seed: int, place: str, device: torch.device = CPU
+) -> Tensor:
+    """Calls `sample` on a disposable copy of a task, with all its random generators seeded."""
+    reseed(task, seed)
+    with (
+        all_seeded(seed, device),
+        torch.inference_mode(False),
+        torch.no_grad(),
+        blamed("`sample(count)` to return a tensor of `count` examples", place),
+    ):
+        samples = task.sample(count)
+        if samples.shape[:1] != (count,):
+            raise ValueError(f"sample({count}) returned the shape {tuple(samples.shape)}")
+    return samples
+
+
+def lazy_names(task: Task) -> list[str]:
+    """Returns the names of the task's tensors that get their shapes from a first input."""
+    return [name for name, one in (*task.named_parameters(), *task.named_buffers()) if is_lazy(one)]
+
+
+# --------------------------------------------------------------------------------------------------
+# Takes a node's local state from a trained `Task`, and gives it to the task's model.
+
+
+def layer_of(model: Built) -> TaskLayer:
+    return cast(TaskNetwork, model.generator).layers[0]
+
+
+def with_state(model: Built, state: bytes) -> Built:
+    """Returns the model of a task with a node's local state, for sampling and scoring."""
+    layer = replace(layer_of(model), state=state)
+    vars(layer)["entries"] = layer_of(model).entries  # fills the cache
+    return replace(model, generator=replace(model.generator, layers=(layer,)))
+
+
+def local_state_of(layer: TaskLayer, task: Task) -> dict[str, Any]:
+    """Returns all of a trained copy of the layer's task that its vector does not hold exactly."""
+    exact = {name for one in layer.entries if one.dtype == torch.float32 for name in one.names}
+    first, now = settings_of(layer.task), settings_of(task)
+    constant = [name for name in now if name in first and first[name] == now[name]]
+    with blamed("a task whose state can be saved", layer.place):
+        return {"modules": saved_module(task, exact), "constant": constant}
+
+
+def as_started(model: Built, seed: int) -> Built:
+    """Returns the model whose task a run with this seed starts from, local state included."""
+    network = cast(TaskNetwork, model.generator)
+    return replace(model, generator=network.started(stream(seed, EVERYONE, "initial-weights")))

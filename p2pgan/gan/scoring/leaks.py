@@ -12,9 +12,9 @@ from typing import Final, Literal, NamedTuple
 import torch
 from torch import Tensor
 
-from p2pgan.gan.scoring._copies import FALSE_ALARM, FoundCopies, chance_of, limit_of
-from p2pgan.gan.scoring._search import in_parts, shrunk
+from p2pgan.gan.scoring.copies import FALSE_ALARM, FoundCopies, chance_of, limit_of
 from p2pgan.gan.scoring.merit import recognition
+from p2pgan.gan.scoring.search import in_parts, shrunk
 from p2pgan.pixels import ImagesU8
 
 CONTROLS_MIN: Final = 20

@@ -11,7 +11,7 @@ import math
 import torch
 from torch import Tensor
 
-from p2pgan._devices import in_float64
+from p2pgan.devices import in_float64
 from p2pgan.gan.latents import IMAGES_AT_ONCE
 from p2pgan.gan.model import Model
 from p2pgan.gan.scoring.scorer import Scorer

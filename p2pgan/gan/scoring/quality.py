@@ -17,11 +17,11 @@ from typing import Final
 import torch
 from torch import Tensor
 
-from p2pgan._devices import beside_float64, in_float64
-from p2pgan.gan.scoring._margins import KnownReference, Origins, joined, margins
-from p2pgan.gan.scoring._search import DUPLICATE_MAX, Search, are_duplicates
+from p2pgan.devices import beside_float64, in_float64
+from p2pgan.gan.scoring.margins import KnownReference, Origins, joined, margins
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Reference, activations, scores_of
+from p2pgan.gan.scoring.search import DUPLICATE_MAX, Search, are_duplicates
 
 # --------------------------------------------------------------------------------------------------
 # Detection of copied training images.

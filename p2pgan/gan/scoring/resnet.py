@@ -22,7 +22,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan.errors import CheckpointError, ConfigError
-from p2pgan.gan.scoring._hub import UnavailableError, cached
+from p2pgan.gan.scoring.hub import UnavailableError, cached
 
 # --------------------------------------------------------------------------------------------------
 # Pretrained weights, which are downloaded once from a model hub and verified by their hash.

@@ -7,10 +7,9 @@ from typing import Any
 import torch
 from torch import nn
 
-from p2pgan.config._model_kind import ModelKind
+from p2pgan.config.model_kind import ModelKind
 from p2pgan.gan.model import NO_DISCRIMINATOR, Model
-from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
-from p2pgan.gan.modules.network import ModuleNetwork
+from p2pgan.gan.modules.layer import ModuleLayer, ModuleNetwork, ModuleTraits
 from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.scoring import resnet
 

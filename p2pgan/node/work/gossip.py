@@ -13,31 +13,30 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan._devices import to_device
 from p2pgan.compression.formats import numbers, words
+from p2pgan.devices import to_device
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Trainees
-from p2pgan.gan.mixture.task import MixtureTask
+from p2pgan.gan.mixture.family import MixtureTask
 from p2pgan.gan.networks import Network
-from p2pgan.gan.sites._shared.merging import counts_guarded
+from p2pgan.gan.sites.merging import counts_guarded
 from p2pgan.gan.tasks import Losses
-from p2pgan.mixing._guard import Networks, admitted
 from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.mixing.drift import movement
+from p2pgan.mixing.guard import Networks, admitted
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import NodePlace, WorkState, ledger_of
 from p2pgan.node.vectors import part
 from p2pgan.node.work.own_mixer import OwnMixer
 from p2pgan.node.work.scoring import ScoredWork
-from p2pgan.protocol import instructions as do
-from p2pgan.protocol.frames import Arrival
-from p2pgan.record.schema import Recognition
-from p2pgan.run import own_step
-from p2pgan.run._fingerprint import fingerprint_of
-from p2pgan.run._merging import (
+from p2pgan.plan import own_step
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.fingerprint import fingerprint_of
+from p2pgan.plan.merging import (
     Details,
     MergeNotes,
+    Round,
     RowKeeper,
     guards_of,
     mixer_of,
@@ -45,10 +44,11 @@ from p2pgan.run._merging import (
     push_verdict,
     trained_values,
 )
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.plan import RunPlan
-from p2pgan.run.promise import shared_sums
-from p2pgan.run.round import Round
+from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.promise import shared_sums
+from p2pgan.protocol import instructions as do
+from p2pgan.protocol.frames import Arrival
+from p2pgan.record.schema import Recognition
 from p2pgan.text.notes import note
 from p2pgan.types import NETS, Net
 

@@ -31,10 +31,10 @@ from p2pgan.node.saving import (
 )
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
+from p2pgan.plan.md_gan import Parties, Payloads
+from p2pgan.plan.promise import shared_sums
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.run.md_gan import Parties, Payloads
-from p2pgan.run.promise import shared_sums
 from p2pgan.types import COORDINATOR, Net
 
 AHEAD = 50

@@ -7,8 +7,8 @@ from torch import Tensor
 
 from p2pgan.mixing.averaging import Incoming
 from p2pgan.mixing.own_calls import Adjacency, Came, OwnState
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol.instructions import Mix
-from p2pgan.run.plan import RunPlan
 from p2pgan.types import Net
 
 

@@ -8,12 +8,12 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.saving import NodePlace
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol import instructions as do
 from p2pgan.record.schema import Evaluated
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.plan import RunPlan
-from p2pgan.run.results._disagreement import sites_compared
-from p2pgan.run.results._logged_scores import keep_best, record_of
+from p2pgan.results.gaps import sites_compared
+from p2pgan.results.scoring_step import keep_best, record_of
 from p2pgan.types import Net
 
 

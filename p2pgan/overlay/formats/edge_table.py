@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay._properties import property_of, with_bytes
 from p2pgan.overlay.graph import NUMERIC, Attributes, RawEdge, RawGraph, RawNode
+from p2pgan.overlay.properties import property_of, with_bytes
 from p2pgan.text.numbers import GROUPED, Notation, ambiguous, readings
 from p2pgan.text.table import Row, Table, column_name
 

@@ -25,18 +25,17 @@ from msgspec import UNSET, UnsetType
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol._time_limit import TimeLimit
 from p2pgan.protocol.checkpoints import decoded
-from p2pgan.protocol.coordinator._pace import RoundPlan, WorkerPace, round_plan
+from p2pgan.protocol.coordinator.pace import RoundPlan, WorkerPace, round_plan
 from p2pgan.protocol.coordinator.roster import Register
 from p2pgan.protocol.coordinator.settings import CoordinatorSettings
-from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import Chunk, Done, Elapsed, Member
 from p2pgan.protocol.phases import Cause, Phase
 from p2pgan.protocol.statistics import ScoreStatistics
+from p2pgan.protocol.stopping import Patience, TimeLimit
 from p2pgan.protocol.timers import SLACK, Deadline
 from p2pgan.protocol.vectors.exchanges import Outgoing
 from p2pgan.protocol.vectors.gate import OVERTAKEN, REPEATED, UNASKED

@@ -15,7 +15,6 @@ import msgspec
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol._suspicions import GATE_REASONS, Steps
 from p2pgan.protocol.coordinator.coordinator import (
     ANSWER_TIMER,
     CoordinatorMachine,
@@ -35,6 +34,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Chunk, Elapsed, Message, Nets
 from p2pgan.protocol.phases import FEDERATED_COORDINATOR, FEDERATED_WORKER, Cause, Phase
+from p2pgan.protocol.suspicions import GATE_REASONS, Steps
 from p2pgan.protocol.vectors.exchanges import Parcel
 from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.record import schema

@@ -10,13 +10,13 @@ from typing import Final
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol._time_limit import TimeLimit
 from p2pgan.protocol.coordinator.settings import WorkerSettings
 from p2pgan.protocol.links.charter import closed
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.messages import Chunk, Done, Elapsed, Member, Message, Refuse
 from p2pgan.protocol.phases import Cause, Phase
+from p2pgan.protocol.stopping import TimeLimit
 from p2pgan.record.schema import Problem
 
 ALONE_TIMER: Final = "alone"

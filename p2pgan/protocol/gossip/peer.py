@@ -17,14 +17,12 @@ import msgspec
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol._suspicions import PushWatch
 from p2pgan.protocol.checkpoints import PeerState, decoded
-from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip._ending import Peer, ending_of
-from p2pgan.protocol.gossip._fresh_pairs import FreshPairs
-from p2pgan.protocol.gossip._pace import Pace, TimeNews
+from p2pgan.protocol.gossip.ending import Peer, ending_of
+from p2pgan.protocol.gossip.fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
+from p2pgan.protocol.gossip.pace import Pace, TimeNews
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, Push, Strategy
@@ -35,6 +33,8 @@ from p2pgan.protocol.messages import Elapsed, Fetch, Message, Offer, Readiness, 
 from p2pgan.protocol.phases import TRANSITIONS, Cause, Phase
 from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.statistics import ScoreStatistics
+from p2pgan.protocol.stopping import Patience
+from p2pgan.protocol.suspicions import PushWatch
 from p2pgan.protocol.vectors.exchanges import KEPT, Outgoing
 from p2pgan.record import schema
 

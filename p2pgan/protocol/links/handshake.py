@@ -30,7 +30,7 @@ from functools import lru_cache
 from itertools import zip_longest
 from typing import Final
 
-from p2pgan.protocol.links._settings import (
+from p2pgan.protocol.links.settings import (
     OTHER_SETTINGS,
     Differences,
     Listed,

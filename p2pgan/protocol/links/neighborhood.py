@@ -7,7 +7,6 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.events import Flooded, Malformed, Received
 from p2pgan.protocol.instructions import Reply, Send
-from p2pgan.protocol.links._settings import OTHER_SETTINGS
 from p2pgan.protocol.links.charter import closed
 from p2pgan.protocol.links.handshake import (
     MAX_FAULTS,
@@ -25,6 +24,7 @@ from p2pgan.protocol.links.handshake import (
     too_many_faults,
     wrong_key,
 )
+from p2pgan.protocol.links.settings import OTHER_SETTINGS
 from p2pgan.protocol.messages import (
     PROTOCOL_VERSION,
     REFUSAL_CODES,

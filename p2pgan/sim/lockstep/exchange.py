@@ -17,17 +17,17 @@ import torch
 from scipy.sparse import csr_array
 from torch import Tensor
 
-from p2pgan._devices import to_device
 from p2pgan.compression.copies import Copies
 from p2pgan.config.robust import AIMED
-from p2pgan.gan.sites._shared.merging import counts_guarded
+from p2pgan.devices import to_device
+from p2pgan.gan.sites.merging import counts_guarded
 from p2pgan.mixing import attacks
 from p2pgan.mixing.averaging import Incoming, Rows
 from p2pgan.mixing.own_calls import Came, OwnState
 from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.node.work.gossip import without_negative_moments
-from p2pgan.run._merging import Details, MergeNotes, mixer_of
-from p2pgan.run.experiment import Experiment
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.merging import Details, MergeNotes, mixer_of
 from p2pgan.seeds import stream
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import NETS, Net

@@ -6,13 +6,13 @@ from typing import Any, ClassVar
 
 import numpy as np
 
-from p2pgan._devices import to_device
 from p2pgan.compression.formats import WORD_BYTES
+from p2pgan.devices import to_device
 from p2pgan.gan import judges as judges_module
 from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Rows, arrival_weight
 from p2pgan.mixing.peer_selection import Arrivals, in_turns
+from p2pgan.plan.experiment import Experiment
 from p2pgan.record import schema
-from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, Net
 

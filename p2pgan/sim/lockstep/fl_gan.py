@@ -8,7 +8,7 @@ changes only rounding.
 With `fl.secure`, networks are rounded as workers round them, but no masks are made, since they
 cancel. Messages about masks, a few KB per round and worker, are not counted.
 
-Two further coordinators take weight changes from their workers (`p2pgan.run.updates`).
+Two further coordinators take weight changes from their workers (`p2pgan.plan.updates`).
 """
 
 from collections.abc import Mapping
@@ -18,12 +18,12 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.sites._shared.merging import counts_guarded
+from p2pgan.gan.sites.merging import counts_guarded
 from p2pgan.mixing.fl_gan import Server, combined, fair, mean_rows, select, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import rounded
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.updates import (
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.updates import (
     Update,
     UpdateWriter,
     Vectors,

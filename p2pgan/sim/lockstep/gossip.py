@@ -19,11 +19,11 @@ import torch
 from torch import Tensor
 
 from p2pgan.errors import ConfigError
-from p2pgan.gan._moving_average import follow_round
 from p2pgan.gan.checkpoint import Checkpoint, load
+from p2pgan.gan.players import follow_round
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.gan.sites._shared.merging import Merger
+from p2pgan.gan.sites.merging import Merger
 from p2pgan.gan.tasks import Losses
 from p2pgan.mixing import last_step
 from p2pgan.mixing.averaging import (
@@ -37,20 +37,19 @@ from p2pgan.mixing.drift import movement
 from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, Tours
 from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
-from p2pgan.protocol.gossip._shares import is_listable
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.merging import Round, has_clocks, has_exact_mean, push_guard
+from p2pgan.plan.own_step import step_metrics
+from p2pgan.plan.reading import has_secrets
+from p2pgan.protocol.gossip.shares import is_listable
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
-from p2pgan.run._merging import has_clocks, has_exact_mean, push_guard
-from p2pgan.run._reading import has_secrets
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.own_step import step_metrics
-from p2pgan.run.results.summary import LastStep
-from p2pgan.run.round import Round
+from p2pgan.results.summary import LastStep
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.lockstep._guards import Guards, WorkerWatch
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange, OwnStates
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
 from p2pgan.sim.lockstep.fl_gan import AsyncFederation, ChangeFederation, Federation, Weights
+from p2pgan.sim.lockstep.guards import Guards, WorkerWatch
 from p2pgan.sim.lockstep.last_step import Conclusion, Election
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.workers import WorkerPool, trainees

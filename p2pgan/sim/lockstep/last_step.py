@@ -16,9 +16,9 @@ from p2pgan.mixing.averaging import Rows, sparse_matrix
 from p2pgan.mixing.last_step import WORST, Schedule, Stage, Voter
 from p2pgan.mixing.peer_selection import Arrivals, Neighbors
 from p2pgan.overlay.graph import Overlay
-from p2pgan.record._result import is_majority, missing_from
+from p2pgan.plan.experiment import Experiment
+from p2pgan.record.result import is_majority, missing_from
 from p2pgan.record.schema import MissingReason
-from p2pgan.run.experiment import Experiment
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog
 from p2pgan.sim.parallel.collectives import RankNodes
 

@@ -16,25 +16,25 @@ from p2pgan.config.toml import RUN_TABLE
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.files import remove_parts, with_room
 from p2pgan.mixing.algorithms import SystemName
-from p2pgan.protocol._time_limit import SAVING_SHARE, Chore
+from p2pgan.plan import resume
+from p2pgan.plan.components import Clock
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare_all
+from p2pgan.plan.promise import recorded
+from p2pgan.plan.start import begin, first_record, versions
+from p2pgan.plan.validation import check_own_draw
+from p2pgan.protocol.stopping import SAVING_SHARE, Chore
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.record.writer import exclusive, rewind
-from p2pgan.run import resume
-from p2pgan.run.components import Clock
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare_all
-from p2pgan.run.promise import recorded
-from p2pgan.run.results._divergence import keep_before_divergence
-from p2pgan.run.results.summary import Outcome, summary
-from p2pgan.run.start import begin, first_record, versions
-from p2pgan.run.validation import check_own_draw
+from p2pgan.results.best_checkpoint import keep_before_divergence
+from p2pgan.results.summary import Outcome, summary
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt, terminable
 from p2pgan.sim.lockstep import snapshot, spending
-from p2pgan.sim.lockstep._md_joint import JointLockstep
 from p2pgan.sim.lockstep.gossip import Lockstep, check_size
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
+from p2pgan.sim.lockstep.md_joint import JointLockstep
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import (
     Finished,

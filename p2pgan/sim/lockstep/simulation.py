@@ -16,28 +16,28 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan._devices import wait_for
-from p2pgan.config._uncertainty import as_numbers, of_numbers
+from p2pgan.config.uncertainty import as_numbers, of_numbers
+from p2pgan.devices import wait_for
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.model import Model
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.mixing.averaging import consensus_of
-from p2pgan.protocol.early_stopping import Patience
+from p2pgan.plan import resume
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.reading import has_secrets
+from p2pgan.plan.scoring import as_logged, scores_record
+from p2pgan.plan.start import attacks
+from p2pgan.protocol.stopping import Patience
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import OfAll, spread
 from p2pgan.record.writer import RecordWriter
-from p2pgan.run import resume
-from p2pgan.run._reading import has_secrets
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.results._disagreement import sites_compared, warn_of
-from p2pgan.run.results._logged_scores import scores_for_log
-from p2pgan.run.results.best_checkpoint import keep_if_best
-from p2pgan.run.results.summary import Costs, LastStep, Standing, consensus_record
-from p2pgan.run.scoring import as_logged, scores_record
-from p2pgan.run.start import attacks
+from p2pgan.results.best_checkpoint import keep_if_best
+from p2pgan.results.gaps import sites_compared, warn_of
+from p2pgan.results.scoring_step import scores_for_log
+from p2pgan.results.summary import Costs, LastStep, Standing, consensus_record
 from p2pgan.seeds import EVERYONE
 from p2pgan.sim.output import save_node_samples, with_relative_path
 from p2pgan.sim.parallel.collectives import RankNodes

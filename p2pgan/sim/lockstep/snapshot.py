@@ -16,8 +16,8 @@ import numpy as np
 
 from p2pgan.errors import CheckpointError
 from p2pgan.files import made_whole
+from p2pgan.plan.experiment import Experiment
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.experiment import Experiment
 from p2pgan.stored.splits import other_cause, resumes_with_any_split
 
 

@@ -10,7 +10,7 @@ import msgspec
 
 from p2pgan.errors import CheckpointError
 from p2pgan.files import write_atomic
-from p2pgan.run._reading import has_secrets
+from p2pgan.plan.reading import has_secrets
 from p2pgan.sim.lockstep.simulation import Simulation
 
 _NAME: Final = "private-steps.json"

@@ -18,7 +18,7 @@ import torch
 from scipy.sparse import csr_array
 from torch import Tensor
 
-from p2pgan._devices import beside_float64
+from p2pgan.devices import beside_float64
 from p2pgan.errors import ConfigError
 from p2pgan.mixing import averaging
 from p2pgan.sim.parallel.ranks import Ranks

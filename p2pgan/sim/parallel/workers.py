@@ -24,17 +24,16 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan._system.signals import ENDING
-from p2pgan._temporary import exit_at_once
-from p2pgan.errors import ConfigError, RankLostError
+from p2pgan.errors import ConfigError, RankLostError, out_of_memory
 from p2pgan.gan.checkpoint import Memory
 from p2pgan.gan.cohort import Cohort, RowViews
 from p2pgan.gan.hardware import even, workers
 from p2pgan.gan.layers import Layer
 from p2pgan.gan.losses import loss
 from p2pgan.gan.tasks import Losses
-from p2pgan.run.experiment import Experiment
-from p2pgan.text._memory import out_of_memory
+from p2pgan.plan.experiment import Experiment
+from p2pgan.system.signals import ENDING
+from p2pgan.temporary import exit_at_once
 from p2pgan.types import NETS, Net
 
 DONE: Final = b"\0"

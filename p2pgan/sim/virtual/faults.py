@@ -21,8 +21,7 @@ import numpy as np
 
 from p2pgan.config.distributions import Sessions, Table
 from p2pgan.config.distributions import sessions as parsed
-from p2pgan.config.scenario import Change, changes
-from p2pgan.config.virtual import VirtualConfig
+from p2pgan.config.virtual import Change, VirtualConfig, changes
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.overlay.graph import Overlay
 from p2pgan.seeds import EVERYONE, stream

@@ -16,8 +16,8 @@ from p2pgan.config.distributions import Classes, Table
 from p2pgan.config.distributions import speeds as parsed
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import CheckpointError, ConfigError, OverlayError, unknown_name
-from p2pgan.overlay._properties import iteration_times
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.properties import iteration_times
 from p2pgan.text import table as tables
 from p2pgan.text.decoding import decode
 from p2pgan.text.numbers import Notation

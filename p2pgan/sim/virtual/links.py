@@ -22,8 +22,8 @@ from p2pgan.config.distributions import bandwidth as parse_bandwidth
 from p2pgan.config.distributions import latency as parse_latency
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import OverlayError
-from p2pgan.overlay._properties import IDEAL_LINK, Routed, link_values
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.properties import IDEAL_LINK, Routed, link_values
 from p2pgan.seeds import EVERYONE, stream
 
 BITS_PER_MBIT = 1e6

@@ -12,9 +12,9 @@ from p2pgan.node.roles import assemble
 from p2pgan.node.saving import NodePlace, Resumption
 from p2pgan.node.work.gossip import CohortWork, Row
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol.settings import NodeSettings, PeerSettings
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 from p2pgan.sim.virtual.connected import first_routes
 from p2pgan.sim.virtual.world import Role

@@ -12,8 +12,8 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scenario import KEY as SCENARIO
-from p2pgan.config.scenario import changes
+from p2pgan.config.virtual import KEY as SCENARIO
+from p2pgan.config.virtual import changes
 from p2pgan.errors import ConfigError
 from p2pgan.files import natural
 from p2pgan.gan.checkpoint import Checkpoint, load
@@ -26,20 +26,20 @@ from p2pgan.node.roles import whole_overlay
 from p2pgan.node.saving import write_checkpoint
 from p2pgan.node.work.gossip import recognition_of
 from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.prepare import prepare_all
+from p2pgan.plan.scoring import spread_out
+from p2pgan.plan.start import attacks, begin, first_record
+from p2pgan.plan.validation import check_own_draw
 from p2pgan.protocol import instructions as do
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import mean_fid
 from p2pgan.record.writer import RecordWriter, exclusive
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.plan import RunPlan
-from p2pgan.run.prepare import prepare_all
-from p2pgan.run.results._disagreement import sites_compared, warn_of
-from p2pgan.run.results.scoring_step import score_and_keep
-from p2pgan.run.results.summary import consensus_record
-from p2pgan.run.scoring import spread_out
-from p2pgan.run.start import attacks, begin, first_record
-from p2pgan.run.validation import check_own_draw
+from p2pgan.results.gaps import sites_compared, warn_of
+from p2pgan.results.scoring_step import score_and_keep
+from p2pgan.results.summary import consensus_record
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt
 from p2pgan.sim.output import (

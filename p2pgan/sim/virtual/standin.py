@@ -26,10 +26,10 @@ from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.common_sum import WORD
-from p2pgan.run import compatibility
-from p2pgan.run.plan import RunPlan, overlay_of
-from p2pgan.run.scheduled import with_schedule
-from p2pgan.run.validation import check_exchange, check_own_draw
+from p2pgan.plan import compatibility
+from p2pgan.plan.plan import RunPlan, overlay_of
+from p2pgan.plan.scheduled import with_schedule
+from p2pgan.plan.validation import check_exchange, check_own_draw
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity

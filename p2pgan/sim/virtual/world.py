@@ -27,6 +27,7 @@ from p2pgan.node.host import Ended, Forger, Host, Surroundings
 from p2pgan.node.jobs import JobDone, NodeWork
 from p2pgan.node.roles import NodeParts
 from p2pgan.node.saving import Resumption
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.machine import Machine, Position
@@ -34,7 +35,6 @@ from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.statistics import PeerMachineStatistics
 from p2pgan.protocol.structs import Value
 from p2pgan.record import schema
-from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.connected import ConnectedWire
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.hardware import Disk

@@ -11,8 +11,8 @@ from p2pgan.comparison.cluster import job
 from p2pgan.comparison.directory import try_lock
 from p2pgan.comparison.grid import Grid, plan
 from p2pgan.config.run import RunConfig
+from p2pgan.plan.own_code.loading import admit
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.own_code.loading import admit
 from tests.comparison.cluster.given import PAIR
 
 

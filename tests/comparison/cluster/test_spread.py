@@ -12,8 +12,8 @@ from typer.testing import CliRunner
 import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.comparison.cluster import engines, spread
+from tests.api.given import pair, pixels
 from tests.comparison.cluster.given import PAIR
-from tests.library.given import pair, pixels
 
 pytestmark = pytest.mark.slow
 

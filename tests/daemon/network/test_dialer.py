@@ -12,8 +12,8 @@ from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.names import Found
 from p2pgan.daemon.network.sockets import allow_descriptors, has_room
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.overlay._group import caller_address
 from p2pgan.overlay.addresses import with_host
+from p2pgan.overlay.group_file import caller_address
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 import pytest
 import zmq
 
-from p2pgan.daemon.network._site_lines import check_site_name, place_text, read_sites, site_line
+from p2pgan.daemon.network.site_lines import check_site_name, place_text, read_sites, site_line
 from p2pgan.errors import OverlayError
 
 KEY = zmq.curve_keypair()[0].decode()

@@ -27,12 +27,12 @@ from p2pgan.daemon.up.processes import (
     Restarts,
 )
 from p2pgan.errors import ConfigError
-from p2pgan.record._outcome import Facts, assess
-from p2pgan.record._problems import INCOMPLETE
+from p2pgan.plan.prepare import prepare
+from p2pgan.record.outcome import Facts, assess
+from p2pgan.record.problems import INCOMPLETE
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Problem, RoundFinished, Scores
-from p2pgan.run.prepare import prepare
 from tests.sim.lockstep.untrained import small_plan
 
 POLICY = RestartPolicy(when="on-failure", most=2)
@@ -77,7 +77,7 @@ def processes(monkeypatch: pytest.MonkeyPatch) -> Processes:
 def family(tmp_path: Path, processes: Processes) -> Iterator[NodeProcesses]:
     config = RunConfig(nodes=2, iterations=60, exchange_every=10, device="cpu")
     made = NodeProcesses(
-        experiment=prepare(config, tmp_path),
+        plan=prepare(config, tmp_path),
         directory=RunDirectory(tmp_path),
         run="run",
         data_dir=tmp_path,
@@ -216,7 +216,7 @@ def mocked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     def start(settings: str = "", but: str = "", **options: Any) -> NodeProcesses:
         plan, directory = small_plan(settings), RunDirectory(tmp_path)
         made = NodeProcesses(
-            experiment=plan, directory=directory, run="run", data_dir=Path("data"), **options
+            plan=plan, directory=directory, run="run", data_dir=Path("data"), **options
         )
         made.start([*but])
         return made
@@ -316,8 +316,8 @@ def test_progress_sums_iterations_averages_scores_and_waits_for_the_slowest(mock
 
 def test_under_a_time_limit_progress_is_the_share_that_the_furthest_node_has_used(mocked):
     family = mocked.start()
-    config = msgspec.structs.replace(family.experiment.config, minutes=2.0)
-    family.experiment = replace(family.experiment, config=config)
+    config = msgspec.structs.replace(family.plan.config, minutes=2.0)
+    family.plan = replace(family.plan, config=config)
     family.children[0].used_s, family.children[1].used_s = 12.0, 30.0
     found = watched_once(family)
     assert (found.share, found.left_s, found.iterations_total) == (0.25, 90, 0)

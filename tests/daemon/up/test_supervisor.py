@@ -22,9 +22,8 @@ from p2pgan.daemon.up import supervisor
 from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy, error_line
 from p2pgan.daemon.up.supervisor import UpOptions
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.inspect.summary import unaccounted
-from p2pgan.inspect.vectors.exchanges import tally
 from p2pgan.node.replay import play_run
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import (
     Agreed,
@@ -34,8 +33,9 @@ from p2pgan.record.schema import (
     VectorMixed,
     VectorSent,
 )
-from p2pgan.run.prepare import prepare
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
+from p2pgan.views.summary import unaccounted
+from p2pgan.views.vectors.exchanges import tally
 from tests.daemon.logs import bodies, is_gone, pid_of
 
 CONFIG = RunConfig(
@@ -352,7 +352,7 @@ def test_every_node_has_a_port_of_its_own_for_questions(
 ) -> None:
     config = msgspec.structs.replace(CONFIG, daemon=DaemonConfig(http=http))
     family = NodeProcesses(
-        experiment=prepare(config, tmp_path),
+        plan=prepare(config, tmp_path),
         directory=RunDirectory(tmp_path),
         run="run",
         data_dir=tmp_path,

@@ -17,9 +17,9 @@ from p2pgan.daemon.up.supervisor import (
     reserve_ports,
 )
 from p2pgan.errors import ConfigError, RecordError, TransportError
+from p2pgan.plan.prepare import prepare
+from p2pgan.plan.start import begin
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.prepare import prepare
-from p2pgan.run.start import begin
 
 
 def begun(tmp_path: Path, ports: list[int], name: str = "run") -> RunDirectory:

@@ -8,8 +8,6 @@ import pytest
 from p2pgan.dashboard.cards.nodes import matrix_of, mix_of, node_of
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.inspect.vectors.exchanges import What, tally
-from p2pgan.inspect.vectors.exchanges import matrix_of as counted_matrix
 from p2pgan.record.schema import (
     NodeStarted,
     RoundFinished,
@@ -23,6 +21,8 @@ from p2pgan.record.schema import (
 )
 from p2pgan.record.schema import VectorSent as Sent
 from p2pgan.types import Net
+from p2pgan.views.vectors.exchanges import What, tally
+from p2pgan.views.vectors.exchanges import matrix_of as counted_matrix
 
 GD: list[Net] = ["G", "D"]
 

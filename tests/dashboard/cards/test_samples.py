@@ -117,9 +117,7 @@ def test_a_sheet_shows_the_newest_samples_of_its_moment(run):
 @pytest.mark.always
 def test_a_past_moment_gets_no_samples_of_a_later_checkpoint(run, monkeypatch):
     asked = []
-    monkeypatch.setattr(
-        "p2pgan.run.results.saved.kept_samples", lambda _, *rest: asked.append(rest)
-    )
+    monkeypatch.setattr("p2pgan.results.saved.kept_samples", lambda _, *rest: asked.append(rest))
     (path := run.directory.checkpoint("a")).parent.mkdir(parents=True)
     path.touch()
     for iterations in (10, 20):

@@ -16,7 +16,7 @@ from starlette.requests import Request
 from p2pgan.dashboard.cards import saving
 from p2pgan.dashboard.cards.saving import Table
 from p2pgan.data.sheets import png_sheet
-from p2pgan.inspect.drawing.charts import figure_of
+from p2pgan.views.drawing.charts import figure_of
 
 NAME = "=<b>$\\x$\x01"
 PNG = png_sheet(np.zeros((1, 1, 8, 8), np.float32), 1)

@@ -8,9 +8,9 @@ import pytest
 from playwright.sync_api import expect
 
 from p2pgan.data.sheets import png_sheet
-from p2pgan.inspect.report.page import report
 from p2pgan.record import schema
 from p2pgan.record.schema import FaultInjected
+from p2pgan.views.report.page import report
 from tests.dashboard.conftest import Run, stop, train
 from tests.dashboard.page.conftest import scrolled_to
 from tools.page_server import dashboard

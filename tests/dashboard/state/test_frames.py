@@ -10,8 +10,6 @@ from p2pgan.dashboard.cards.nodes import matrix_of, node_of
 from p2pgan.dashboard.state.frames import FLIGHTS_MAX, Frame, curves, flights, points
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import Playback, WatchedRun
-from p2pgan.inspect.liveness import STATUSES
-from p2pgan.inspect.report.page import report
 from p2pgan.record.schema import (
     Body,
     Consensus,
@@ -29,7 +27,9 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.types import COORDINATOR
-from tests.inspect.moves import figures_of
+from p2pgan.views.liveness import STATUSES
+from p2pgan.views.report.page import report
+from tests.views.moves import figures_of
 
 
 def scored(fid, round=1):

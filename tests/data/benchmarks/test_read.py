@@ -7,9 +7,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.data._held_out import ImageSpec
 from p2pgan.data.benchmarks.download import verify
 from p2pgan.data.datasets import load
+from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
 from tests.data.formats import folder_data

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from p2pgan.data._held_out import ImageSpec
+from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.images import archive
 from p2pgan.data.images.archive import Archive
 from p2pgan.data.own import read_folders, read_own

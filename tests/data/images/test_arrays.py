@@ -6,8 +6,8 @@ from typing import Any
 import numpy as np
 import pytest
 
-from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.arrays import read_arrays
+from p2pgan.data.images.rules import Rules
 from p2pgan.errors import DataError
 
 RAMP = np.linspace(0, 1, 6 * 10 * 12).reshape(6, 10, 12)

@@ -8,9 +8,8 @@ import pytest
 from PIL import Image
 
 from p2pgan.config.run import RunConfig
-from p2pgan.data._held_out import ImageSpec
+from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.images import fitting
-from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.cache import (
     Cache,
     FileEntry,
@@ -21,9 +20,10 @@ from p2pgan.data.images.cache import (
     write_cache,
 )
 from p2pgan.data.images.decode import ImageFile, read_image
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.own import OwnImages, read_own
 from p2pgan.errors import DataError
-from p2pgan.run.images import shared_images
+from p2pgan.plan.images import shared_images
 
 
 @pytest.fixture
@@ -149,7 +149,7 @@ def test_a_full_disk_is_no_reason_to_stop(photos: Path, monkeypatch: pytest.Monk
 
 
 def test_the_nodes_of_a_machine_decode_a_shared_folder_once(photos, decoded, monkeypatch):
-    monkeypatch.setattr("p2pgan.data.images._rules.PROGRESS_S", 0)
+    monkeypatch.setattr("p2pgan.data.images.rules.PROGRESS_S", 0)
     config, lines = RunConfig(dataset=f"folder:{photos}"), []
     with fitting.reading_progress(lines.append):
         first, second = (shared_images(config, (3, 8, 8), photos).dataset for _ in range(2))

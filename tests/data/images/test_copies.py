@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from p2pgan.data.images._copies import copied_tests, with_near_copies
-from p2pgan.data.images._rules import Rules
+from p2pgan.data.images.copies import copied_tests, with_near_copies
 from p2pgan.data.images.fitting import FittedImages
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import ImageEntry
 from p2pgan.data.types import silent
 

@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 from PIL import Image, TiffImagePlugin
 
-from p2pgan.data.images._plan import planned
-from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.decode import read_image
 from p2pgan.data.images.fitting import fitted
+from p2pgan.data.images.plan import planned
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import images_below
 
 GREY = (1, 8, 16)

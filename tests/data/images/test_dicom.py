@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from p2pgan.data._held_out import ImageSpec
+from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.images import dicom
-from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.decode import read_image
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.own import read_own
 from p2pgan.errors import DataError
 from tests.data.formats import folder_data

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.data.images import fitting
-from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import ImageEntry
 
 

@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from p2pgan.config._windows import Plan, Window
-from p2pgan.data.images._levels import Levels
-from p2pgan.data.images._plan import Reading, misfits, pixel_lines
-from p2pgan.data.images._rules import Rules
-from p2pgan.data.images._survey import Findings
+from p2pgan.config.image_form import Plan, Window
+from p2pgan.data.images.levels import Levels
+from p2pgan.data.images.plan import Reading, misfits, pixel_lines
+from p2pgan.data.images.rules import Rules
+from p2pgan.data.images.survey import Findings
 
 GRAY, COLOR = (1, 32, 32), (3, 32, 32)
 NONE, NARROW, WIDE = Plan({}), *(Plan({"integers": Window(0, top)}) for top in (1023, 4095))

@@ -3,13 +3,13 @@
 import numpy as np
 import pytest
 
-from p2pgan.data._held_out import Sparing, with_enough_tests
 from p2pgan.data.datasets import Dataset
-from p2pgan.data.images._patients import Groups, grouped, tell
-from p2pgan.data.images._rules import Rules
-from p2pgan.data.images._words import may_be_patients
+from p2pgan.data.held_out import Sparing, with_enough_tests
 from p2pgan.data.images.fitting import FittedImages
+from p2pgan.data.images.patients import Groups, grouped, tell
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import ImageEntry
+from p2pgan.data.images.words import may_be_patients
 from p2pgan.data.types import silent
 from p2pgan.errors import DataError
 

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 from pydicom import Dataset, uid
 
-from p2pgan.data.images._rules import Rules
 from p2pgan.data.images.fitting import fitted
+from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.tree import images_below
 from tests.data.formats import dicom
 

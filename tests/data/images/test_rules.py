@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pgan.config._windows import Plan
-from p2pgan.data.images._rules import Rules
+from p2pgan.config.image_form import Plan
+from p2pgan.data.images.rules import Rules
 from p2pgan.errors import DataError
 
 

@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 import tifffile
 
-from p2pgan.data.images import _tiff
-from p2pgan.data.images._rules import Rules
+from p2pgan.data.images import tiff
 from p2pgan.data.images.decode import read_image
+from p2pgan.data.images.rules import Rules
 from p2pgan.errors import DataError
 
 VALUES = np.random.default_rng(0).integers(0, 256, (3, 16, 16, 5), dtype=np.uint8)
@@ -61,7 +61,7 @@ def test_pillow_decodes_only_the_pages_of_a_series(tmp_path, monkeypatch):
 
 def test_without_tifffile_such_files_are_refused(tmp_path, monkeypatch):
     tifffile.imwrite(tmp_path / "a.tif", VALUES[0])
-    monkeypatch.setattr(_tiff, "is_installed", lambda: False)
+    monkeypatch.setattr(tiff, "is_installed", lambda: False)
     for path in (tmp_path / "a.tif", slide(tmp_path / "b.tif", "label")):
         with pytest.raises(DataError, match=r"p2pgan\[tiff\]"):
             pages(path)
@@ -75,7 +75,7 @@ def test_a_scan_that_cannot_be_decoded_does_not_bring_its_label(tmp_path, monkey
         for name, values in zip(("scan", "label"), VALUES, strict=False):
             file.write(values[..., :3], photometric="rgb", metadata={"name": name})
     assert len(pages(path)) == 1
-    monkeypatch.setattr(_tiff, "_decoded", refuse)
+    monkeypatch.setattr(tiff, "_decoded", refuse)
     with pytest.raises(DataError, match="imagecodecs"):
         pages(path)
 

@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 import tifffile
 
-from p2pgan.config._sample_form import Units
-from p2pgan.data.images._levels import Levels
-from p2pgan.data.images._rules import Rules
-from p2pgan.data.images._units import common_units, encoded, in_units
+from p2pgan.config.image_form import Units
+from p2pgan.data.images.levels import Levels
+from p2pgan.data.images.rules import Rules
+from p2pgan.data.images.units import common_units, encoded, in_units
 
 
 @pytest.mark.parametrize(

@@ -18,12 +18,12 @@ from p2pgan.config.toml import config_from
 from p2pgan.data.batches import PoissonSampler
 from p2pgan.errors import ConfigError
 from p2pgan.gan.mixture import release
+from p2pgan.gan.mixture.family import MixtureTask
 from p2pgan.gan.mixture.generator import MixtureGenerator
-from p2pgan.gan.mixture.task import MixtureTask
 from p2pgan.gan.models import model
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.pixels import to_float
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import SecretStream
 from tests.sites import digits, write_sites
 

@@ -12,13 +12,13 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.gan.mixture import release
-from p2pgan.gan.mixture._family import MixtureFamily
+from p2pgan.gan.mixture.family import MixtureFamily
 from p2pgan.gan.mixture.generator import MixtureGenerator
 from p2pgan.gan.mixture.release import SIZE_UNIT, _denoised, _filtered, _Sums, released, resized
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.pixels import to_float, to_uint8
-from p2pgan.run.experiment import Experiment
+from p2pgan.plan.experiment import Experiment
 from p2pgan.seeds import SecretStream
 
 SILENT = SimpleNamespace(standard_normal=np.zeros)

@@ -8,7 +8,7 @@ from torch import nn
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
 from p2pgan.gan.modules.model import Model
-from p2pgan.run.own_code.loading import admit
+from p2pgan.plan.own_code.loading import admit
 from tests.gan.modules.pairs import PAIRS, pair
 
 FILE = """\

@@ -9,9 +9,9 @@ import torch
 from PIL import Image
 
 import p2pgan
+from p2pgan.plan.own_step import example_batches
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import RoundFinished
-from p2pgan.run._task_batches import example_batches
 from tests.daemon.forked import Forked
 from tests.gan.modules import kinds
 

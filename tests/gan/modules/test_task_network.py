@@ -12,17 +12,23 @@ from torch.utils.data import DataLoader
 import p2pgan
 from p2pgan.data.streams import Stream
 from p2pgan.errors import ConfigError
-from p2pgan.gan.modules import _dependence, _lazy
-from p2pgan.gan.modules._local_state import layer_of, local_state_of, with_state
-from p2pgan.gan.modules._randomness import all_seeded, reseed
-from p2pgan.gan.modules._shared import put, shared_entries, values_in
+from p2pgan.gan.modules import dependence, preparing
 from p2pgan.gan.modules.copies import copy_of
+from p2pgan.gan.modules.randomness import all_seeded, reseed
+from p2pgan.gan.modules.shared import put, shared_entries, values_in
 from p2pgan.gan.modules.state import CPU
 from p2pgan.gan.modules.stepping import OwnStep
-from p2pgan.gan.modules.task_network import TaskLayer, model_of, numbers_of
+from p2pgan.gan.modules.task_network import (
+    TaskLayer,
+    layer_of,
+    local_state_of,
+    model_of,
+    numbers_of,
+    with_state,
+)
 from p2pgan.gan.serialisation import packed
-from p2pgan.run import own_step
-from p2pgan.run._task_batches import Batch, _read
+from p2pgan.plan import own_step
+from p2pgan.plan.own_step import Batch, _read
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*got no gradient")
 
@@ -341,7 +347,7 @@ def exported(**options):
     model = model_of(lambda _: Shifted(), "", "here", "")
     (trained := copy_of(layer_of(model).task)).step(torch.ones(2))
     model = with_state(model, packed(local_state_of(layer_of(model), trained)))
-    model, notes = _dependence.for_export(model, torch.zeros(1), **options)
+    model, notes = dependence.for_export(model, torch.zeros(1), **options)
     return model.generator.task_of(torch.zeros(1)), notes
 
 
@@ -360,7 +366,7 @@ def test_a_state_dict_that_reveals_a_buffer_is_refused_and_names_what_it_lacks()
 
 
 def lazy_model():
-    return _lazy.pending(model_of(lambda _: Noting(net=nn.LazyLinear(2)), "", "here", ""))
+    return preparing.pending(model_of(lambda _: Noting(net=nn.LazyLinear(2)), "", "here", ""))
 
 
 def test_lazy_layers_get_the_same_shapes_from_data_as_from_a_checkpoint():

@@ -8,8 +8,8 @@ from torch.nn.functional import mse_loss
 import p2pgan
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan import models
-from p2pgan.gan.modules._untried import register_or_defer
-from p2pgan.run.own_code.loading import admit
+from p2pgan.gan.modules.untried import register_or_defer
+from p2pgan.plan.own_code.loading import admit
 from p2pgan.user_code import Brought
 
 pytestmark = pytest.mark.slow

@@ -7,8 +7,9 @@ import pytest
 import torch
 from scipy import stats
 
+from p2pgan.api.audit import _findings
 from p2pgan.data.datasets import Dataset
-from p2pgan.gan.scoring._copies import (
+from p2pgan.gan.scoring.copies import (
     FoundCopies,
     chance_of,
     chance_of_preference,
@@ -16,9 +17,8 @@ from p2pgan.gan.scoring._copies import (
 )
 from p2pgan.gan.scoring.leaks import Attack
 from p2pgan.gan.scoring.scorer import load_scorer
-from p2pgan.library.audit import _findings
 from p2pgan.pixels import to_float
-from p2pgan.run.results.audit import Auditor
+from p2pgan.results.audit import Auditor
 from tools.studies.audit import CHANGES, outcome, patterns
 
 

@@ -11,7 +11,7 @@ import huggingface_hub
 import pytest
 
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError
-from p2pgan.gan.scoring import _hub
+from p2pgan.gan.scoring import hub as _hub
 from p2pgan.gan.scoring.resnet import HubFile, fetched
 
 DATA = bytes(range(200))

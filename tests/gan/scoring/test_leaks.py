@@ -7,7 +7,7 @@ import pytest
 import torch
 from scipy import stats
 
-from p2pgan.gan.scoring._copies import FALSE_ALARM, FoundCopies
+from p2pgan.gan.scoring.copies import FALSE_ALARM, FoundCopies
 from p2pgan.gan.scoring.leaks import (
     AUC_WANTED,
     LEAK_MAX,

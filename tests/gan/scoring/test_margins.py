@@ -5,8 +5,8 @@ import pytest
 import torch
 from scipy import stats
 
-from p2pgan.config._uncertainty import TESTS_MIN, Uncertainty, as_numbers, of_numbers
-from p2pgan.gan.scoring._margins import (
+from p2pgan.config.uncertainty import TESTS_MIN, Uncertainty, as_numbers, of_numbers
+from p2pgan.gan.scoring.margins import (
     KnownReference,
     Origins,
     _Factors,

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from p2pgan.config._mask_labels import VOID
-from p2pgan.data._shapes import drawn_shapes
-from p2pgan.gan.scoring._mask_likeness import differences
+from p2pgan.config.mask_labels import VOID
+from p2pgan.data.example_sites import drawn_shapes
+from p2pgan.gan.scoring.mask_likeness import differences
 
 
 def cells(rng, count=4, radii=(4, 3), places=(0, 40), *, is_nested=True, chance=1):

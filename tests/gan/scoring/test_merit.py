@@ -10,8 +10,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.scoring.merit import discriminator_merit, generator_merit, mean_features
 from p2pgan.mixing.averaging import mix, mixing_rows
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.types import NETS
 
 

@@ -14,7 +14,6 @@ from torch import Tensor
 from p2pgan.data.datasets import Dataset, load
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring import quality as module
-from p2pgan.gan.scoring._search import Search
 from p2pgan.gan.scoring.quality import (
     FIGURES,
     Copies,
@@ -26,6 +25,7 @@ from p2pgan.gan.scoring.quality import (
 )
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import reference, score
+from p2pgan.gan.scoring.search import Search
 from p2pgan.pixels import to_float
 
 

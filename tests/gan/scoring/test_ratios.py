@@ -7,9 +7,9 @@ import pytest
 import torch
 from scipy import stats
 
-from p2pgan.gan.scoring._copies import FoundCopies, chance_of_preference, feature_ratios
-from p2pgan.gan.scoring._search import DUPLICATE_MAX, Search, are_blank, are_duplicates
+from p2pgan.gan.scoring.copies import FoundCopies, chance_of_preference, feature_ratios
 from p2pgan.gan.scoring.leaks import thumbnails
+from p2pgan.gan.scoring.search import DUPLICATE_MAX, Search, are_blank, are_duplicates
 from tools.studies.audit import patterns
 
 
@@ -51,7 +51,7 @@ def test_features_prove_no_copy_among_too_few_patients_or_among_equal_ones():
 def test_a_ratio_of_pixels_divides_by_the_fourth_nearest_patient(monkeypatch):
     errors = torch.tensor([0.3, 0.02, 0.04, 0.8, 0.5, 0.6, 0.9, 0.7])
     search = Search([images(8)], torch.tensor([1, 0, 0, 2, 3, 3, 4, 5]))
-    monkeypatch.setattr("p2pgan.gan.scoring._search.aligned_errors", lambda *_: errors[None])
+    monkeypatch.setattr("p2pgan.gan.scoring.search.aligned_errors", lambda *_: errors[None])
     places = torch.arange(8)[None]
     monkeypatch.setattr(search, "_candidates", lambda *_: (places, 0 * places, places >= 0))
     found = search.matches([images(1)])

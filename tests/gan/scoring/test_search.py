@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.scoring._alignment import _Details, blurred
-from p2pgan.gan.scoring._alterations import ALTERATIONS, altered
-from p2pgan.gan.scoring._search import Search, in_parts
+from p2pgan.gan.scoring.alignment import _Details, blurred
+from p2pgan.gan.scoring.alterations import ALTERATIONS, altered
 from p2pgan.gan.scoring.quality import Copies
+from p2pgan.gan.scoring.search import Search, in_parts
 
 
 def textures(count, seed=0, shape=(1, 32, 32)):

@@ -1,9 +1,9 @@
 """Prepares small runs of site models with their default settings."""
 
 from p2pgan.config.run import RunConfig
-from p2pgan.run._resolver import best_settings
-from p2pgan.run.defaults import with_settings
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.defaults import with_settings
+from p2pgan.plan.prepare import prepare
+from p2pgan.plan.resolver import best_settings
 
 SMALL = {
     "batch_size": 2,

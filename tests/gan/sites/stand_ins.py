@@ -6,8 +6,8 @@ import numpy as np
 import torch
 from torch.nn import functional
 
-from p2pgan.gan.sites._joint.examples import Examples
-from p2pgan.gan.sites._joint.networks import JointGenerator
+from p2pgan.gan.joint.examples import Examples
+from p2pgan.gan.joint.networks import JointGenerator
 
 CLASSES, DESCRIBED = 4, 63
 """The classes of the generator, and the values in the description of a gray image."""

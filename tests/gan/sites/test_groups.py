@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.sites._joint.conditioning import background_of
+from p2pgan.gan.joint.conditioning import background_of
 from p2pgan.gan.sites.groups import SizeTable
 
 

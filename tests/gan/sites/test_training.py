@@ -13,15 +13,15 @@ import p2pgan
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import calls_on
+from p2pgan.gan.joint import step as joint_step
+from p2pgan.gan.joint.lanes import Lanes
+from p2pgan.gan.joint.momentum import outer_share
+from p2pgan.gan.joint.recipe import BASIC, MASKED, recipe_of
+from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.gan.serialisation import packed, unpacked
-from p2pgan.gan.sites._joint import step as joint_step
-from p2pgan.gan.sites._joint.momentum import outer_share
-from p2pgan.gan.sites._joint.recipe import BASIC, MASKED, recipe_of
-from p2pgan.gan.sites._joint.site_table import SiteTable
-from p2pgan.gan.sites._shared.lanes import Lanes
 from p2pgan.mixing.norms import UsualNorms
 from p2pgan.node import vectors
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 from tests.gan.sites.plans import SMALL, defaults_of, plan_of
 from tests.gan.sites.stand_ins import examples_of
 from tests.sites import write_shaded
@@ -131,7 +131,7 @@ def test_a_site_takes_outer_steps_only_in_the_two_rounds_after_a_merge(plan, mon
     for _ in range(3):
         start, ends = cohort.state(0), []
         for share in (lambda *_: 0.0, outer_share):
-            monkeypatch.setattr("p2pgan.gan.sites._joint.momentum.outer_share", share)
+            monkeypatch.setattr("p2pgan.gan.joint.momentum.outer_share", share)
             cohort.restore(0, start)
             cohort.train(2, [0])
             ends.append(cohort.vectors["G"][0].clone())
@@ -291,7 +291,7 @@ def test_the_step_needs_no_float64(plan):
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_warm_up")
 def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
-    for module in ("sites._shared.features", "hardware"):
+    for module in ("sites._joint.features", "hardware"):
         monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: True)
     write_shaded(tmp_path / "a", "dark", 12, side=100, mode="RGB")
     plan = plan_of(f"sites:{tmp_path}")

@@ -19,9 +19,9 @@ from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.node.saving import Resumption, SealedState
 from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.fl_gan import Federation
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks

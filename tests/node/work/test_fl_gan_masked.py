@@ -23,9 +23,9 @@ from p2pgan.node.work.fl_gan import (
     ModelWork,
     UpdateWork,
 )
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
 

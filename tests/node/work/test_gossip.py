@@ -27,10 +27,10 @@ from p2pgan.mixing.drift import Tracking
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.gossip import CohortWork, own_cohort
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS, Net
 from tests.node.seats import SEALED, contents, seat_of
 from tests.sim.lockstep.untrained import small_plan
@@ -579,7 +579,7 @@ def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, ov
         with pytest.raises(p2pgan.ConfigError, match="at --join"):
             p2pgan.Node("other", join=member.address, **other).start()
         # Members refuse it too, should it call all the same.
-        monkeypatch.setattr("p2pgan.library.node_plan._check_same_code", lambda *_: None)
+        monkeypatch.setattr("p2pgan.api.node_plan._check_same_code", lambda *_: None)
         with p2pgan.Node("other", join=member.address, **other):
             lines = iter(lambda: said.get(timeout=60), None)
             assert "node 0" in next(line for line in lines if "refuses us" in line)

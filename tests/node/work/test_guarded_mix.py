@@ -7,8 +7,8 @@ import pytest
 
 from p2pgan.config.toml import config_from
 from p2pgan.node.work.gossip import CohortWork, own_cohort
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import instructions as do
-from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
 from tests.protocol.cores import arrival_from

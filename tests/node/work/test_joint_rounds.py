@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.gan.sites._joint.step import JointTask
+from p2pgan.gan.joint.step import JointTask
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import UpdateWork
 from p2pgan.node.work.gossip import CohortWork, Row, own_cohort

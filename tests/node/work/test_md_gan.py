@@ -18,10 +18,10 @@ from p2pgan.gan.md_gan import Fakes, combined, criticise
 from p2pgan.mixing.md_gan import batches_of
 from p2pgan.node.saving import Resumption, SealedState
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
+from p2pgan.plan.md_gan import Parties
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback
-from p2pgan.run.md_gan import Parties
-from p2pgan.run.prepare import prepare
 from p2pgan.types import COORDINATOR
 from tests.node.seats import seat_of
 

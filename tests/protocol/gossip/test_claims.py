@@ -2,9 +2,9 @@
 
 import pytest
 
-from p2pgan.protocol.gossip._claims import Claims
-from p2pgan.protocol.gossip._pace import Pace
-from p2pgan.protocol.gossip._shares import ROUND
+from p2pgan.protocol.gossip.claims import Claims
+from p2pgan.protocol.gossip.pace import Pace
+from p2pgan.protocol.gossip.shares import ROUND
 from tests.protocol.cores import Node
 
 

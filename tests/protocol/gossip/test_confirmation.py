@@ -6,7 +6,7 @@ import pytest
 
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import Vote
-from p2pgan.protocol.gossip._confirmation import Confirmation
+from p2pgan.protocol.gossip.confirmation import Confirmation
 from p2pgan.protocol.messages import Confirm, Member
 from p2pgan.protocol.settings import LastStepSettings
 from tests.protocol.cores import Node, arrival_from

@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pgan.protocol.gossip._last_mean import LastMean
-from p2pgan.protocol.gossip._shares import ROUND
+from p2pgan.protocol.gossip.last_mean import LastMean
+from p2pgan.protocol.gossip.shares import ROUND
 from p2pgan.protocol.messages import Branch
 from tests.protocol.cores import arrival_from
 from tests.protocol.gossip.nodes import WAIT_S, Summing

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from p2pgan.protocol.gossip._confirmation import MissingNodes
+from p2pgan.protocol.gossip.confirmation import MissingNodes
 from p2pgan.record.schema import PeerJoined, RoundFinished
 
 REPORTS = [("a", "absent"), ("a", "died"), ("b", "left_early"), ("c", "left_out"), ("d", "absent")]

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from p2pgan.protocol.gossip._pace import Pace
+from p2pgan.protocol.gossip.pace import Pace
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Speed
 from p2pgan.protocol.settings import PeerSettings

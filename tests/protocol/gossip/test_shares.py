@@ -3,7 +3,7 @@
 import pytest
 
 from p2pgan.protocol import frames
-from p2pgan.protocol.gossip._shares import (
+from p2pgan.protocol.gossip.shares import (
     ROUND,
     Record,
     blend,

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.instructions import Send
-from p2pgan.protocol.links._meeting import NO_IMAGES, READING, Meeting
+from p2pgan.protocol.links.meeting import NO_IMAGES, READING, Meeting
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Inquire, Invitation, Refuse, SiteImages
 
 

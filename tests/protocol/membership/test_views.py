@@ -1,6 +1,6 @@
 """The three sets of a node with partial views."""
 
-from p2pgan.protocol.membership.views import PartialViews
+from p2pgan.protocol.membership.hyparview import PartialViews
 from p2pgan.protocol.messages import Contact
 from p2pgan.protocol.settings import ViewSettings
 from tests.protocol.viewers import contact

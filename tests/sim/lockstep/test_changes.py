@@ -6,14 +6,14 @@ import numpy as np
 import pytest
 import torch
 
+from p2pgan.api.sources import Sources
 from p2pgan.gan.checkpoint import load
-from p2pgan.library.sources import Sources
 from p2pgan.mixing.fl_gan import fair
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.fl_gan import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.run import simulate

@@ -16,10 +16,10 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.mixing.averaging import mix, mixing_rows
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import FaultInjected, Scores, VectorMixed
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.exchange import Attackers, NodewiseExchange, OwnStates
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS, Net

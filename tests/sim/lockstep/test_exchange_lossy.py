@@ -13,8 +13,8 @@ from p2pgan.config.exchange import CodecConfig, ExchangeConfig, SwapConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.mixing.averaging import copying_rows, mixing_rows
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.exchange import LossyExchange
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks

@@ -19,11 +19,11 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
+from p2pgan.plan.batches import ShardBatches
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import NodeStopped, RoundFinished, Scores, VectorMixed, VectorSent
-from p2pgan.run.batches import ShardBatches
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.fl_gan import Federation
 from p2pgan.sim.lockstep.gossip import Lockstep

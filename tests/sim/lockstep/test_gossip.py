@@ -16,6 +16,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import SamplesConfig, ScoreConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
+from p2pgan.plan.prepare import prepare
 from p2pgan.record.reader import read
 from p2pgan.record.schema import (
     Consensus,
@@ -27,7 +28,6 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS

@@ -3,7 +3,7 @@
 import pytest
 
 import p2pgan
-from p2pgan.sim.lockstep._guards import Guards
+from p2pgan.sim.lockstep.guards import Guards
 
 
 @pytest.mark.parametrize(("algorithm", "overlay"), [("gossip", "complete"), ("gossip-ind", "ring")])

@@ -14,9 +14,8 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.inspect.summary import summarise
-from p2pgan.inspect.terminal.overview import summary_text
 from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, Schedule, Vote, merits
+from p2pgan.plan.experiment import Experiment
 from p2pgan.record.reader import read
 from p2pgan.record.schema import (
     Agreed,
@@ -27,12 +26,13 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.run.experiment import Experiment
 from p2pgan.sim.lockstep.exchange_log import ExchangeLog
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.last_step import Election, MeanTree
 from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
+from p2pgan.views.summary import summarise
+from p2pgan.views.terminal.overview import summary_text
 from tests.sim.lockstep.untrained import all_nodes, drifted, levels
 
 pytestmark = pytest.mark.slow

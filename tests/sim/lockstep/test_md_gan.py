@@ -27,10 +27,10 @@ from p2pgan.gan.model import Model
 from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.networks import Network
 from p2pgan.mixing.md_gan import first_places, moved
+from p2pgan.plan.md_gan import Parties
+from p2pgan.plan.prepare import prepare
 from p2pgan.record import schema
 from p2pgan.record.reader import read
-from p2pgan.run.md_gan import Parties
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR

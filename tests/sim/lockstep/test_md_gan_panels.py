@@ -18,8 +18,8 @@ from p2pgan.gan.model import Model
 from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.training_step import Batch
-from p2pgan.run.md_gan import Parties
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.md_gan import Parties
+from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.md_gan import Panel, WorkerData, panels_of
 
 PAIR = model("mlp-digits")

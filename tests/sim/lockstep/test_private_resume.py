@@ -9,8 +9,8 @@ import pytest
 import torch
 
 import p2pgan
+from p2pgan.plan.guarantee import in_directory
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run._guarantee import in_directory
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.simulation import Simulation
 from tests.sites import write_shaded

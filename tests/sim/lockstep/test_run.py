@@ -28,7 +28,7 @@ from p2pgan.record.schema import (
     Record,
     Scores,
 )
-from p2pgan.run.results.saved import Run
+from p2pgan.results.saved import Run
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.lockstep.simulation import Simulation

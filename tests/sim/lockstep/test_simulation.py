@@ -15,12 +15,12 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import read_settings
 from p2pgan.config.training import EngineConfig, ScoreConfig
 from p2pgan.gan.scoring.scores import Scores
+from p2pgan.plan.prepare import prepare
 from p2pgan.record import schema
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
-from p2pgan.run.prepare import prepare
-from p2pgan.run.results.summary import Costs
+from p2pgan.results.summary import Costs
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks

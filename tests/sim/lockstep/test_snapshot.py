@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan.api.resuming import resumed
+from p2pgan.api.sources import Sources
 from p2pgan.errors import CheckpointError, RecordError
-from p2pgan.library.resuming import resumed
-from p2pgan.library.sources import Sources
+from p2pgan.plan.start import begin
 from p2pgan.record.parts import Lines
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.start import begin
 from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.parallel import workers

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from p2pgan.sim.lockstep._time_limit import ProcessorLimit
 from p2pgan.sim.lockstep.simulation import processor_s
+from p2pgan.sim.lockstep.time_limit import ProcessorLimit
 
 
 class Rounds:

@@ -4,14 +4,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pgan.run._scoring_time import CLOSING_SCORINGS
-from p2pgan.sim.lockstep import _time_limit
+from p2pgan.plan.scoring_time import CLOSING_SCORINGS
+from p2pgan.sim.lockstep import time_limit
 
 
 @pytest.mark.parametrize(("score_s", "reserved_s"), [(5, 5 * CLOSING_SCORINGS), (1000, 300)])
 def test_the_closing_scores_get_their_time_but_at_most_half(monkeypatch, score_s, reserved_s):
-    monkeypatch.setattr(_time_limit, "time", SimpleNamespace(monotonic=lambda: 10.0))
-    monkeypatch.setattr(_time_limit, "sample_s", lambda _: score_s)
+    monkeypatch.setattr(time_limit, "time", SimpleNamespace(monotonic=lambda: 10.0))
+    monkeypatch.setattr(time_limit, "sample_s", lambda _: score_s)
     config, plans = SimpleNamespace(iterations=10**6, score=SimpleNamespace(samples=1)), []
     simulation = SimpleNamespace(
         iterations=10,
@@ -20,5 +20,5 @@ def test_the_closing_scores_get_their_time_but_at_most_half(monkeypatch, score_s
         experiment=SimpleNamespace(config=config, exchange_every=1),
         replan=lambda rounds, total: plans.append(total),
     )
-    _time_limit.WallLimit(10, start_s=0.0).after_round(simulation)
+    time_limit.WallLimit(10, start_s=0.0).after_round(simulation)
     assert plans == [600 - reserved_s]

@@ -23,9 +23,9 @@ from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.gan.checkpoint import Memory
 from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.tasks import Losses
-from p2pgan.run.batches import ShardBatches
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.batches import ShardBatches
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.sim.parallel import workers as module
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import NETS

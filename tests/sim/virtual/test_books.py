@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from p2pgan.inspect.vectors.exchanges import tally
 from p2pgan.sim.output import Finished
+from p2pgan.views.vectors.exchanges import tally
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from p2pgan.run.plan import RunPlan
+from p2pgan.plan.plan import RunPlan
 from p2pgan.sim.virtual.standin import OBJECTS_PER_NODE, rare_collections, stand_in
 from tests.sim.virtual.trials import NODES, config_of
 

@@ -4,7 +4,7 @@ import pytest
 from safetensors.torch import load_file
 
 from p2pgan.config.exchange import ExchangeConfig
-from p2pgan.protocol.gossip import _ending
+from p2pgan.protocol.gossip import ending
 from p2pgan.sim.virtual import run as virtual_run
 
 PAIRS = {"exchange": ExchangeConfig(draw="pairs"), "final": "average"}
@@ -33,7 +33,7 @@ def test_the_networks_are_those_of_nodes_that_shake_hands(virtual, monkeypatch, 
     made_up = {"train": "gradient-free", **made_up}
     usual = virtual("usual", nodes=7, made_up=made_up, **settings)
     monkeypatch.setattr(virtual_run, "FEW_NODES", 0)
-    monkeypatch.setattr(_ending, "FEW_NEIGHBORS", 0)
+    monkeypatch.setattr(ending, "FEW_NEIGHBORS", 0)
     connected = virtual("connected", nodes=7, made_up=made_up, **settings)
     assert result(connected) == result(usual)
     assert "is_connected" in connected.directory.events.read_text()

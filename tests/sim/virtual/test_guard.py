@@ -10,15 +10,15 @@ from msgspec.structs import replace
 
 import p2pgan
 from p2pgan.gan.checkpoint import load
-from p2pgan.gan.sites._joint.site_table import SiteTable
+from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.node.work.gossip import CohortWork
+from p2pgan.plan.plan import model_of
+from p2pgan.plan.resume import stored_config
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.messages import Branch, Offer, Standing
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Averaged, PeerOutOfLine, RoundFinished, VectorMixed
-from p2pgan.run.plan import model_of
-from p2pgan.run.resume import stored_config
 from p2pgan.sim.virtual.faults import Outage
 from tests.sites import write_shaded
 from tools.reliability import clocks

@@ -13,10 +13,10 @@ import pytest
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.checkpoint import load
-from p2pgan.inspect.vectors.mixing import mixing_of
 from p2pgan.record.reader import read
 from p2pgan.sim.output import Finished
 from p2pgan.sim.virtual.standin import stand_in
+from p2pgan.views.vectors.mixing import mixing_of
 
 pytestmark = pytest.mark.slow
 

@@ -14,11 +14,11 @@ from p2pgan.node.saving import Resumption, write_checkpoint
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.roles import CohortNodes, CoordinatedNodes
 from p2pgan.sim.virtual.standin import StandInCohort, stand_in
 from tests.sim.virtual.worlds import Played, outage

@@ -28,7 +28,6 @@ from p2pgan.errors import CheckFailed, ConfigError, P2PGanError, RecordError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.gan.stores import origin_of
-from p2pgan.inspect.summary import summarise
 from p2pgan.record.reader import read
 from p2pgan.record.schema import (
     CheckpointSaved,
@@ -51,6 +50,7 @@ from p2pgan.sim.virtual.run import Progress, prepared, simulate
 from p2pgan.sim.virtual.standin import StandIn
 from p2pgan.sim.virtual.worker import VirtualWorker
 from p2pgan.types import NETS
+from p2pgan.views.summary import summarise
 
 pytestmark = pytest.mark.slow
 

@@ -16,10 +16,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.node.jobs import JobDone, NodeScores, NodeWork
 from p2pgan.node.work.gossip import CohortWork, Row
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.timeline import Timeline
 from p2pgan.sim.virtual.worker import LossPair, TrainingQueue, VirtualWorker, one_by_one, together
 from p2pgan.types import NETS, Net

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 import torch
 
-from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare
 from tools.studies import membership as attack_membership
 from tools.studies._settings import with_defaults
 from tools.studies.membership import by_images, by_neighbors, in_split_runs, measured

@@ -13,10 +13,10 @@ from functools import partial
 from typing import Final
 
 from p2pgan.gan.cohort import Trainees
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Obey, OutageHistory, Read, See
 from p2pgan.sim.virtual.checks.members import LinksHeal, MemberTablesHeal, PartialViewsHeal
 from p2pgan.sim.virtual.checks.nodes import (

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, NoReturn
 
 from p2pgan.errors import CheckFailed
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.record import schema
-from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.checks.story import Story
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.world import MachineStep, VirtualNode, World

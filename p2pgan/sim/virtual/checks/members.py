@@ -6,12 +6,12 @@ from typing import Final
 from p2pgan.node.members import timing_of
 from p2pgan.node.partial_views import has_partial_views
 from p2pgan.overlay.mending import adjacency_now
+from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol.links.joins_and_deaths import GONE
 from p2pgan.protocol.links.neighborhood import GREET_AGAIN_MAX_S, REFUSED_S
 from p2pgan.protocol.membership.hyparview import SHUFFLE_TURNS
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.settings import Timing
-from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant
 from p2pgan.sim.virtual.network import RECONNECT_MAX_S, SILENCE_S
 from p2pgan.sim.virtual.world import World

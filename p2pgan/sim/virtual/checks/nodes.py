@@ -11,9 +11,9 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import load
 from p2pgan.node.wire import CONTROL_QUEUE_MAX, HIGH_WATER_MARK, TALK_QUEUE_MAX
 from p2pgan.protocol import events as ev
-from p2pgan.protocol.gossip._fresh_pairs import REPEAT_S
-from p2pgan.protocol.gossip._pace import CATCH_UP_MAX, MATURE_MAX
+from p2pgan.protocol.gossip.fresh_pairs import REPEAT_S
 from p2pgan.protocol.gossip.last_step import PARTS_OF_WAIT
+from p2pgan.protocol.gossip.pace import CATCH_UP_MAX, MATURE_MAX
 from p2pgan.protocol.phases import Phase
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory

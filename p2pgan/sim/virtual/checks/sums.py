@@ -11,13 +11,13 @@ from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.common_sum import WORD
 from p2pgan.node.vectors import part
 from p2pgan.node.work.gossip import MixedArrival, parts_of
+from p2pgan.plan.merging import push_guard
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Summing
 from p2pgan.protocol.vectors.retransmission import RESEND_MAX_S
 from p2pgan.record import schema
-from p2pgan.run._merging import push_guard
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Obey, Read, See, handlers
 from p2pgan.sim.virtual.checks.members import HEALED_S, LEAVES
 from p2pgan.sim.virtual.world import MachineStep

@@ -6,9 +6,9 @@ import torch
 from torch import nn
 from torch.nn import functional
 
+from p2pgan.gan.joint import features as shared_features
+from p2pgan.gan.joint.features import SmallConvolution
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.sites._shared import features as shared_features
-from p2pgan.gan.sites._shared.features import SmallConvolution
 
 
 def normal(*shape):

@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from p2pgan.gan.sites._shared.lanes import lanes_on
+from p2pgan.gan.joint.lanes import lanes_on
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.gan.sites._shared.shampoo import RmsProp, Shampoo, step_all
+from p2pgan.gan.joint.shampoo import RmsProp, Shampoo, step_all
 
 
 def plain_shampoo(gradients, rate):

@@ -1,0 +1,225 @@
+"""The briefing before a run on a user's own images: images, model, time and traffic."""
+
+import math
+import time
+from collections import Counter
+from collections.abc import Iterator
+from itertools import product
+from statistics import fmean
+from typing import Final, NamedTuple
+
+from p2pgan.api.paths import data_dir
+from p2pgan.config.model_kind import model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.data.types import Say
+from p2pgan.plan.defaults import is_built_in
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import prepare_all
+from p2pgan.plan.promise import notice
+from p2pgan.plan.reading import has_own
+from p2pgan.plan.scoring_time import CLOSING_SCORINGS, sample_s
+from p2pgan.plan.traffic_formulas import communication
+from p2pgan.record.young import too_short
+from p2pgan.results.gaps import shortness
+from p2pgan.results.mask_check import route_lines
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, count_text, left_text
+
+_TRIAL_S: Final = 0.4
+"""CPU seconds for which a node trains to measure its speed."""
+
+_LISTED_CLASSES: Final = 10
+_COUNTED_ROUNDS: Final = 64
+
+
+_TRAINING_SHARE: Final = 0.88
+"""The share of a time limit that the start, scores, previews and checkpoints leave to training."""
+
+_ROUNDS_SHARE: Final = 0.95
+"""The share that trains of the time from a run's first round to its last."""
+
+
+class Forecast(NamedTuple):
+    """A prepared run, and the estimated wall-clock seconds for one iteration of all nodes."""
+
+    experiment: Experiment
+    iteration_s: float
+    is_one_node: bool = False
+    """Whether it is for a daemon, which gives the notice on privacy itself."""
+
+    @classmethod
+    def of(cls, experiment: Experiment, *, is_one_node: bool = False) -> "Forecast":
+        """Estimates the time per iteration by briefly training a throwaway copy of one node.
+
+        With `is_one_node`, the estimate is for a machine that runs only one of the nodes.
+        """
+        if experiment.model.kind.is_fitted:
+            return cls(experiment, 0.1 * len(experiment.nodes), is_one_node)
+        cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
+        experiment.model.family.skip_start(cohort)
+        cohort.train(1)
+        count, start_s = 0, time.thread_time()
+        while (spent_s := time.thread_time() - start_s) < _TRIAL_S:
+            cohort.train(2)
+            count += 2
+        nodes, threads = experiment.round_nodes, experiment.threads
+        if is_one_node:
+            nodes, threads = 1, experiment.config.daemon.threads
+        return cls(experiment, spent_s / count * nodes / min(nodes, threads), is_one_node)
+
+    def fitting(self, seconds: float) -> float:
+        """Returns the iterations that take so long."""
+        return seconds / self.iteration_s
+
+    def lines_in(self, minutes: float, done: int = 0, spent_s: float = 0.0) -> list[str]:
+        """Returns the `lines` of a run in lockstep whose start took `spent_s` of its `minutes`."""
+        plan, limit_s = self.experiment, 60 * minutes
+        closing_s = CLOSING_SCORINGS * sample_s(plan) * plan.config.score.samples
+        left_s = limit_s - spent_s - min(closing_s, limit_s / 2)
+        rounds_s = max(left_s, self.iteration_s)
+        fitting = self.fitting(_ROUNDS_SHARE * rounds_s)
+        lines = self.lines(math.ceil(fitting), done=done)
+        if self.starts_untrained:
+            lines += too_short(rounds_s / 60, fitting, done, other_s=spent_s + closing_s)
+        return lines
+
+    @property
+    def starts_untrained(self) -> bool:
+        """Whether the model counts its iterations from 0, so that a time can be `too_short`."""
+        plan = self.experiment
+        return not plan.config.start_from and bool(shortness(plan.model, plan.random_vectors["G"]))
+
+    def lines(self, iterations: int | None = None, *, done: int = 0) -> list[str]:
+        """Returns lines for the user on the model and the expected time and traffic.
+
+        The estimates are for `iterations` iterations, by default those of the whole run.
+        """
+        experiment, config = self.experiment, self.experiment.config
+        is_timed = config.minutes and not iterations
+        whole = math.ceil(self.fitting(experiment.limit_s)) if is_timed else config.iterations
+        iterations = iterations or whole
+        total_s, shape = self.iteration_s * iterations, experiment.model.image_shape
+        size = " x ".join(map(str, shape[1:]))
+        is_supervised = experiment.model.step == "own" and experiment.model.objective is not None
+        kind = ""
+        if len(shape) == 3 and not is_supervised:
+            kind = f" for {size} {'gray' if shape[0] == 1 else 'color'} images"
+        nodes = count_text(len(experiment.nodes), "node")
+        lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
+        lines += experiment.model.family.notes(config)
+        lines += route_lines(experiment)
+        if config.fl.secure and experiment.model.sites:
+            lines.append(
+                "warning: this generator keeps the sites apart, so `fl.secure` does not hide each "
+                "site's classes and their rounded sizes from the coordinator"
+            )
+        if config.train.conditional and model_kind(config.model).is_site_model and not done:
+            lines.append(
+                f"classes: {len(experiment.class_names)} (exports will include their names); "
+                "`--set train.conditional=false` trains without them"
+            )
+        lines += _table_warnings(experiment)
+        expected = f"expected: about {left_text(total_s)} for {count_text(iterations, 'iteration')}"
+        if is_timed:
+            made, limit = count_text(iterations, "iteration"), left_text(experiment.limit_s)
+            expected = f"expected: up to about {made} in {limit} on this machine"
+        each = communication(config)
+        sent = (each.worker_sends or 0) * each.with_coordinator
+        sent += round((each.between_workers or 0) * each.among_workers * _partners(experiment))
+        if sent:
+            sent = sent * iterations // config.iterations
+            rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
+            # A timed run may make fewer iterations, and its rounds may grow.
+            about = "up to about" if is_timed else "about"
+            expected += f"; each node sends {about} {bytes_text(sent)} ({rate})"
+            if config.final == "average":
+                expected += _final_traffic(experiment)
+        lines.append(expected)
+        if is_timed and self.starts_untrained:
+            fitting = self.fitting(_TRAINING_SHARE * experiment.limit_s)
+            lines += too_short(experiment.limit_s / 60, fitting)
+        return lines if self.is_one_node else [*lines, *notice(experiment)]
+
+
+def _partners(experiment: Experiment) -> float:
+    """Returns to how many others a node sends its networks after a round, on average."""
+    if not experiment.is_paired:
+        return min(experiment.config.exchange.fanout, len(experiment.nodes) - 1)
+    pairing = experiment.pairings.first
+    turns = product(experiment.nodes, range(min(pairing.period, _COUNTED_ROUNDS)))
+    return fmean([pairing.partner(node, round_) is not None for node, round_ in turns])
+
+
+def _table_warnings(experiment: Experiment) -> Iterator[str]:
+    """Yields the reasons why a generator's table of image counts will misrepresent some sites."""
+    table, chosen = experiment.size_table, experiment.algorithm
+    if table is None or not ("G" in chosen.mixed or chosen.is_split):
+        return
+    slots = [table.slot(node) for node in experiment.nodes]
+    if sharing := sum(count for count in Counter(slots).values() if count > 1):
+        yield (
+            f"warning: the generator tells at most {table.shape[1]} sites apart, so {sharing} "
+            "sites share their entry with another, which disturbs their images"
+        )
+
+
+def _final_traffic(experiment: Experiment) -> str:
+    """Returns the words on what a node sends in the averaging after training."""
+    groups = experiment.algorithm.last_step_groups
+    whole = bytes_text(sum(experiment.codecs[net].bytes for nets in groups for net in nets))
+    if experiment.is_paired:
+        return f", and at the end about twice {whole} for the mean of all nodes"
+    return f", and at the end {whole} in each of the rounds that make all nodes agree"
+
+
+def is_instant(config: RunConfig) -> bool:
+    """Returns whether the model is fitted in seconds, so that any time limit is met."""
+    return model_kind(config.model).is_fitted
+
+
+def survey_run(config: RunConfig, say: Say) -> Forecast:
+    """Reads the images of all nodes, reports their counts, and measures the training speed.
+
+    Raises:
+        P2PGanError: if the run cannot be prepared.
+    """
+    experiment = prepare_all(config, data_dir(), say)
+    # Each site has already reported its own counts, and a task's stream is not read in advance.
+    if not has_own(config) and not experiment.streams:
+        data, names = experiment.dataset, experiment.own_classes or experiment.dataset.class_names
+        counts = Counter([*data.labels.tolist(), *data.test_labels.tolist()])
+        listed = [f"`{name}` {counts[place]:,}" for place, name in enumerate(names)]
+        if len(listed) > _LISTED_CLASSES:
+            listed[_LISTED_CLASSES:] = [f"{len(listed) - _LISTED_CLASSES:,} more classes"]
+        say(
+            f"{len(data.images):,} images to train on and {len(data.test_images):,} for tests"
+            + (f": {', '.join(listed)}" if listed else "")
+        )
+    return Forecast.of(experiment)
+
+
+def brief(config: RunConfig, say: Say, *, is_virtual: bool = False) -> RunConfig | Experiment:
+    """Tells the user, through `say`, a new run's image counts, model, expected time and traffic.
+
+    It returns the run to start, which is prepared if that was needed.
+    On a built-in data set, it shows only the privacy guarantee of a mixture model, if one is used.
+    """
+    if config.virtual.train == "networks" and not is_built_in(config):
+        forecast = survey_run(config, lambda line: say(printable(line)))
+        experiment = forecast.experiment
+        if is_virtual and config.minutes:
+            fitting = experiment.limit_s / config.virtual.iteration_s
+            lines = forecast.lines(math.ceil(fitting))
+            if forecast.starts_untrained:
+                lines += too_short(config.minutes, fitting, is_virtual=True)
+        else:
+            lines = forecast.lines()
+    elif is_instant(config):
+        experiment = prepare_all(config, data_dir())
+        lines = notice(experiment)
+    else:
+        return config
+    for line in lines:
+        say(line)
+    # The trial has read from a task's streams, which the run must read from their beginning.
+    return config if experiment.streams else experiment

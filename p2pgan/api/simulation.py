@@ -1,0 +1,105 @@
+"""`p2pgan.simulate`: an overlay of nodes on this machine, in lockstep or in virtual time."""
+
+from pathlib import Path
+from typing import Literal, Unpack
+
+from p2pgan.api.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
+from p2pgan.api.arguments import read_arguments, with_settings
+from p2pgan.api.grids import recipe_layers
+from p2pgan.api.paths import PathLike, absolute, temporary
+from p2pgan.api.planning import plan_run
+from p2pgan.api.progress import stderr_lines
+from p2pgan.api.remarks import warn
+from p2pgan.api.resuming import resumed
+from p2pgan.api.run import Run
+from p2pgan.api.settings import Settings
+from p2pgan.api.starting import run_lockstep, run_virtual, with_warnings
+from p2pgan.api.time_limit import keeping_time
+from p2pgan.api.tracking import Track, Tracking
+from p2pgan.config.run import RunConfig
+from p2pgan.config.values import check
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.prepare import with_model
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.results import saved
+from p2pgan.sim.interrupt import deferred_sigterm
+
+
+@with_settings
+def simulate(
+    recipe: PathLike | None = None,
+    *,
+    nodes: int | None = None,
+    algorithm: AlgorithmLike | None = None,
+    overlay: OverlayLike | None = None,
+    data: Data | None = None,
+    model: ModelLike | None = None,
+    minutes: float | None = None,
+    clock: Literal["lockstep", "virtual"] = "lockstep",
+    out: PathLike | None = None,
+    resume: PathLike | None = None,
+    config: PathLike | None = None,
+    progress: bool = True,
+    track: Track = None,
+    **settings: Unpack[Settings],
+) -> Run:
+    """Trains an overlay of nodes on this machine, as `p2pgan simulate` does.
+
+    Ctrl-C, or a notebook's stop button, ends training after the current round. The run so far is
+    saved and returned with a warning, and `run.interrupted` is true.
+
+    >>> import p2pgan
+    >>> run = p2pgan.simulate(nodes=3, overlay="ring", iterations=20, train={"ema": 0.9})
+    >>> run.sample(4).shape
+    torch.Size([4, 1, 8, 8])
+
+    Args:
+        recipe: the name or file of a recipe, whose settings the other arguments override.
+        nodes: the number of nodes. By default that of `overlay` or `data`, or else 10.
+        algorithm: a name such as `gossip`, the default, or `fl-gan`; or your own.
+        overlay: a family such as `watts-strogatz:4,0.2`, a file, a networkx graph, or one for
+            each round of a schedule.
+        data: an array, a tensor, `(images, labels)`, a torch `Dataset`, a path, or a name such as
+            `mnist`, which is cut into shards; or a list with the images of each node.
+        model: a name, `(generator, discriminator)`, a `Model`, or a function that returns either.
+            Left out: a built-in one that fits the images.
+        minutes: the time to train for, instead of `iterations`; virtual time under that clock.
+        clock: `lockstep`: all nodes step together. `virtual`: each at its own pace, with the
+            machines, links and faults of `virtual={...}`.
+        out: the run directory, new or empty. Left out: one that is removed when Python ends.
+        resume: the directory of a simulation to resume with its stored settings. `iterations` is
+            the new total; pass `data` in memory and your own code again.
+        config: a TOML file of settings; arguments win over it.
+        progress: whether to show progress on stderr or in a notebook.
+        track: where to log while it runs: `tensorboard[:FOLDER]`, `wandb[:PROJECT]`,
+            `mlflow[:EXPERIMENT]`, or a list of them.
+        settings: any other key of the configuration, tables as dictionaries.
+    Raises:
+        P2PGanError: for settings that cannot be run, and files that cannot be read or written.
+    """
+    named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
+    given = read_arguments({**settings, **named, "data": data, "minutes": minutes}, config)
+    target: Path | RunDirectory | None
+    wanted: RunConfig | Experiment
+    if resume is None:
+        tracking = Tracking(track)
+        layers = recipe_layers(None if recipe is None else str(recipe))
+        briefing = stderr_lines() if progress else None
+        wanted, minutes = plan_run(given.sources, clock, warn, briefing, *layers)
+        planned = wanted if isinstance(wanted, RunConfig) else wanted.config
+        if given.images is not None:
+            given.warn_of_fitting(with_model(planned))
+        path = target = temporary(planned.algorithm) if out is None else absolute(out)
+    else:
+        check(not isinstance(resume, bool), "resume", "the directory of the run to resume", resume)
+        path = absolute(resume)
+        old = resumed(path, given.sources.given(), out=out, recipe=recipe, wanted_clock=clock)
+        warn("; ".join(old.notes))
+        tracking, wanted, clock = Tracking(track, resumed=path), old.config, old.clock
+        target, minutes = None if old.is_over else old.directory, old.minutes
+    with tracking, deferred_sigterm():
+        if target is not None and clock == "virtual":
+            run_virtual(wanted, target, tracking, progress)
+        elif target is not None:
+            run_lockstep(wanted, target, tracking, progress, watch=keeping_time(wanted, minutes))
+    return with_warnings(Run(saved.Run.open(path), given.images))

@@ -1,0 +1,155 @@
+"""Withdraws a site from a run's result, and words what that erases and what it cannot."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+
+from p2pgan.config.model_kind import model_kind
+from p2pgan.config.sites import node_of
+from p2pgan.daemon.directory import node_lock
+from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.overlay import files as overlay_files
+from p2pgan.overlay.editions import history_of
+from p2pgan.plan.slots import size_table_of
+from p2pgan.plan.splits import forget_split
+from p2pgan.record.rundir import earlier_runs, note_withdrawal, withdrawn
+from p2pgan.record.writer import exclusive
+from p2pgan.results.erasure import Erasure
+from p2pgan.results.saved import Run
+from p2pgan.stored.results import recorded_part
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text
+from p2pgan.types import COORDINATOR
+from p2pgan.views.site_names import site_names
+
+
+@dataclass(frozen=True, kw_only=True)
+class Withdrawal:
+    """The withdrawal of one site from the result in one directory, before it is carried out."""
+
+    run: Run
+    node: str
+    erasure: Erasure
+    has_rotated: bool
+    """Whether parts may have trained on other sites' images than their own."""
+
+    @classmethod
+    def of(cls, run: Run, site: str) -> "Withdrawal":
+        """Plans the withdrawal of the site with this name or node id. It changes nothing.
+
+        Raises:
+            P2PGanError: if the run has no such site, or its generator cannot do without it.
+        """
+        if not model_kind(run.config.model).side:
+            raise ConfigError(
+                message="nothing can be erased: this model does not tell the sites' data apart",
+                at=str(run.directory),
+                hint="train again without that site",
+            )
+        if part := recorded_part(run.directory.path, site, run.model.sites[1]):
+            erasure = Erasure(directory=run.directory, model=run.model, slots=[part.slot])
+            return cls(run=run, node=site, erasure=erasure, has_rotated=part.has_rotated)
+        names, table = site_names(run.directory), size_table_of(run.config, run.model, run.overlay)
+        node, nodes = node_of(names, site), _known_nodes(run)
+        if node not in nodes:
+            known = [names.get(one, one) for one in nodes]
+            raise unknown_name(ConfigError, "a site of the run", site, known, "SITE")
+        others = [one for one in nodes if one != node and one not in withdrawn(run.directory)]
+        if twin := next((one for one in others if table.slot(one) == table.slot(node)), None):
+            message = f"the generator does not tell `{site}` from `{names.get(twin, twin)}`"
+            raise ConfigError(message=message, at="SITE", hint="train again without that site")
+        # A daemon's directory may hold no other checkpoint than that of the site itself.
+        is_spare = bool({*run.saved_nodes} - {node})
+        erasure = Erasure(
+            directory=run.directory,
+            model=run.model,
+            slots=[table.slot(node)],
+            nodes=[node] * is_spare,
+        )
+        has_rotated = bool(algorithm(run.config.algorithm).swapped or run.config.start_from)
+        return cls(run=run, node=node, erasure=erasure, has_rotated=has_rotated)
+
+    def check(self) -> None:
+        """Raises a `ConfigError` unless the directory has a result that can do without the site."""
+        at = str(self.run.directory)
+        if not any(one._leaves_a_generator() for one in (self, *self._of_earlier_results())):
+            message = "no generator here makes the images of any other site, so none would be left"
+            raise ConfigError(message=message, at=at, hint="delete the whole directory instead")
+
+    def _leaves_a_generator(self) -> bool:
+        erasure, directory = self.erasure, self.run.directory
+        last = (directory.checkpoint(one) for one in {*self.run.saved_nodes} - {*erasure.nodes})
+        return any(erasure.held_slots(path) - {*erasure.slots} for path in last)
+
+    def _of_earlier_results(self) -> Iterator["Withdrawal"]:
+        for earlier in (Run.open(one.path) for one in earlier_runs(self.run.directory)):
+            if earlier.model.sites and self.node in _known_nodes(earlier):
+                yield Withdrawal.of(earlier, self.node)
+
+    def carry_out(self) -> None:
+        """Erases the site, here and in all earlier results.
+
+        Raises:
+            P2PGanError: if the run is still running, or a file cannot be replaced or deleted.
+        """
+        directory = self.run.directory
+        with ExitStack() as locks:
+            locks.enter_context(exclusive(directory.path))
+            for folder in directory.path.glob("nodes/*/"):
+                locks.enter_context(node_lock(directory, folder.name))
+            note_withdrawal(directory, self.node, is_finished=False)
+            self.erasure.carry_out()
+            forget_split(directory, self.node)
+            note_withdrawal(directory, self.node, is_finished=True)
+        for earlier in self._of_earlier_results():
+            earlier.carry_out()
+
+    def erased(self) -> Iterator[str]:
+        """Yields a line for each kind of thing that the withdrawal erases."""
+        erasure = self.erasure
+        own, _ = self.run.model.family.erasure(has_rotated=self.has_rotated)
+        yield f"in every checkpoint, {own}, so that its images are not sampled any more"
+        if self.run.class_names:
+            yield "the image counts of any class that no other site has, which is then refused"
+        if any(path.parent.name in erasure.nodes for path in erasure.checkpoints()):
+            yield "the checkpoints of the site's own node"
+        if pictures := erasure.pictures():
+            yield f"{count_text(len(pictures), 'file')} with stored samples or previews"
+        if earlier := earlier_runs(self.run.directory):
+            yield f"the same in the earlier results in {earlier[0].path.parent}"
+        if outputs := erasure.outputs():
+            yield f"{count_text(len(outputs), 'file')} of exports, samples and audits here"
+        yield "any damaged checkpoint, and the weights that the run began with"
+        yield "the record of which images the site has held out"
+        yield "the state for resuming, so only a new run with `--from` can train further"
+
+    def remaining(self) -> Iterator[str]:
+        """Yields a line for each kind of thing that the withdrawal cannot erase."""
+        _, learned = self.run.model.family.erasure(has_rotated=self.has_rotated)
+        if learned:
+            yield learned
+        yield "exports, samples and reports elsewhere, and any other copy of the run"
+        if self.run.class_names:
+            yield "the names of its classes, which the settings still list"
+        yield "the site's name and scores in the log, and any of its images on this machine"
+
+    def lines(self) -> list[str]:
+        """Returns both lists for the user."""
+        name = site_names(self.run.directory).get(self.node, self.node)
+        lines = [
+            f"withdrawing `{name}` from {self.run.directory} erases:",
+            *(f"  {line}" for line in self.erased()),
+            "it cannot erase:",
+            *(f"  {line}" for line in self.remaining()),
+        ]
+        return [*map(printable, lines)]
+
+
+def _known_nodes(run: Run) -> list[str]:
+    """Returns the nodes that have trained in a run, also those that joined it later."""
+    nodes = [*run.overlay.nodes, *run.saved_nodes, *withdrawn(run.directory)]
+    nodes += history_of(run.overlay).sites
+    for path in sorted(run.directory.path.glob(f"nodes/*/{run.directory.overlay_json.name}")):
+        nodes += overlay_files.read(path).nodes
+    return [node for node in dict.fromkeys(nodes) if node != COORDINATOR]

@@ -1,0 +1,354 @@
+"""Decides which differences of a comparison are real and which method wins, and says so.
+
+A *contest* is among the groups along one axis of the grid. Its *leader* has the lowest FID of those
+that may win, and meets each other group in a t-test on the seeds that both have. A seed fixes the
+shards, the first weights and the latents of the scores, so pairing removes much of the chance.
+"""
+
+import math
+import statistics
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, Literal, NamedTuple
+
+from p2pgan.comparison.cells import aligned_table, metric_text, value_text
+from p2pgan.comparison.read import GridResults, Group, Row
+from p2pgan.data.datasets import DATASETS
+from p2pgan.text.escaping import markdown_code, markdown_text
+from p2pgan.text.wording import count_text, figure_text, number_text
+
+FALSE_ALARM: Final = 0.05
+"""The chance that a contest of equal methods finds a difference. All pairs share it evenly."""
+
+SEEDS_MAX: Final = 100
+"""The most seeds that are suggested for deciding a difference."""
+
+NEGLIGIBLE: Final = 0.1
+"""Methods count as equal if `SEEDS_MAX` seeds would not decide, and their gap is below this."""
+
+_SEEDS_MIN: Final = 3
+"""What to suggest while a single seed gives no spread to estimate from."""
+
+_POWER: Final = 0.84
+"""The normal quantile of 80 %, the chance with which the suggested seeds decide."""
+
+COPIES: Final = "quality.copies.mean"
+
+Flaw = Literal["", "copies", "diverged"]
+
+_FLAWS = {"copies": "cannot win: it copies", "diverged": "cannot win: it diverged"}
+
+
+class Gap(NamedTuple):
+    """How much higher a group's FID is than the leader's."""
+
+    seeds: int
+    """The number of seeds that both have."""
+    is_relative: bool
+    """Whether the figures are shares of the leader's FID, which needs positive scores."""
+    mean: float
+    low: float
+    high: float
+    """The ends of the confidence interval; infinite with one seed."""
+    more_seeds: int | None
+    """The further seeds that would probably decide; 0 if it is decided, `None` if too many."""
+
+    @property
+    def is_real(self) -> bool:
+        return self.low > 0 or self.high < 0
+
+
+class Entry(NamedTuple):
+    """A group in a contest."""
+
+    group: Group
+    name: str
+    flaw: Flaw
+    """Why it cannot win, whatever its FID."""
+    gap: Gap | None
+    """`None` for the leader, and for a group that has no seed in common with it."""
+
+
+class Contest(NamedTuple):
+    """The groups along one axis of a grid, with the leader first and the flawed ones last."""
+
+    among: Mapping[str, Any]
+    """The values of the other axes."""
+    entries: Sequence[Entry]
+
+    @property
+    def winner(self) -> Entry | None:
+        """The leader, if it is better beyond chance than all rivals that may win, and has any."""
+        leader, *others = self.entries
+        is_ahead = all(one.flaw or (one.gap and one.gap.low > 0) for one in others)
+        has_rivals = not all(one.flaw for one in others)
+        return leader if is_ahead and has_rivals and not leader.flaw else None
+
+    def to_dict(self) -> dict[str, Any]:
+        entries = [
+            {
+                "name": one.name,
+                "flaw": one.flaw or None,
+                "gap": one.gap and {**one.gap._asdict(), "is_decided": one.gap.is_real},
+            }
+            for one in self.entries
+        ]
+        winner = self.winner and self.winner.name
+        return {"among": {**self.among}, "winner": winner, "entries": entries}
+
+
+def paired(leader: Mapping[int, float], other: Mapping[int, float], tests: int = 1) -> Gap | None:
+    """Compares two methods' FIDs by seed, as one of so many `tests`; `None` without a common seed.
+
+    FIDs vary in proportion to their size, so the test is on their logarithms.
+    """
+    from scipy.special import stdtrit  # slow to import
+
+    def reach(seeds: int) -> float:
+        return float(stdtrit(seeds - 1, 1 - FALSE_ALARM / (2 * tests)))
+
+    if not (pairs := [(leader[seed], other[seed]) for seed in leader if seed in other]):
+        return None
+    is_relative, count = min(map(min, pairs)) > 0, len(pairs)
+    scale = math.log if is_relative else float
+    gaps = [scale(theirs) - scale(ours) for ours, theirs in pairs]
+    mean, half = statistics.fmean(gaps), math.inf
+    needed: int | None = _SEEDS_MIN - count
+    if count > 1:
+        deviation = statistics.stdev(gaps)
+        half = reach(count) * deviation / math.sqrt(count)
+        enough = (
+            seeds - count
+            for seeds in range(count + 1, SEEDS_MAX + 1)
+            if abs(mean) * math.sqrt(seeds) > (reach(seeds) + _POWER) * deviation
+        )
+        needed = 0 if abs(mean) > half else next(enough, None)
+    ends = [mean, mean - half, mean + half]
+    mean, low, high = (_as_share(one) if is_relative else one for one in ends)
+    if needed is None and (max(-low, high) > NEGLIGIBLE if is_relative else half > 0):
+        needed = count  # the gap may only seem small, so the seeds are doubled
+    return Gap(count, is_relative, mean, low, high, needed)
+
+
+def _as_share(logarithm: float) -> float:
+    return math.expm1(logarithm) if logarithm < 700 else math.inf  # it would overflow
+
+
+def lacks_tests(comparison: GridResults) -> bool:
+    """Returns whether the runs have too few test images to judge their generators."""
+    rows = [row.figures for row in comparison.rows if "uncertainty.margin" in row.figures]
+    return bool(rows) and all(figures["uncertainty.margin"] is None for figures in rows)
+
+
+def flaw_of(group: Group) -> Flaw:
+    """Returns whether any run of a group has diverged, or copies its training images."""
+    if group.diverged:
+        return "diverged"
+    shares = (
+        (row.figures.get(COPIES), row.figures.get("quality.copies_limit.mean"))
+        for row in group.whole
+    )
+    return "copies" if any(one and limit and one > limit for one, limit in shares) else ""
+
+
+def contests(comparison: GridResults) -> list[Contest]:
+    """Returns the contests among the methods, and among the values of each varied setting.
+
+    Numbers of nodes compete only if nothing else varies. Groups whose scores do not compare, such
+    as those of different scorers, never meet.
+    """
+    if lacks_tests(comparison):
+        return []
+    found, figure = [], f"{comparison.judged}.fid.mean"
+    for axes in (["method", *comparison.manifest.vary], ["nodes"]):
+        for axis in axes:
+            for among, named in _lines(comparison, axis):
+                names = {group.key: name for name, group in named.items()}
+                found += [
+                    _contest(among, {names[one.key]: one for one in groups}, figure)
+                    for groups in scored_alike(named.values(), comparison)
+                    if len(groups) > 1
+                ]
+        if found:
+            break
+    return found
+
+
+def winners(decided: Iterable[Contest]) -> set[object]:
+    """Returns the keys of the groups that win every contest in which they take part."""
+    won: dict[object, bool] = {}
+    for contest in decided:
+        for entry in contest.entries:
+            won[entry.group.key] = won.get(entry.group.key, True) and entry is contest.winner
+    return {key for key, has_won in won.items() if has_won}
+
+
+def _lines(comparison: GridResults, axis: str) -> Iterator[tuple[dict[str, Any], dict[str, Group]]]:
+    """Yields each line of the grid along `axis`: what is fixed, and its finished groups by name.
+
+    A group that lacks an axis, as one node with all images lacks `nodes`, lies on all its lines.
+    """
+    places = [
+        ({"method": one.name, **({"nodes": one.nodes} if one.nodes > 1 else {}), **one.vary}, one)
+        for one in comparison.groups
+        if one.whole
+    ]
+    places = [(place, group) for place, group in places if axis in place]
+    rests = [{key: value for key, value in place.items() if key != axis} for place, _ in places]
+    lines = [rest for rest in rests if not any(_is_part(rest, o) and rest != o for o in rests)]
+    for among in {repr(line): line for line in lines}.values():
+        on_it = (one for one, rest in zip(places, rests, strict=True) if _is_part(rest, among))
+        label = "{}" if axis == "method" else f"{axis}={{}}"
+        yield among, {label.format(place[axis]): group for place, group in on_it}
+
+
+def _is_part(some: Mapping[str, Any], whole: Mapping[str, Any]) -> bool:
+    return all(key in whole and whole[key] == value for key, value in some.items())
+
+
+def scored_alike(groups: Iterable[Group], comparison: GridResults) -> list[list[Group]]:
+    """Divides finished groups into those whose FIDs compare.
+
+    A seed chooses a user's test images, so only runs with the same seed can tell groups apart.
+    """
+    classes: list[tuple[dict[int, object], list[Group]]] = []
+    for group in groups:
+        scored = (row for row in group.whole if row.state != "diverged")
+        own = {row.cell.seed: _yardstick(row, comparison) for row in scored}
+        for known, members in classes:
+            if all(own[seed] == known[seed] for seed in own.keys() & known.keys()):
+                known.update(own)
+                members.append(group)
+                break
+        else:
+            classes.append((own, [group]))
+    return [members for _, members in classes]
+
+
+def _yardstick(row: Row, comparison: GridResults) -> object:
+    """Returns what two runs must share for their FIDs to compare."""
+    is_thorough = comparison.judged == "quality"
+    dataset, scorer = row.settings.get("dataset"), row.settings.get("scorer")
+    samples = row.figures.get("quality.samples" if is_thorough else "scores.fid.samples")
+    # Models of other sizes see a user's test images differently, which shows in their own FID.
+    real = row.figures.get(f"{comparison.real_prefix}fid")
+    return dataset, scorer, samples, None if dataset in DATASETS else figure_text(real)
+
+
+def _contest(among: Mapping[str, Any], groups: Mapping[str, Group], figure: str) -> Contest:
+    fids = {
+        name: {
+            row.cell.seed: fid
+            for row in group.whole
+            if (fid := row.figures.get(figure)) is not None
+        }
+        for name, group in groups.items()
+    }
+    is_positive = all(fid > 0 for one in fids.values() for fid in one.values())
+    mean = statistics.geometric_mean if is_positive else statistics.fmean
+
+    def place(name: str) -> tuple[bool, float]:
+        return bool(flaw_of(groups[name])), mean(fids[name].values()) if fids[name] else math.inf
+
+    leader, *others = sorted(groups, key=place)
+    pairs = math.comb(len(groups), 2)  # chance has picked the leader, so any pair could have met
+    gaps = {name: paired(fids[leader], fids[name], pairs) for name in others}
+    names = (leader, *others)
+    return Contest(among, [Entry(groups[n], n, flaw_of(groups[n]), gaps.get(n)) for n in names])
+
+
+def contests_text(comparison: GridResults, contests: Sequence[Contest]) -> str:
+    """Returns a sentence and a table for each contest; empty if there is none."""
+    if not contests:
+        return ""
+    parts = ["## Which differences are beyond chance"]
+    if not any(_has_spread(one) or any(e.flaw for e in one.entries) for one in contests):
+        contests = contests[:1]  # with one seed, all would say the same
+    for contest in contests:
+        if contests[1:] and contest.among:
+            parts.append(_heading(contest))
+        parts.append(_sentence(contest))
+        if _has_spread(contest):
+            parts.append(_table(comparison, contest))
+    return "\n\n".join(filter(None, [*parts, " ".join(_notes(comparison, contests))]))
+
+
+def _has_spread(contest: Contest) -> bool:
+    return any(one.gap and one.gap.seeds > 1 for one in contest.entries)
+
+
+def _heading(contest: Contest) -> str:
+    return "### " + ", ".join(f"{key} {value_text(value)}" for key, value in contest.among.items())
+
+
+def _sentence(contest: Contest) -> str:
+    leader, *others = contest.entries
+    name = markdown_code(leader.name)
+    undecided = [one for one in others if not (one.flaw or (one.gap and one.gap.low > 0))]
+    if leader.flaw:
+        return "There is no winner, because each one copies its training images or has diverged."
+    if all(one.flaw for one in others):
+        words = f"Only {name} neither copies its training images nor has diverged."
+    elif contest.winner:
+        words = f"**{name} wins.**"
+    elif all(one.gap and one.gap.seeds == 1 for one in undecided):
+        words = (
+            "There is no winner: one seed cannot tell a difference from chance. Try `--seeds 3`."
+        )
+    else:
+        words = f"There is no winner: the seeds cannot tell {name} from {_names(undecided, 'or')}."
+    copying = [one for one in others if one.flaw == "copies"]
+    return words + (f" Training images are copied by {_names(copying, 'and')}." if copying else "")
+
+
+def _names(entries: Sequence[Entry], word: str) -> str:
+    *first, last = (markdown_code(one.name) for one in entries)
+    return f"{', '.join(first)} {word} {last}" if first else last
+
+
+def _table(comparison: GridResults, contest: Contest) -> str:
+    has_copies = COPIES in comparison.figures
+    rows = [
+        [
+            markdown_text(one.name),
+            metric_text(one.group, f"{comparison.judged}.fid.mean"),
+            *[metric_text(one.group, COPIES)] * has_copies,
+            _gap_text(one.gap) if one.gap else "",
+            _verdict(one) if place else _FLAWS.get(one.flaw, ""),
+        ]
+        for place, one in enumerate(contest.entries)
+    ]
+    return aligned_table(
+        ["", "FID", *["copies"] * has_copies, "above the first, by seed", "verdict"], rows
+    )
+
+
+def _gap_text(gap: Gap) -> str:
+    decimals = 1 if abs(gap.mean) < 0.01 else 0
+    mean, low, high = (
+        f"{one:+,.{decimals}%}" if gap.is_relative else number_text(one)
+        for one in (gap.mean, gap.low, gap.high)
+    )
+    return f"{mean} ({low} to {high})" if gap.seeds > 1 else mean
+
+
+def _verdict(entry: Entry) -> str:
+    gap = entry.gap
+    if entry.flaw or gap is None:
+        return _FLAWS.get(entry.flaw, "no seed in common")
+    if gap.is_real:
+        return "worse" if gap.mean > 0 else "better on the common seeds"
+    if gap.more_seeds is None:
+        return f"equal within {NEGLIGIBLE:.0%}"
+    return f"undecided; try {count_text(gap.more_seeds, 'more seed')}"
+
+
+def _notes(comparison: GridResults, contests: Sequence[Contest]) -> Iterator[str]:
+    if any(map(_has_spread, contests)):
+        yield (
+            f"Runs are paired by seed. The intervals of a table hold together with "
+            f"{1 - FALSE_ALARM:.0%} confidence, for these test images."
+        )
+    if COPIES in comparison.figures:
+        yield "A copy is a sample nearer to a training image than 99% of the test images are."
+    elif not comparison.scorer:
+        yield "Copies of training images were not measured; `score.final_samples` does that."

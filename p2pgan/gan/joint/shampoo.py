@@ -1,0 +1,148 @@
+"""The optimizers of a site model's generator: Shampoo for weights, and RMSprop for biases.
+
+Shampoo (Gupta, Koren and Singer 2018) whitens a weight's gradient along each of its dimensions, so
+that rare directions are learned as fast as common ones. Here each dimension's covariance is
+estimated from the gradient whitened along the others, and every step has the same length.
+
+A GPU needs about as long to start an operation on one such tensor as to compute it, so all
+optimizers of a kind take their steps together.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from typing import ClassVar, Final, Self
+
+import torch
+from torch import Tensor
+
+from p2pgan.devices import to_device
+
+_SIDE_MAX: Final = 256
+"""A longer dimension is not whitened, since that would cost more than the gradient."""
+
+_OBSERVE_EVERY, _REFRESH_EVERY, _EARLY_STEPS = 4, 32, 16
+"""The steps between updates of the covariances and of their roots, after the early steps."""
+
+_MEMORY: Final = 0.92
+_DAMPING: Final = 1e-4
+
+
+class Optimizer(ABC):
+    """Updates one tensor."""
+
+    def step(self, gradient: Tensor, rate: float, number: int) -> None:
+        """Takes the step `number`, from 1."""
+        self.step_together([self], [gradient], [rate], number)
+
+    @classmethod
+    @abstractmethod
+    def step_together(
+        cls, group: list[Self], gradients: list[Tensor], rates: list[float], number: int
+    ) -> None:
+        """Lets some optimizers of this kind take their steps, each with its gradient and rate."""
+
+
+def step_all(
+    optimizers: Sequence[Optimizer],
+    gradients: Sequence[Tensor],
+    rates: Sequence[float],
+    number: int,
+) -> None:
+    """Lets optimizers of any kinds take the step `number`, each with its gradient and rate."""
+    for kind in dict.fromkeys(type(one) for one in optimizers):
+        places = [place for place, one in enumerate(optimizers) if type(one) is kind]
+        group = [optimizers[place] for place in places]
+        kind.step_together(
+            group,
+            [gradients[place] for place in places],
+            [rates[place] for place in places],
+            number,
+        )
+
+
+class Shampoo(Optimizer):
+    """Updates one weight, seen as a tensor of outputs, places in the kernel, and inputs."""
+
+    STATE: ClassVar = {"covariances": "_covariances", "roots": "_roots"}
+
+    def __init__(self, weight: Tensor) -> None:
+        self._weight = weight.detach().view(len(weight), -1, weight.shape[-1])
+        sides = {axis: n for axis, n in enumerate(self._weight.shape) if 1 < n <= _SIDE_MAX}
+        self._covariances = {axis: weight.new_zeros(n, n) for axis, n in sides.items()}
+        self._roots = {axis: torch.eye(n).to(weight) for axis, n in sides.items()}
+        """The inverse square root of each covariance."""
+
+    @classmethod
+    def step_together(
+        cls, group: list[Self], gradients: list[Tensor], rates: list[float], number: int
+    ) -> None:
+        """After the early steps, each step has its rate as its root mean square."""
+        pairs = [
+            (one, g.reshape(one._weight.shape)) for one, g in zip(group, gradients, strict=True)
+        ]
+        is_early = number < _EARLY_STEPS
+        if is_early or number % _OBSERVE_EVERY == 0:
+            for one, gradient in pairs:
+                one._observe(gradient, max(1 / number, 1 - _MEMORY) if is_early else 1 - _MEMORY)
+        if number % _REFRESH_EVERY == 0 or number.bit_count() == 1:
+            covariances = [matrix for one in group for matrix in one._covariances.values()]
+            roots = [one._roots[axis] for one in group for axis in one._covariances]
+            _refresh(roots, covariances, max(_DAMPING, 1 / number**2))
+        changes = [_whitened(gradient, one._roots) for one, gradient in pairs]
+        norms = torch.stack(torch._foreach_norm(changes)) + 1e-20
+        for one, change, norm, rate in zip(group, changes, norms, rates, strict=True):
+            length = rate * min(1, number / _EARLY_STEPS) * change.numel() ** 0.5
+            one._weight.addcdiv_(change, norm, value=-length)
+
+    def _observe(self, gradient: Tensor, share: float) -> None:
+        for axis, covariance in self._covariances.items():
+            others = {other: root for other, root in self._roots.items() if other != axis}
+            rows = _whitened(gradient, others).movedim(axis, 0).flatten(1)
+            products = rows @ rows.T
+            covariance.lerp_(products / (products.diagonal().mean() + 1e-30), share)
+
+
+def _refresh(roots: list[Tensor], covariances: list[Tensor], damping: float) -> None:
+    """Computes the inverse square roots on the CPU, with one transfer in each direction."""
+    if not roots:
+        return
+    sizes, found = [root.numel() for root in roots], []
+    # A diverged gradient must reach the weights, where the run notices it.
+    joined = torch.cat([one.flatten() for one in covariances]).cpu().nan_to_num(0, 0, 0)
+    for root, covariance in zip(roots, torch.split(joined, sizes), strict=True):
+        damped = covariance.view(root.shape) + damping * torch.eye(len(root))
+        values, vectors = torch.linalg.eigh(damped)
+        found.append((vectors * values.clamp(min=damping).rsqrt() @ vectors.T).flatten())
+    pieces = torch.split(to_device(torch.cat(found), roots[0].device), sizes)
+    torch._foreach_copy_([root.view(-1) for root in roots], pieces)
+
+
+def _whitened(tensor: Tensor, roots: Mapping[int, Tensor]) -> Tensor:
+    """Multiplies a tensor of three dimensions by a symmetric matrix along some of them."""
+    for axis, root in roots.items():
+        if axis == 0:
+            tensor = (root @ tensor.flatten(1)).view(tensor.shape)
+        else:
+            tensor = root @ tensor if axis == 1 else tensor @ root
+    return tensor
+
+
+class RmsProp(Optimizer):
+    """Updates one bias, as Adam does without momentum, at half the weights' rate."""
+
+    STATE: ClassVar = {"squares": "_squares"}
+    _MEMORY: Final = 0.99
+
+    def __init__(self, bias: Tensor) -> None:
+        self._bias, self._squares = bias.detach(), torch.zeros_like(bias)
+
+    @classmethod
+    def step_together(
+        cls, group: list[Self], gradients: list[Tensor], rates: list[float], number: int
+    ) -> None:
+        squares = [one._squares for one in group]
+        torch._foreach_lerp_(squares, torch._foreach_mul(gradients, gradients), 1 - cls._MEMORY)
+        roots = torch._foreach_sqrt(squares)
+        torch._foreach_add_(roots, 1e-9)
+        lengths = [-rate / 2 * (1 - cls._MEMORY**number) ** 0.5 for rate in rates]
+        torch._foreach_addcdiv_([one._bias for one in group], gradients, roots, lengths)

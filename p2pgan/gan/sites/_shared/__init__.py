@@ -1,1 +1,0 @@
-"""What several families of site models use. Nothing here imports a family."""

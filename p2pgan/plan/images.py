@@ -1,0 +1,421 @@
+"""Loads the images of a run's nodes: shards of one data set, or each node's own images.
+
+A daemon reads its own images from `data`. A simulation of the same nodes reads them from the
+subfolders of `sites:PATH`. Both give a node the same shard, test images and labels.
+"""
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import msgspec
+import numpy as np
+
+from p2pgan.config.model_kind import model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import OF_SINGLE
+from p2pgan.config.values import check
+from p2pgan.data.datasets import DATASETS, FOLDER, MEMORY, OWN, SITES, Dataset, kind_of, load
+from p2pgan.data.examples import read_examples
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.fitting import fitted_arrays
+from p2pgan.data.images.rules import room_for
+from p2pgan.data.memory import is_held
+from p2pgan.data.own import OwnImages, own_of_examples
+from p2pgan.data.site_places import existing_folder, folder_at, site_places
+from p2pgan.data.split import Split
+from p2pgan.data.types import Indices, Say
+from p2pgan.errors import ConfigError, DataError
+from p2pgan.gan.models import USUAL_MODEL, model, task_of
+from p2pgan.overlay.graph import composed
+from p2pgan.plan.min_patients import without_unlisted
+from p2pgan.plan.reading import check_labeled, read_sites, reading_rules, wanted_shape
+from p2pgan.seeds import EVERYONE, stream
+from p2pgan.types import SITE_SEPARATOR
+from p2pgan.user_code import is_own
+
+BY_HEART: Final = 200
+"""With fewer training images than this, a discriminator reveals them: in three of four pairs, it
+rates one above an unseen image of the same class."""
+
+_UNITS: Final = ("image", "file", "patient")
+"""The values of `Dataset.unit`, from the weakest on."""
+
+Site = TypeVar("Site")
+
+
+def unheard(line: str) -> None:
+    """Discards `line`. It is the default for callbacks that show messages to the user."""
+
+
+@dataclass(frozen=True, eq=False)
+class RunImages:
+    """The images that this process has loaded, with the indices that belong to each node."""
+
+    dataset: Dataset
+    whole: Dataset
+    """The full data set. `dataset` is a subset of it if the setting `images` limits the count."""
+    classes: tuple[str, ...] = ()
+    """Class names by label, for a node's own or in-memory images."""
+    sites: Mapping[str, tuple[Indices, Indices | None]] = field(default_factory=dict)
+    """Positions of the training images of each node, and of the test images that only it has."""
+    plan: str | None = None
+    """The value of `site.plan` by which the images were read."""
+
+
+def drawn_by_content(images: np.ndarray, purpose: bytes) -> np.ndarray:
+    """Hashes each image to a number in [0, 1) that does not depend on any other image."""
+    digests = (hashlib.blake2b(one.tobytes(), digest_size=6, key=purpose) for one in images)
+    return np.array([int.from_bytes(one.digest()) / 2**48 for one in digests])
+
+
+def shared_images(
+    config: RunConfig,
+    shape: tuple[int, int, int],
+    data_dir: Path,
+    say: Say = unheard,
+    stored: Sequence[Split] | None = None,
+) -> RunImages:
+    """Loads the one data set that will be split among the nodes.
+
+    Images are resized to `shape`, but built-in ones only for a user's GAN. `say` receives notes for
+    the user. A score or an audit gives the splits that the run has `stored`.
+
+    Raises:
+        DataError: if the data set is missing, damaged, or smaller than the setting `images`.
+    """
+    is_labelled = config.dataset in DATASETS and config.site.labels
+    check(
+        not is_labelled,
+        "--labels",
+        "your own images, since a built-in data set cannot take a label file",
+        config.dataset,
+    )
+    classes: tuple[str, ...] = ()
+    wanted, (kind, _, path) = wanted_shape(config, shape, stored), config.dataset.partition(":")
+    plan = config.site.plan
+    if is_held(config.dataset):
+        sites, plan = read_sites(config, wanted, unheard)
+        held = _alone(config, sites)
+        whole, classes = replace(held.whole, name=MEMORY), held.classes
+    elif wanted.is_exact and kind == FOLDER and (exact := read_examples(folder_at(path, data_dir))):
+        whole = replace(own_of_examples(exact, wanted, path, say).dataset, name=FOLDER)
+    elif kind == FOLDER:
+        place, note = existing_folder(path, data_dir)
+        sites, plan = read_sites(config, replace(wanted, is_shared=True), say, place)
+        whole = replace(sites[""].dataset, name=FOLDER, note=note, class_names=sites[""].classes)
+    else:
+        whole = load(config.dataset, data_dir)
+        if resizes_built_in(config):
+            say(f"data: `{whole.name}` is resized from {whole.image_shape} to the model's {shape}")
+            whole = _resized(whole, shape, config)
+    if whole.note:
+        say(f"data: {whole.note}")
+    dataset = whole
+    if config.images is not None:
+        dataset = whole.reduced(config.images, stream(config.seed, EVERYONE, "images"))
+    return RunImages(dataset, whole, classes, plan=plan)
+
+
+def resizes_built_in(config: RunConfig) -> bool:
+    """Returns whether a user's GAN makes images of another shape than its built-in data set has."""
+    name = config.model or ""
+    is_users_gan = is_own(name) and task_of(name) in ("gan", "autograd")
+    if not is_users_gan or config.dataset not in DATASETS or config.data is not None:
+        return False
+    shape, usual = (model(one).image_shape for one in (name, USUAL_MODEL[config.dataset]))
+    return shape != usual and shape[0] in (1, 3) and min(shape[1:]) > 1
+
+
+def _resized(data: Dataset, shape: tuple[int, int, int], config: RunConfig) -> Dataset:
+    images, tests = (
+        fitted_arrays(reading_rules(config), [ArrayPart(part, ())], shape).pixels
+        for part in (data.images, data.test_images)
+    )
+    return replace(data, images=images, test_images=tests)
+
+
+def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
+    """Loads the images that a coordinator scores against, when its workers' data are private.
+
+    If the coordinator was given no images, the result is an empty data set.
+
+    Raises:
+        ConfigError: if a conditional run has no `classes`, or a setting needs a common data set.
+        DataError: if the images cannot be read.
+    """
+    if config.data is not None or kind_of(config.dataset) == SITES:
+        images = own_images(config, shape, say)
+        return replace(images, dataset=replace(images.dataset, name=OWN), sites={})
+    check_apart(config)
+    if config.train.conditional and not config.classes:
+        raise ConfigError(
+            message="the run is conditional, but the coordinator does not know the class names",
+            at="classes",
+            hint='list them in the settings or the overlay file, as in `classes = ["a", "b"]`',
+        )
+    scores = "does not score"
+    if config.score.shared:
+        scores = "does not score until its workers have shared statistics of theirs"
+    say(f"this coordinator has no test images, and {scores}; give it some with `--data PATH`")
+    return without_images(OWN, shape, config.classes)
+
+
+def without_images(
+    name: str, shape: tuple[int, int, int], classes: tuple[str, ...] = ()
+) -> RunImages:
+    """Returns an empty data set."""
+    images, labels = np.zeros((0, *shape), np.uint8), np.zeros(0, np.int64)
+    nothing = Dataset(name, images, labels, images, labels, classes=max(1, len(classes)))
+    return RunImages(nothing, nothing, classes)
+
+
+def own_images(
+    config: RunConfig, shape: tuple[int, int, int], say: Say, stored: Sequence[Split] | None = None
+) -> RunImages:
+    """Loads this node's own images, or those of all simulated sites, fitted to `shape`.
+
+    A score or an audit gives the splits that the run has `stored`.
+
+    Raises:
+        ConfigError: for settings that do not apply to own images, or if the node has none.
+        DataError: if they cannot be read.
+    """
+    check_apart(config)
+    if config.data is None and kind_of(config.dataset) != SITES:
+        raise ConfigError(
+            message="this node has no images of its own to train on",
+            at="--data",
+            hint="give the path of its images, such as `--data ./scans`",
+        )
+    wanted = wanted_shape(config, shape, stored)
+    try:
+        sites, plan = read_sites(config, wanted, say)
+    except DataError:
+        is_site = config.data is not None
+        read = is_site and without_unlisted(config, wanted, say)
+        if not read:
+            raise
+        sites, plan = read
+    images = _joined(config, sites) if config.data is None else _alone(config, sites)
+    return replace(images, plan=plan)
+
+
+def with_plan(config: RunConfig, images: RunImages) -> RunConfig:
+    """Returns `config` with the plan by which `images` were read, so that the run stores it."""
+    site = msgspec.structs.replace(config.site, plan=images.plan or config.site.plan)
+    return msgspec.structs.replace(config, site=site)
+
+
+def _alone(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
+    (own,) = sites.values()
+    check_labeled(config, {"": own})
+    return RunImages(own.dataset, own.dataset, own.classes)
+
+
+def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
+    """Joins the data sets of all sites into one, and records which indices belong to each site."""
+    owns = list(sites.values())
+    classes = max((own.classes for own in owns), key=len)
+    check_labeled(config, sites)
+    data, scratch = [own.dataset for own in owns], reading_rules(config).scratch
+    forms = {
+        f"inputs {d.images.shape[1:]} with targets {d.training_targets.shape[1:]} of "
+        f"{d.training_targets.dtype}"
+        for d in data
+    }
+    if len(forms) > 1 or len({d.targets is None for d in data}) > 1:
+        message = f"the nodes' data differ in shape or type: {' versus '.join(sorted(forms))}"
+        raise DataError(message=message, at="data", hint="convert all nodes' data to one format")
+    arrays: dict[str, Any] = {
+        field: _stacked(data, field, scratch)
+        for name in ("images", "labels", "targets", "masks")
+        for field in (name, f"test_{name}")
+        if getattr(data[0], field) is not None
+    }
+    splits = tuple(split for d in data for split in d.splits)
+    whole = Dataset(SITES, **arrays, classes=max(1, len(classes)), splits=splits)
+    if any(d.patients is not None for d in data):
+        each = [d.patients_of(np.arange(len(d.images))) * len(data) + n for n, d in enumerate(data)]
+        tested = [_test_patients(d) * len(data) + n for n, d in enumerate(data)]
+        unit = min((d.unit for d in data), key=_UNITS.index)
+        whole = replace(
+            whole, patients=np.concatenate(each), test_patients=np.concatenate(tested), unit=unit
+        )
+    places: dict[str, tuple[Indices, Indices]] = {}
+    begin = test_begin = 0
+    for node, part in zip(sites, data, strict=True):
+        end, test_end = begin + len(part.images), test_begin + len(part.test_images)
+        places[node] = np.arange(begin, end), np.arange(test_begin, test_end)
+        begin, test_begin = end, test_end
+    return RunImages(whole, whole, classes, places)
+
+
+def _test_patients(data: Dataset) -> np.ndarray:
+    if data.test_patients is None:
+        return len(data.images) + np.arange(len(data.test_images))
+    return data.test_patients
+
+
+def _stacked(data: Sequence[Dataset], field: str, scratch: Path | None) -> np.ndarray:
+    """Concatenates one array of each data set. A large result is backed by a file in `scratch`."""
+    parts: list[np.ndarray] = [getattr(one, field) for one in data]
+    if len(parts) == 1:
+        return parts[0]
+    shape = (sum(map(len, parts)), *parts[0].shape[1:])
+    room = room_for(shape, scratch) if parts[0].dtype == np.uint8 else None
+    return np.concatenate(parts, out=room)
+
+
+def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
+    """Returns `images` with each site's data assigned to one node of the overlay.
+
+    Args:
+        images: the images of a run in which each node has its own.
+        nodes: the ids of the overlay's nodes.
+        at: the path of the sites, for errors.
+    Raises:
+        DataError: if the numbers of sites and nodes differ.
+    """
+    data, sites = images.dataset, images.sites
+    if not sites:  # this process is one node; it has no other node's images
+        whole = np.arange(len(data.images)), np.arange(len(data.test_images))
+        return replace(images, sites=dict.fromkeys(nodes, whole))
+    if len(sites) != len(nodes):
+        is_list = is_held(at.removeprefix(f"{SITES}:"))
+        raise DataError(
+            message=f"the run has {len(nodes)} nodes, but the number of "
+            f"{'data sets given' if is_list else 'site folders'} is {len(sites)}",
+            at="data" if is_list else at,
+            hint="leave out `--nodes`, or use an overlay with one node per site",
+        )
+    return replace(images, sites=dealt(sites, nodes))
+
+
+def dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
+    """Maps each node id to one value of `sites`: by name if all names match, else in order."""
+    by_name = {composed(name): site for name, site in sites.items()}
+    if by_name.keys() != {*map(composed, nodes)}:
+        return dict(zip(nodes, sites.values(), strict=True))
+    return {node: by_name[composed(node)] for node in nodes}
+
+
+def numbered(images: RunImages, outputs: int) -> RunImages:
+    """Relabels images whose class names are numbers, so that the class "3" gets the label 3.
+
+    Labels then match a classifier's `outputs` even at a node that lacks some classes. If any name
+    is not a number below `outputs`, the images are returned unchanged.
+    """
+    names, data = images.classes, images.dataset
+    if not names or not all(name.isdecimal() and int(name) < outputs for name in names):
+        return images
+    new = np.array([int(name) for name in names])
+    data = replace(
+        data, labels=new[data.labels], test_labels=new[data.test_labels], classes=outputs
+    )
+    return replace(images, dataset=data, whole=data, classes=tuple(map(str, range(outputs))))
+
+
+def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
+    """Returns `config` in the form that may be shared with other nodes.
+
+    The private `data` path is removed, and `classes` is filled in from `images` if training uses
+    labels.
+    """
+    if config.data is not None and config.uses_labels and not config.classes:
+        names = ", ".join(f"`{name}`" for name in images.classes)
+        say(f"the class names are sent to other nodes, so that all use the same classes: {names}")
+    kind, _, path = config.dataset.partition(":")
+    place = path if is_held(path) else Path(path).expanduser().absolute()
+    if path.endswith(SITE_SEPARATOR):
+        place = "".join(f"{each.absolute()}{SITE_SEPARATOR}" for _, each in site_places(Path(path)))
+    dataset = f"{SITES}:{place}" if kind == SITES else OWN
+    if config.data is not None and images.plan and config.site.plan is None:
+        say(f"to read their images alike, other nodes need `--set site.plan='{images.plan}'`")
+    return msgspec.structs.replace(
+        with_plan(config, images),
+        data=None,
+        dataset=OWN if config.data is not None else dataset,
+        classes=images.classes if config.uses_labels else config.classes,
+    )
+
+
+def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> None:
+    """Warns through `say` about nodes with very few training images.
+
+    A node has too few if a discriminator would memorize them, or if they do not fill a batch.
+
+    Raises:
+        DataError: if a node has less than one batch and differential privacy is on.
+    """
+    batch, is_alone = config.batch_size or 1, kind_of(config.dataset) == OWN
+    names = site_names(config, tuple(shards))
+    for node, shard in [*shards.items()][: 1 if is_alone else None]:
+        whose = "" if is_alone else f" of `{names[node]}`"
+        if task_of(config.model) == "own":  # the shard holds only a sample of a task's examples
+            continue
+        if len(shard) < BY_HEART and not (config.privacy.is_on or config.scorer in OF_SINGLE):
+            say(
+                f"warning: {len(shard)} images{whose} to train on: with fewer than {BY_HEART}, the "
+                "networks may memorize them, and reveal them when they leave the site"
+            )
+        if len(shard) >= batch:
+            continue
+        if config.privacy.is_on:
+            raise DataError(
+                message=f"differential privacy needs at least one batch of {batch} images per "
+                f"node, but there are only {len(shard)} images{whose}",
+                at="--batch-size",
+                hint="use a smaller batch size",
+            )
+        # A large batch may yet give way to the small one.
+        size = "" if model_kind(config.model).traits.has_large_batch else f" of {batch}"
+        say(
+            f"warning: {len(shard)} images{whose} to train on, fewer than a batch{size}: "
+            "batches will repeat images, so a smaller `--batch-size` is cheaper"
+        )
+
+
+def check_apart(config: RunConfig) -> None:
+    """Rejects `partition`, `images` and `exchange_epochs`, which need one common data set.
+
+    It is called for runs in which each node has its own images.
+    """
+    usual = RunConfig()
+    for key, hint in (
+        ("partition", "leave it out; each node trains on all of its own images"),
+        ("images", "leave it out; each node trains on all of its own images"),
+        ("exchange_epochs", "use `--exchange-every`, since epochs differ between unequal shards"),
+    ):
+        value = getattr(config, key)
+        if value != getattr(usual, key):
+            raise ConfigError(
+                message=f"cannot use `{key}={value}` when each node has its own data set",
+                at=f"--{key.replace('_', '-')}",
+                hint=hint,
+            )
+
+
+def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
+    """Returns the name of each node's site, or the node's id if the site has no name."""
+    kind, _, path = config.dataset.partition(":")
+    names = (
+        [name for name, _ in site_places(Path(path))] if kind == SITES and not is_held(path) else []
+    )
+    return dealt({name: name for name in (names if len(names) == len(nodes) else nodes)}, nodes)
+
+
+def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None:
+    """Returns the path of the images of `node` in a run with `dataset=sites:PATH`.
+
+    Returns `None` for other kinds of data sets, or if `node` is not among `nodes`.
+
+    Raises:
+        DataError: if the folder no longer exists.
+    """
+    kind, _, path = config.dataset.partition(":")
+    if kind != SITES or node not in nodes:
+        return None
+    return str(dealt(dict(site_places(Path(path))), nodes)[node])

@@ -1,0 +1,215 @@
+"""What a new run takes from the checkpoint that it starts from, and what it cannot change."""
+
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from p2pgan.config.image_form import COMMON_READING
+from p2pgan.config.inherited import (
+    OF_CLASSES,
+    OF_PATIENTS,
+    carried_config,
+    carried_settings,
+    for_other_site,
+)
+from p2pgan.config.mask_labels import MASK_KEYS
+from p2pgan.config.model_kind import model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import RUN_TABLE, flat, read_tables, value_of
+from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, about_of, encode, load
+from p2pgan.gan.models import BUILT_IN, model
+from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.plan.fingerprint import fingerprint_of
+from p2pgan.record.rundir import EARLIER, RunDirectory, earlier_runs
+from p2pgan.text.wording import names_text
+
+SHAPING: Final = {
+    "size": "its size",
+    "site.color": "its color",
+    "model": "its model",
+    "masks": "whether it makes masks",
+    "mask_labels": "the labels of its masks",
+    "train.conditional": "whether it has classes",
+    "train.projection": "how it is told the classes",
+}
+"""The settings that shape the networks, each with the words for what it decides."""
+
+
+def header_of_start(config: RunConfig) -> CheckpointHeader | None:
+    """Returns the header of the checkpoint `start_from`, if that is set and can be read."""
+    return about_of(Path(config.start_from).expanduser()) if config.start_from else None
+
+
+def is_built_in(about: CheckpointHeader) -> bool:
+    """Returns whether a checkpoint's header is enough to build a model that can go on with it."""
+    kind = model_kind(about.model)
+    return about.model in BUILT_IN or (kind.side > 0 and not kind.traits.is_private)
+
+
+def earlier_config(checkpoint: str | Path | None) -> RunConfig | None:
+    """Returns the settings that a checkpoint carries, or else those of the run that it lies in.
+
+    Raises:
+        ConfigError: if they are invalid.
+    """
+    path = Path(checkpoint or "").expanduser()
+    if not checkpoint or (about := about_of(path)) is None:
+        return None
+    if about.settings:
+        return carried_config(about.settings, str(path))
+    run_toml = RunDirectory(path.resolve().parent.parent.parent).run_toml
+    tables = read_tables(run_toml) if run_toml.is_file() else {}
+    is_its_run = tables.get(RUN_TABLE, {}).get("name") == about.run
+    return carried_config(flat(tables), str(run_toml)) if is_its_run else None
+
+
+def inherited(earlier: RunConfig, config: RunConfig, given: Collection[str]) -> dict[str, Any]:
+    """Returns the `earlier` run's settings that `config` takes, unless they are `given`."""
+    keys = [*OF_CLASSES, *_changed(earlier, MASK_KEYS)]
+    if earlier.site.aspect:  # that run has read users' images
+        keys += ["site.fit", "site.aspect"]
+        rest = {*COMMON_READING, *OF_PATIENTS} - {"site.together", *keys}
+        if {*given} & {"site.window", "site.axis"}:  # the plan and the units follow from these
+            rest -= {"site.plan", "site.units"}
+        keys += _changed(earlier, sorted(rest))
+    values = {key: value_of(earlier, key) for key in keys}
+    return {key: [*one] if isinstance(one, tuple) else one for key, one in values.items()}
+
+
+def _changed(config: RunConfig, keys: Iterable[str]) -> list[str]:
+    return [key for key in keys if value_of(config, key) != value_of(RunConfig(), key)]
+
+
+def cannot_change(what: str, at: str) -> ConfigError:
+    """Returns the error for a change that no trained generator survives."""
+    return ConfigError(
+        message=f"a trained generator cannot change {what}",
+        at=at,
+        hint="leave that as it was, or begin a new generator: without `--from`, or in a group "
+        "with `p2pgan overlay new GROUP --fresh`",
+    )
+
+
+def check_unchanged(before: Mapping[str, Any], now: Mapping[str, Any]) -> None:
+    """Raises `ConfigError` if a setting that shapes the networks is in both, and differs."""
+    for key, name in SHAPING.items():
+        was, value = (_spelled(key, one.get(key)) for one in (before, now))
+        if was and value and was != value:
+            raise cannot_change(f"{name}: `{key}` was {was}, and is now {value}", key)
+
+
+def _spelled(key: str, value: Any) -> str:
+    """Returns a value as `--set` takes it, or "" if it leaves the choice open."""
+    if value in (None, "auto"):
+        return ""
+    if key == "model" and (kind := model_kind(value)).side:  # slots and labels follow from the run
+        return kind.with_slots(0).name.partition("-masks")[0]
+    return ",".join(map(str, value)) if isinstance(value, list | tuple) else str(value).lower()
+
+
+def check_fits(config: RunConfig, given: Collection[str]) -> None:
+    """Raises `ConfigError` if the user asks for networks that `start_from` cannot become."""
+    about = header_of_start(config)
+    if about is None or not is_built_in(about):
+        return
+    channels, side, _ = model(about.model).image_shape
+    before = {"model": about.model, "size": side, "site.color": "color" if channels > 1 else "gray"}
+    earlier = earlier_config(config.start_from)
+    if earlier and model(about.model).sites:
+        before["train.conditional"] = earlier.train.conditional
+        if len(earlier.mask_labels) != len(config.mask_labels):  # other values may mean the same
+            before["mask_labels"] = earlier.mask_labels
+    check_unchanged(before, {key: value_of(config, key) for key in before if key in given})
+
+
+def renames_classes(config: RunConfig, known: Collection[str], named: Collection[str]) -> bool:
+    """Returns whether `named` gives other names to the labels of a model that cannot add any."""
+    is_fixed = not model_kind(config.model).traits.gathers_classes
+    return is_fixed and len(named) == len(known) and {*named} != {*known}
+
+
+def with_new_classes(config: RunConfig, known: tuple[str, ...], found: Iterable[str]) -> list[str]:
+    """Returns the classes of a run that goes on with the `known` ones, which keep their labels.
+
+    Raises:
+        ConfigError: if some of those `found` are new, and the model cannot learn more.
+    """
+    added = [name for name in found if name not in known]
+    if added and not model_kind(config.model).traits.gathers_classes:
+        what = f"its classes unless it is a `joint-` model, and it lacks {names_text(added)}"
+        raise cannot_change(what, "classes")
+    return [*known, *added]
+
+
+@dataclass(frozen=True)
+class StartFile:
+    """A checkpoint without its state for resuming, and with the settings that it needs."""
+
+    header: CheckpointHeader
+    networks: Checkpoint
+
+    @classmethod
+    def read(cls, path: Path) -> "StartFile":
+        """Reads a checkpoint of any model.
+
+        Raises:
+            P2PGanError: if it is damaged, has no generator, or has diverged.
+        """
+        saved, header = load(path, None), about_of(path)
+        vectors = {**saved.vectors, "G": saved.generator}
+        if header is None or not all(vector_P.isfinite().all() for vector_P in vectors.values()):
+            message = "the checkpoint has diverged: its weights are not finite"
+            raise CheckpointError(message=message, at=str(path))
+        if earlier := earlier_config(path):
+            header = msgspec.structs.replace(header, settings=carried_settings(earlier))
+        bare = replace(saved, vectors=vectors, ema=None, kept={}, state=b"", rating=None)
+        return cls(header, bare)
+
+    @cached_property
+    def fingerprint(self) -> str:
+        return fingerprint_of(self.networks.generator)
+
+    def content(self) -> bytes:
+        return encode(self.networks, self.header)
+
+    def for_neighbor(self, algorithm: str) -> "StartFile":
+        """Returns what may leave the site in a run of this algorithm.
+
+        A discriminator does so only if both the earlier run and this one exchange theirs.
+        """
+        settings, vectors = self.header.settings or {}, {**self.networks.vectors}
+        for name in (algorithm, settings.get("algorithm", "")):
+            if name not in ALGORITHMS or "D" not in ALGORITHMS[name].mixed:
+                vectors.pop("D", None)
+        header = msgspec.structs.replace(self.header, settings=for_other_site(settings))
+        return StartFile(header, replace(self.networks, vectors=vectors, local=b""))
+
+
+def earlier_iterations(directory: RunDirectory, config: RunConfig) -> int:
+    """Returns for how long the generator that a run has started from was trained, in all editions.
+
+    Of the editions before a site has joined, it knows at most the last one.
+    """
+    home = directory.path.resolve()
+    home = home.parent.parent if home.parent.name == EARLIER else home
+    results: dict[str, tuple[int, RunDirectory]] = {}
+    for run in earlier_runs(RunDirectory(home)) if config.start_fingerprint else ():
+        for path in run.path.glob("nodes/*/checkpoint.safetensors"):
+            with suppress(CheckpointError):
+                saved = load(path, None)
+                results[fingerprint_of(saved.generator)] = saved.iterations, run
+    total, fingerprint = 0, config.start_fingerprint
+    while fingerprint in results:
+        iterations, directory = results.pop(fingerprint)
+        total += iterations
+        fingerprint = read_tables(directory.run_toml).get("start_fingerprint", "")
+    # The path in a daemon's settings names the start of whichever edition is the latest.
+    given = None if config.start_fingerprint else config.start_from
+    start = about_of(Path(given).expanduser() if given else directory.start)
+    return total + (start.iterations if start else 0)

@@ -1,0 +1,400 @@
+"""MD-GAN's generator, discriminators and payloads, the same for simulators and daemons."""
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.compression.formats import WORD_BYTES, numbers, words
+from p2pgan.config.run import RunConfig
+from p2pgan.errors import RemoteProtocolError
+from p2pgan.gan.cohort import adam_of, game_of
+from p2pgan.gan.judges import Opinion, Reminder, rule_of, together
+from p2pgan.gan.latents import LatentSource
+from p2pgan.gan.md_gan import Batches, Fakes, Source, combined, dense, kept_values, sparse
+from p2pgan.gan.model import Model
+from p2pgan.gan.models import model
+from p2pgan.gan.networks import Network
+from p2pgan.gan.players import Player
+from p2pgan.gan.training_step import Critics, Game
+from p2pgan.mixing.md_gan import batch_count, batches_of, first_places
+from p2pgan.mixing.robust import aggregate, rule_for
+from p2pgan.pixels import scaled
+from p2pgan.plan.batches import RealBatches
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.plan import for_classes
+from p2pgan.seeds import EVERYONE, stream
+from p2pgan.types import COORDINATOR
+
+
+@dataclass(frozen=True)
+class Parties:
+    """Builds the one generator and the several discriminators of an MD-GAN run.
+
+    Discriminators move between workers, so each is identified by an index from 0, its `slot`.
+    """
+
+    experiment: Experiment
+
+    @property
+    def config(self) -> RunConfig:
+        return self.experiment.config
+
+    @property
+    def discriminators(self) -> int:
+        """The number of discriminators in the run."""
+        return self.experiment.round_nodes
+
+    @property
+    def batches(self) -> int:
+        """The number of image batches that the generator makes per iteration (k in MD-GAN)."""
+        if self.judge_together:
+            return 2
+        return batch_count(self.config.md.batches, self.discriminators, self.config.md.logarithm)
+
+    def batches_of(self, slot: int) -> tuple[int, int]:
+        """Returns the indices of the two generated batches that discriminator `slot` receives.
+
+        It gives feedback on the first and trains on the second. Unless `judges.rule` is `mean`, all
+        discriminators get the same two.
+        """
+        return (0, 1) if self.judge_together else batches_of(slot, self.batches)
+
+    @property
+    def own_batches(self) -> int:
+        """The number of batches generated at a time for one discriminator in asynchronous runs."""
+        return min(2, self.batches)
+
+    @cached_property
+    def kinds(self) -> tuple[Model, ...]:
+        """The models that supply discriminator architectures: `md.models`, or the run's model.
+
+        Discriminators cycle through them by index.
+        """
+        return tuple(for_classes(model(name), self.config) for name in self.config.md.models) or (
+            self.experiment.model,
+        )
+
+    def model(self, slot: int) -> Model:
+        """Returns the model that supplies the architecture of discriminator number `slot`."""
+        return self.kinds[slot % len(self.kinds)]
+
+    def network(self, slot: int) -> Network:
+        """Returns the architecture of discriminator number `slot`."""
+        return self.model(slot).discriminator
+
+    def draws(self) -> np.random.Generator:
+        """Returns a new seeded RNG that decides which worker holds which discriminator."""
+        return stream(self.config.seed, COORDINATOR, "moves")
+
+    @property
+    def batch_shape(self) -> tuple[int, int, int, int]:
+        """The shape of a batch, `(B, C, H, W)`."""
+        assert self.config.batch_size is not None
+        return (self.config.batch_size, *self.experiment.model.image_shape)
+
+    def generator_row(self) -> Tensor:
+        """Returns the generator's initial flat weights, as a matrix with one row.
+
+        With `train.ema`, the row also holds a second copy as the moving average.
+        """
+        return self.experiment.initial_rows(1)["G"]
+
+    def source(self, row_1E: Tensor) -> Source:
+        """Returns the coordinator's trainer, which generates batches and learns from feedback.
+
+        `row_1E` holds the generator's weights, as `generator_row` returns them.
+        """
+        config = self.config.train
+        player = Player(
+            self.experiment.model.generator,
+            row_1E,
+            adam_of(config, self.experiment.model, "G"),
+            config.ema,
+        )
+        player.load()
+        latents = self.experiment.latents([COORDINATOR])
+        return Source(player, latents, self.batch_shape[0], self.config.md.staleness)
+
+    def discriminator_row(self, slot: int) -> Tensor:
+        """Returns the initial state of discriminator number `slot`, as a `(1, 3P)` matrix.
+
+        The row holds its P flat weights, followed by zeros for Adam's two moments.
+        """
+        node = str(slot) if self.config.md.initial == "different" else EVERYONE
+        rng = stream(self.config.seed, node, "discriminators")
+        vector_P = self.network(slot).initial_vector(rng, self.config.train.init)
+        if self.model(slot).name == self.experiment.model.name:
+            vector_P = self.experiment.given_vectors.get("D", vector_P)
+        row = torch.cat([vector_P, torch.zeros(2 * len(vector_P))])
+        return row[None].to(self.experiment.device)
+
+    def critics(self, network: Network, rows_NE: Tensor) -> Critics:
+        """Returns a trainer for several discriminators with the architecture `network`.
+
+        `rows_NE` has one row of weights and Adam moments for each, as from `discriminator_row`.
+        """
+        player = Player(network, rows_NE, adam_of(self.config.train, self.experiment.model, "D"))
+        player.load()
+        return Critics(self.game, player)
+
+    def real(self, workers: Sequence[str]) -> RealBatches:
+        """Returns a new source of batches of real images for each of `workers`."""
+        return self.experiment.batches(workers)
+
+    def proportions(self, workers: Sequence[str]) -> LatentSource:
+        """Returns each worker's seeded source of the random factors for a gradient penalty.
+
+        The factors interpolate between real and generated images.
+        """
+        return self.experiment.latents(workers)
+
+    @property
+    def game(self) -> Game:
+        """The losses that the generator and the discriminators minimize."""
+        return game_of(self.config.train, self.config.judges.generated_share)
+
+    @property
+    def judge_together(self) -> bool:
+        """Whether all discriminators rate the same batch and also send their logits.
+
+        That is so for every `judges.rule` but `mean`, since those rules combine the logits.
+        """
+        return self.config.judges.rule != "mean"
+
+    def step(
+        self,
+        source: Source,
+        sent: Mapping[int, Batches],
+        feedback: Mapping[int, Opinion],
+        reminder: Reminder | None = None,
+    ) -> None:
+        """Updates the generator with the discriminators' feedback.
+
+        Asynchronous runs take one step per feedback, in order. Other runs take one combined step.
+
+        Args:
+            source: the generator's trainer.
+            sent: the batches that each discriminator received, by its index.
+            feedback: each discriminator's gradient with respect to those images, by its index.
+            reminder: an optional loss term against forgetting what lost workers taught.
+        """
+        slots = list(feedback) if self.config.md.asynchronous else list(feedback)[:1]
+        for slot in slots:
+            if self.config.md.asynchronous:
+                batches, gradient = (
+                    source.again(sent[slot], 1),
+                    feedback[slot].gradient[None].clone(),
+                )
+            else:
+                batches, gradient = sent[slot], self.combined(feedback)
+            if reminder is not None:
+                gradient += reminder.gradient(batches.images, batches.z_KBZ)
+            source.learn(batches, gradient)
+
+    def combined(self, feedback: Mapping[int, Opinion]) -> Tensor:
+        """Merges the discriminators' feedback into one gradient per generated batch.
+
+        Args:
+            feedback: each discriminator's gradient with respect to the images, by its index.
+        Returns:
+            A tensor `(K, B, C, H, W)`, for K batches of B images.
+        """
+        if self.judge_together:
+            weights_J = torch.tensor([self._weight(slot) for slot in feedback])
+            rule, loss = rule_of(self.config.judges), self.game.loss.fooling
+            weights_J = weights_J.to(self.experiment.device)
+            judged = together(list(feedback.values()), weights_J, rule, loss)
+            return torch.stack([judged, torch.zeros_like(judged)])
+        judged_of = [self.batches_of(slot)[0] for slot in feedback]
+        gradients = [opinion.gradient for opinion in feedback.values()]
+        return combined(gradients, judged_of, self.batches, self._merge)
+
+    def _weight(self, slot: int) -> float:
+        """Returns how much the feedback of discriminator number `slot` counts.
+
+        It is the image count of its worker, or 1 if discriminators move between workers.
+        """
+        if self.config.md.moves:
+            return 1.0
+        return float(len(self.experiment.shards[self._first_places[slot]]))
+
+    @cached_property
+    def _first_places(self) -> Mapping[int, str]:
+        return first_places(self.experiment.nodes, self.discriminators, self.draws())
+
+    @cached_property
+    def _merge(self) -> Callable[[Tensor], Tensor] | None:
+        rule = rule_for(self.config.robust, "G")
+        return None if rule is None else partial(aggregate, rule)
+
+
+# --------------------------------------------------------------------------------------------------
+# The payloads of MD-GAN: float32 numbers, one part after another.
+#
+# A discriminator receives two batches, one to learn from and one to judge. Each has `B C H W`
+# values and, in a conditional run, `B` labels. Feedback has `B C H W` values. With `md.share`, it
+# has the kept values and then their positions, which float32 holds exactly below 2^24.
+# Discriminators that judge together put `B` logits before it.
+#
+# With `md.images=bytes`, a batch's images are a scale followed by one byte per value, padded with
+# zeros to whole words. Labels stay float32, so that there may be any number of classes.
+#
+# Shape letters: B batch, C H W image.
+
+
+@dataclass(frozen=True)
+class Payloads:
+    """Encodes and decodes MD-GAN's messages: generated batches, and feedback on them."""
+
+    shape: tuple[int, int, int, int]
+    """The shape of a batch, `(B, C, H, W)`."""
+    classes: int
+    """The number of classes; 0 if no labels are sent."""
+    share: float
+    """The fraction of a feedback's values that is sent."""
+    logits: bool = False
+    """Whether logits are sent."""
+    has_bytes: bool = False
+    """Whether generated images travel as a byte per value."""
+
+    @classmethod
+    def of(cls, parties: Parties) -> "Payloads":
+        classes = parties.experiment.model.classes if parties.config.train.conditional else 0
+        md, logits = parties.config.md, parties.judge_together
+        return cls(parties.batch_shape, classes, md.share, logits, md.images == "bytes")
+
+    @property
+    def values(self) -> int:
+        """The number of pixel values in one batch of images, `B * C * H * W`."""
+        return math.prod(self.shape)
+
+    @property
+    def batches_bytes(self) -> int:
+        """Size of the two batches that a discriminator receives."""
+        return 2 * WORD_BYTES * (self._image_words + self.labels)
+
+    @property
+    def labels(self) -> int:
+        """The number of labels in a batch."""
+        return self.shape[0] if self.classes else 0
+
+    @property
+    def _image_words(self) -> int:
+        return 1 + math.ceil(self.values / WORD_BYTES) if self.has_bytes else self.values
+
+    @property
+    def feedback_bytes(self) -> int:
+        """The size in bytes of a discriminator's feedback on one batch."""
+        values = self.values if self.share == 1 else 2 * kept_values(self.values, self.share)
+        return WORD_BYTES * (self.logit_values + values)
+
+    @property
+    def logit_values(self) -> int:
+        """The number of logits at the start of a feedback message."""
+        return self.shape[0] if self.logits else 0
+
+    def batch(self, images: Tensor, labels_B: Tensor) -> bytes:
+        """Encodes one batch `(B, C, H, W)` and its labels."""
+        labels = words(labels_B) if self.classes else b""
+        if not self.has_bytes:
+            return words(images) + labels
+        scale, pixels = _rounded(images)
+        padding = bytes(-self.values % WORD_BYTES)
+        return words(scale) + pixels.cpu().numpy().tobytes() + padding + labels
+
+    def as_received(self, images: Tensor) -> Tensor:
+        """Returns batches `(..., B, C, H, W)` as workers decode them, after any rounding."""
+        return _restored(*_rounded(images)) if self.has_bytes else images
+
+    def batch_values(self, data: bytes, device: torch.device | str = "cpu") -> Tensor:
+        """Decodes a message of generated batches into one flat tensor.
+
+        The tensor holds the first batch's pixels and labels, followed by those of any second.
+        """
+        values = numbers(data, device)
+        if not self.has_bytes:
+            return values
+        batches = values.view(-1, self._image_words + self.labels)
+        scales, pixels, labels = batches.tensor_split([1, self._image_words], 1)
+        images = _restored(scales, pixels.view(torch.uint8)[:, : self.values])
+        return torch.cat([images, labels], 1).flatten()
+
+    def batches(self, data: bytes, device: torch.device) -> tuple[Fakes, Fakes]:
+        """Decodes a message into the two generated batches that a discriminator receives.
+
+        It trains on the first and gives feedback on the second. Each is `(1, B, C, H, W)`.
+        """
+        learnt, judged = self.batch_values(data, device).chunk(2)
+        return self._fakes(learnt), self._fakes(judged)
+
+    def feedback(self, opinion: Opinion) -> bytes:
+        """Encodes a discriminator's gradient with respect to the images, after any logits.
+
+        If `md.share` is below 1, only the largest values and their indices are included.
+        """
+        logits = b"" if opinion.logits_B is None else words(opinion.logits_B)
+        if self.share == 1:
+            return logits + words(opinion.gradient)
+        values, positions = sparse(opinion.gradient, self.share)
+        return logits + words(values) + words(positions)
+
+    def received(self, data: bytes, device: torch.device) -> Opinion:
+        """Decodes a discriminator's feedback message. Gradient values that were not sent are 0.
+
+        Raises:
+            RemoteProtocolError: if the indices of a sparse gradient are unsorted or out of range.
+        """
+        logits_B, values = numbers(data, device).tensor_split([self.logit_values])
+        return Opinion(self._gradient(values), logits_B if self.logits else None)
+
+    def _gradient(self, values: Tensor) -> Tensor:
+        if self.share == 1:
+            return values.view(self.shape)
+        kept, raw_positions = values.chunk(2)
+        positions = raw_positions.long()
+        is_whole = bool((positions == raw_positions).all()) and bool((positions.diff() > 0).all())
+        if not (is_whole and int(positions[0]) >= 0 and int(positions[-1]) < self.values):
+            raise RemoteProtocolError(
+                message="a worker sent a malformed sparse gradient: its indices must be increasing "
+                f"integers below {self.values}",
+                at="feedback",
+            )
+        return dense(kept, positions, self.shape)
+
+    def _fakes(self, values: Tensor) -> Fakes:
+        images = values[: self.values].view(1, *self.shape)
+        if not self.classes:
+            return Fakes(images, torch.zeros(1, self.shape[0], dtype=torch.int64).to(images.device))
+        # Clamp the labels: an unknown class would crash the worker with an index error.
+        labels = values[self.values :].long().clamp_(0, self.classes - 1)
+        return Fakes(images, labels[None])
+
+
+def _rounded(images: Tensor) -> tuple[Tensor, Tensor]:
+    """Quantizes batches `(..., B, C, H, W)` to bytes; returns each batch's scale, and the bytes.
+
+    The scale is 1 for images in [-1, 1], so that they are quantized like real images. Otherwise it
+    is the largest magnitude, so nothing is clipped and a diverged batch stays non-finite.
+    """
+    scales = images.abs().amax((-4, -3, -2, -1), keepdim=True).clamp_(min=1.0)
+    levels = (images / scales).add_(1.0).mul_(127.5).round_().nan_to_num_(0.0)
+    return scales, levels.to(torch.uint8)
+
+
+def _restored(scales: Tensor, pixels: Tensor) -> Tensor:
+    images: Tensor = scaled(pixels.float())
+    return images.mul_(scales)
+
+
+def discriminator_bytes(parties: Parties, slot: int) -> int:
+    """Returns the bytes sent when discriminator number `slot` moves to another worker.
+
+    They include Adam's moments if `md.moments` is `travel`.
+    """
+    travels = parties.config.md.moments == "travel"
+    return WORD_BYTES * parties.network(slot).size * (3 if travels else 1)

@@ -1,0 +1,208 @@
+"""The start of a run: its directory with `run.toml`, and the first records of its log."""
+
+import platform
+import subprocess
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+from statistics import fmean
+from typing import Any, Final, Literal
+
+import msgspec
+import numpy as np
+import torch
+
+from p2pgan import __version__
+from p2pgan.config.model_kind import model_kind
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import RUN_TABLE, all_settings, to_toml, without_places
+from p2pgan.data.benchmarks.catalog import LABELS
+from p2pgan.data.datasets import OWN
+from p2pgan.errors import ConfigError
+from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.mixing.weights import power_of_two
+from p2pgan.overlay import files as overlay_files
+from p2pgan.overlay.graph import Overlay
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.images import site_names
+from p2pgan.plan.plan import RunPlan
+from p2pgan.plan.private_folder import keep_private
+from p2pgan.plan.promise import recorded
+from p2pgan.record.rundir import RunDirectory, write_text_atomic
+from p2pgan.record.schema import FaultInjected, RunStarted, Shard
+from p2pgan.record.writer import exclusive
+from p2pgan.stored.settings import FORMAT
+
+SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2")
+"""Scorers so slow that a daemon skips scoring real images at its start, to not delay its peers."""
+
+
+def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> RunDirectory:
+    """Creates a run directory, and writes the run's configuration and overlay into it.
+
+    Args:
+        design: the plan of the run.
+        out: the directory; `None`: a new one under `runs/`.
+        overlay: the overlay to save, with the nodes' addresses if they are separate processes.
+        about: more entries for the `[run]` table of `run.toml`, such as the kind of simulator.
+    Raises:
+        RecordError: if the directory is not empty or cannot be written.
+    """
+    config = design.config
+    name = f"{config.algorithm}-{design.data_name}-n{config.nodes}-s{config.seed}"
+    start = start_of(design)
+    directory = RunDirectory.create(out, name=name)
+    with exclusive(directory.path):
+        RunDirectory.create(directory.path, name=name)  # another job may have filled it just now
+        keep_private(config, directory)
+        if start is not None:
+            save(directory.start, start, design.model)
+        _describe(design, overlay, directory, about)
+        keep_private(config, directory)
+    return directory
+
+
+def _describe(
+    design: RunPlan, overlay: Overlay, directory: RunDirectory, more: dict[str, Any]
+) -> None:
+    """Writes a new run's configuration, overlay and privacy guarantee."""
+    config = design.config
+    about = {
+        "format": FORMAT,
+        "name": directory.path.name,
+        "versions": versions(),
+        "commit": commit() or "",
+        "threads": design.threads,  # it determines the blocks, and so the rounding
+        **more,
+    }
+    if design.model.fingerprint:
+        about["fingerprint"] = design.model.fingerprint
+    if isinstance(design, Experiment) and all(map(str.isdigit, design.nodes)):
+        names = site_names(config, design.nodes)
+        about |= {"sites": names} if [*names] != [*names.values()] else {}
+    write_text_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}))
+    overlay_files.write(overlay, directory.overlay_json)
+    if isinstance(design, Experiment):
+        recorded(design, None, directory)
+
+
+def start_of(plan: RunPlan) -> Checkpoint | None:
+    """Returns the initial weights that `start_from` names, or `None` if that setting is unset.
+
+    Raises:
+        P2PGanError: if the checkpoint cannot be read or does not fit the run.
+    """
+    if plan.config.start_from is None:
+        return None
+    if not isinstance(plan, Experiment):
+        raise ConfigError(
+            message="a checkpoint can only be loaded with `virtual.train=networks`", at="--from"
+        )
+    return Checkpoint(vectors=plan.given_vectors, run="", node="", iterations=0)
+
+
+def run_started(
+    config: RunConfig, time: Literal["virtual"] | None = None, *, is_anew: bool = False
+) -> RunStarted:
+    """Returns the record that opens a log, with the settings, versions and git commit.
+
+    `time` marks a simulation in virtual time. `is_anew` marks a restart that found no checkpoint
+    and so trains from the beginning.
+    """
+    return RunStarted(
+        config=all_settings(without_places(config)),
+        versions=versions(),
+        commit=commit(),
+        time=time,
+        is_anew=is_anew or None,
+    )
+
+
+def attacks(config: RunConfig) -> FaultInjected:
+    """Returns the log record that marks a node as an attacker."""
+    nets = " and ".join(config.attack.poisoned)
+    detail = f"{config.attack.kind} of {nets}" if nets else config.attack.kind
+    return FaultInjected(fault="attack", detail=detail)
+
+
+def versions() -> dict[str, str]:
+    """Returns the versions of the software that results depend on."""
+    return {
+        "p2pgan": __version__,
+        "python": platform.python_version(),
+        "torch": torch.__version__,
+        "numpy": np.__version__,
+    }
+
+
+@cache
+def commit() -> str | None:
+    """Returns the git commit that p2pgan runs from, or `None` outside a checkout."""
+    checkout = Path(__file__).parents[2]
+    if not (checkout / ".git").exists():
+        return None
+    command = ["git", "-C", str(checkout), "rev-parse", "HEAD"]
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, timeout=5, check=True)
+    except (OSError, subprocess.SubprocessError):
+        return None
+    return done.stdout.strip()
+
+
+def first_record(
+    plan: RunPlan,
+    time: Literal["virtual"] | None = None,
+    *,
+    node: str | None = None,
+    is_anew: bool = False,
+) -> RunStarted:
+    """Returns the record that opens a log, with the settings and facts about the data.
+
+    Where privacy allows, it includes each node's image and class counts and the FID of real images.
+    `node` is the node that writes the log; `None` for a simulation of all nodes.
+    """
+    record = run_started(plan.config, time, is_anew=is_anew)
+    if not isinstance(plan, Experiment):
+        return record
+    record.config["device"] = (
+        plan.device.type if plan.config.device == "auto" else plan.config.device
+    )
+    nodes = [one for one in plan.shards if node in (None, one)]
+    shards = {one: _shard(plan, one) for one in nodes}
+    names = None
+    if any(shard.classes for shard in shards.values()):
+        data = plan.dataset
+        known = plan.own_classes or plan.class_names or LABELS.get(data.name)
+        names = list(known or map(str, range(data.classes)))
+    is_worker = node is not None and not plan.system.is_owner(node)
+    is_scored = node is None or not (is_worker or plan.config.scorer in SLOW_SCORERS)
+    is_scored = is_scored and not plan.config.privacy.is_on  # ε would not cover it
+    is_scored = is_scored and plan.model.objective is None
+    scored = plan.system.peers(nodes) if time else nodes
+    real_fid = _real_fid(plan, scored) if is_scored and plan.scoring.can_score else None
+    return msgspec.structs.replace(record, shards=shards, class_names=names, real_fid=real_fid)
+
+
+def _shard(experiment: Experiment, node: str) -> Shard:
+    config, data, shard = experiment.config, experiment.dataset, experiment.shards[node]
+    if (config.dataset == OWN or config.privacy.is_on) and not config.site.share_classes:
+        counted = None if model_kind(config.model).traits.is_private else experiment.counted(node)
+        return Shard(images=power_of_two(counted) if counted else None, is_private=True)
+    counts = np.bincount(data.labels[shard], minlength=data.classes).tolist()
+    has_classes = data.classes > 1 or any(experiment.own_classes)
+    return Shard(images=len(shard), classes=counts if has_classes else None)
+
+
+def _real_fid(experiment: Experiment, nodes: Sequence[str]) -> float:
+    """Returns the FID between real training images and test images, as a baseline.
+
+    If nodes have their own test images, it is the mean of the FIDs against each node's.
+    """
+    scored = [node for node in nodes if node in experiment.generators and node in experiment.tests]
+    if not scored or experiment.scoring.has_all_sites:
+        return experiment.score_real().fid
+    real_KCHW = experiment.scoring.real_images(experiment.config.score.samples)
+    return fmean(
+        experiment.scoring.score_images(real_KCHW, experiment.scoring.reference_of(n)).fid
+        for n in scored
+    )

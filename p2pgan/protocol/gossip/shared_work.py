@@ -1,0 +1,208 @@
+"""How much a partner's networks count in a merge, and what a paired node has done for the run.
+
+Networks count by their progress (`_shares.py`), so old ones catch up and set no partner back.
+Training that no partner merges adds none, and one neighbor's claim is not enough (`_claims.py`). A
+partner that the guard has named does not count at all.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from p2pgan.protocol.checkpoints import PeerState
+from p2pgan.protocol.core import Core
+from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.gossip.claims import Claims
+from p2pgan.protocol.gossip.pace import WAIT_MIN_S, Pace
+from p2pgan.protocol.gossip.shares import ROUND, Lag, Record, discount
+from p2pgan.protocol.gossip.strategies import Strategy
+from p2pgan.protocol.instructions import Mix
+from p2pgan.protocol.links.handshake import Link
+from p2pgan.protocol.links.neighborhood import Neighborhood
+from p2pgan.protocol.messages import Standing
+from p2pgan.protocol.settings import PeerSettings
+from p2pgan.protocol.suspicions import GATE_REASONS, Suspicions
+from p2pgan.protocol.vectors.exchanges import Exchanges
+from p2pgan.record.schema import OutOfLineReason, Problem
+
+_WHOLE_SHARE: Final = 0.5
+"""The share of a timed round's iterations that counts as a whole round. Any lag compounds along an
+overlay, so that slightly slower machines would otherwise vanish from the result."""
+
+_ALONE_MEETINGS: Final = 3
+"""After so many meetings without a merge, a node trains alone, and makes no progress. It makes
+half as much if its only partner is the whole rest of the run."""
+
+_ROUNDS_TO_MEET: Final = 8
+"""In a run of fewer rounds, a healthy node may have had no partner."""
+
+_TIMES_MAX: Final = 10.0
+"""The most times that a partner's images count more than the node's own, against false claims."""
+
+
+class SharedWork(Strategy):
+    """The base of `FreshPairs` that keeps account of training and merges, whoever meets whom."""
+
+    __slots__ = ("_alone", "_claims", "_gains", "_is_in_step", "_pace", "_unmerged", "_work", "lag",
+                 "progress", "round", "suspicions")  # fmt: skip
+
+    def __init__(
+        self,
+        core: Core,
+        settings: PeerSettings,
+        neighborhood: Neighborhood,
+        exchanges: Exchanges,
+        pace: Pace,
+    ) -> None:
+        super().__init__(core, settings, neighborhood, exchanges)
+        self._pace = pace
+        self.round = 0
+        """The round of the node's latest meeting."""
+        self.progress = [0] * len(settings.groups)
+        """The progress of each group of networks."""
+        self.lag = Lag()
+        """How the first group, which has the generator, keeps up."""
+        self._unmerged = [0] * len(settings.groups)
+        """The meetings that were due since each group's last merge."""
+        self._work = self._alone = 0
+        """The node's own training that counts, and that since its last merge which does not."""
+        self._is_in_step = False
+        """Whether the node has merged since it started."""
+        self._claims = Claims(core, neighborhood, pace)
+        self._gains: dict[str, tuple[int, int]] = {}
+        """The group and the lead in progress of each arrival that is being merged."""
+        self.suspicions = Suspicions(leaves_out=True)
+
+    @property
+    def rounds_over(self) -> int:
+        return self.round - 1
+
+    def begin(self, rounds: int) -> None:
+        self.round, links = rounds, self.neighborhood.links.values()
+        self._claims.is_late |= any(link.round or not link.is_ready for link in links)
+
+    def welcomed(self, link: Link) -> None:
+        if link.round and not self.lag.trained:
+            self._claims.is_late = True
+
+    def stood_still(self) -> None:
+        self._claims.stood_still()
+
+    def trained(self, iterations: int) -> None:
+        """Adds a round of this length to the progress of the node's networks."""
+        whole = self._pace.agreed.length * (_WHOLE_SHARE if self._pace.limit.is_set else 1)
+        gain = min(ROUND, int(ROUND * iterations / whole))
+        before, settings = self.progress[0], self.settings
+        counts_half = settings.is_couple and self.round < settings.rounds
+        for group, unmerged in enumerate(self._unmerged):
+            self.progress[group] += gain if unmerged < _ALONE_MEETINGS else gain // 2 * counts_half
+        counted = self.progress[0] - before
+        self.lag.trained += counted
+        self._work += counted
+        if not counted:
+            self._alone += gain
+            self.lag.unshared += gain
+        self._claims.trained()
+
+    @property
+    def record(self) -> Record:
+        """What decides the node's weight in the last mean."""
+        pace, is_met = self._pace, self._is_in_step and self._unmerged[0] < _ALONE_MEETINGS
+        unmerged_s = pace.used_s - self.lag.merged_s if pace.limit.is_set else 0.0
+        is_recent = unmerged_s <= (_ALONE_MEETINGS + 1) * max(pace.round_s, WAIT_MIN_S)
+        return Record(max(0, self.progress[0] - self._alone), self._work, is_met and is_recent)
+
+    def told(self, peer: str, standing: Standing) -> bool:
+        """Handles a neighbor's word on how far it is. Returns `False` if it is invalid."""
+        if len(standing.progress) != len(self.progress):
+            return False
+        self._claims.hear_time(peer, standing.used_s)
+        for group, progress in enumerate(standing.progress):
+            self._claims.note_progress(peer, group, progress)
+        if standing.asks:
+            self._claims.tell(peer, self.progress)
+        return True
+
+    # -- merges ------------------------------------------------------------------------------------
+
+    @property
+    def _images(self) -> float:
+        """The node's weight by `exchange.weighting`."""
+        return self.settings.weighting.own if self.settings.weighting else 1.0
+
+    def _lead(self, arrival: Arrival, own: int, group: int) -> int:
+        """Returns by how much an arrival is believed to be ahead of networks of `own` progress."""
+        claimed = min(arrival.number, ROUND * arrival.round)
+        believed = self._claims.believed_progress(arrival.peer, group, claimed)
+        if claimed > max(believed, own) + ROUND:
+            self._claims.ask_others(arrival.peer, self.progress)
+        return min(claimed, max(believed, own)) - own
+
+    def _weigh(self, arrival: Arrival, lead: int, group: int) -> tuple[float, int]:
+        """Returns the weight of an arrival that has this `lead`, and the progress that it adds."""
+        weighting = self.settings.weighting
+        has_images = weighting is not None and weighting.travels
+        by_images = min(arrival.weight / self._images, _TIMES_MAX) if has_images else 1.0
+        weight = by_images * (discount(lead, 0) / discount(0, lead))
+        if arrival.peer in self.suspicions.named:
+            weight = 0.0
+        self._gains[arrival.exchange] = group, lead  # the guard or a robust rule may give it less
+        return weight, round(lead * weight / (1 + weight))
+
+    def _count_merge(self, group: int, gain: int) -> None:
+        self.progress[group], self._unmerged[group] = max(0, self.progress[group] + gain), 0
+        if group == 0:
+            self._alone, self._is_in_step = 0, True
+            self.lag.merged(gain, self._pace.limit.used_s(self.core.now))
+
+    def used(self, mix: Mix, shares: Mapping[str, float], out_of_line: Collection[str]) -> None:
+        for arrival in mix.arrivals:
+            group, lead = self._gains.pop(arrival.exchange)
+            self._judged(arrival.peer, "distance" if arrival.exchange in out_of_line else None)
+            if (share := shares[arrival.exchange]) > 0:
+                self._count_merge(group, round(lead * share))
+                self._claims.merged()
+
+    def _judged(self, peer: str, reason: OutOfLineReason | None) -> None:
+        if self.settings.is_guarded and (news := self.suspicions.note(peer, self.round, reason)):
+            self.core.log(news)
+
+    def failed_gate(self, peer: str, reason: str) -> None:
+        if reason in GATE_REASONS:
+            self._judged(peer, GATE_REASONS[reason])
+
+    def lost(self, peer: str) -> None:
+        self._claims.forget(peer)
+
+    # -- checkpoints -------------------------------------------------------------------------------
+
+    def remembered(self, state: PeerState) -> PeerState:
+        state = replace(state, strikes=self.suspicions.strikes, named=self.suspicions.named)
+        unmerged = self._unmerged[0], self._alone
+        return replace(state, progress=self.progress[0], work=self._work, unmerged=unmerged)
+
+    def recall(self, state: PeerState) -> None:
+        self.round, self.progress = state.round, [state.progress or 0] * len(self.progress)
+        self._work = state.work or 0
+        unmerged, self._alone = state.unmerged or (0, 0)
+        self._unmerged = [unmerged] * len(self.progress)
+        self.suspicions.recall(state.strikes or {}, state.named or ())
+        self._claims.is_late = True
+        # The lag is not saved, so the node counts as in step at its checkpoint.
+        self.lag.trained = state.progress or 0
+        self.lag.merged(0, self._pace.used_s)
+        if not self._pace.limit.is_set:  # it may have stopped within a round
+            self.trained(max(0, state.iterations - state.round * self.settings.exchange_every))
+
+    # -- the end -----------------------------------------------------------------------------------
+
+    def problems(self, rounds: int, lead: int | None) -> list[Problem]:
+        """Judges a node that has finished. `lead` is the progress that the last mean has shown."""
+        own, limit, us = self.progress[0], self._pace.limit, [self.core.us.node]
+        if limit.is_set and self.lag.is_lasting(own, own if lead is None else lead, limit.limit_s):
+            return [Problem(code="fell_behind", nodes=us)]
+        is_due = limit.is_set or rounds >= _ROUNDS_TO_MEET
+        has_received = self.lag.has_merged or self.suspicions.named
+        is_alone = self.neighborhood.links and not has_received
+        return [Problem(code="unsent", nodes=us)] if is_due and is_alone else []

@@ -1,0 +1,418 @@
+"""The summary that a run ends with, and its warnings of collapsed generators."""
+
+import math
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any, Final, Literal
+
+import msgspec
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.config.run import partition_of
+from p2pgan.config.toml import to_tables
+from p2pgan.config.uncertainty import TESTS_MIN
+from p2pgan.data.partition import unheld
+from p2pgan.gan.checkpoint import load
+from p2pgan.gan.scoring.quality import Manifold, Quality
+from p2pgan.gan.scoring.scores import activations
+from p2pgan.mixing.averaging import consensus_of
+from p2pgan.pixels import to_float
+from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.guarantee import in_directory
+from p2pgan.plan.images import site_names
+from p2pgan.plan.plan import RunPlan
+from p2pgan.record import schema
+from p2pgan.record.comparable import mean_uncertainty, with_standing
+from p2pgan.record.history import RunHistory
+from p2pgan.record.outcome import Facts
+from p2pgan.record.problems import warnings_of
+from p2pgan.record.recognition import recognition_statistics
+from p2pgan.record.rundir import RunDirectory, skimmed
+from p2pgan.record.scores import OfAll, quality_statistics, score_statistics
+from p2pgan.record.traffic import traffic
+from p2pgan.results.best_checkpoint import best_summary
+from p2pgan.results.conclusion import conclude
+from p2pgan.seeds import EVERYONE
+from p2pgan.types import COORDINATOR, Net
+
+_VERDICT = ("standing", "trend", "title", "tone", "detail", "remedy")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Costs:
+    """The seconds that a simulation spent on each activity, without start-up.
+
+    With several processes, these are the times of rank 0, including its waits for the others.
+    """
+
+    train_s: float = 0.0
+    exchange_s: float = 0.0
+    """Choosing partners, moving vectors and mixing them."""
+    score_s: float = 0.0
+    """Scores and consensus distances."""
+    log_s: float = 0.0
+    """Writing records and checkpoints."""
+    processor_s: float = field(default=0.0, compare=False)
+    """The processor time of training and exchanging, over all threads and worker processes."""
+
+
+NodeScores = Sequence[tuple[float | None, float | None]]
+"""FID and MS of each node; `None` where they are not finite."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Standing:
+    """A snapshot of all nodes' scores, and of how far their weights are apart."""
+
+    scores: NodeScores
+    consensus: Mapping[Net, float]
+    """The consensus distance of each network, where it is known."""
+    quality: Mapping[str, Quality] = field(default_factory=dict)
+    """The quality of each measured node; empty if not requested, or if the run was interrupted."""
+    of_all: Sequence[OfAll] = ()
+    """Scores against the shared reference, of the nodes that have it."""
+    recognition: Mapping[str, Sequence[float | None]] = field(default_factory=dict)
+    """How well each node's discriminator knows each class, if that was measured."""
+
+    def to_dict(self, samples: int) -> dict[str, Any]:
+        """Returns the entries `scores`, `consensus` and `quality` for `summary.json`.
+
+        `samples` is the number of generated images that each score was computed on.
+        """
+        rows = {node: asdict(quality) for node, quality in self.quality.items()}
+        return {
+            "scores": score_statistics(self.scores, samples, self.of_all),
+            "consensus": {"g": self.consensus.get("G"), "d": self.consensus.get("D")},
+            "quality": quality_statistics(rows) if rows else None,
+        }
+
+
+@dataclass(frozen=True, kw_only=True)
+class LastStep:
+    """The result of the phase after training in which nodes average or agree on one model."""
+
+    step: Literal["agree", "average"]
+    rounds: int
+    """The rounds that the step took; 0 if there was nothing to do."""
+    agreed: int | None
+    """The number of nodes that hold the same networks; `None` after averaging."""
+    origin: str | None
+    """The node that trained them; `None` after averaging, or if all were already equal."""
+    before: Standing
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outcome:
+    """The totals and final scores of a finished run, from which `summary.json` is built."""
+
+    rounds: int
+    iterations: int
+    """The iterations per node; the maximum, if they differ."""
+    node_iterations: int
+    """The iterations of all nodes together."""
+    standing: Standing
+    """The scores at the end."""
+    messages: int
+    bytes_total: int
+    wall_s: float
+    busy_s: float
+    """Seconds of training and exchanging; scoring and start-up left out."""
+    interrupted: bool
+    last_step: LastStep | None = None
+    """The last step, if there was one and it finished."""
+    costs: Costs | None = None
+    """Where the time went; only lockstep measures it."""
+    epsilon: float | None = None
+    """The largest ε of any node; `None` without differential privacy."""
+    kinds: Mapping[str, schema.Tally] = field(default_factory=dict)
+    """The traffic of all nodes, by kind of message. In MD-GAN, `messages` and `bytes_total` are
+    computed from it, since batches and feedback are not networks."""
+    history: RunHistory | None = None
+    """The history read from the log; `None` if it has not been read yet."""
+    facts: Facts | None = None
+    """What decides the run's outcome; `None` if all nodes have ended alike, as in lockstep."""
+    problems: Sequence[schema.Problem] = ()
+    """The problems that the log does not show."""
+
+
+def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[str, Any]:
+    """Returns the content of a finished run's `summary.json`.
+
+    Some entries need explaining. `outcome` is the record `run_outcome`, which the nodes' last
+    checkpoints get too. `real` has the scores of real training images, the best that a generator
+    can expect. `together` scores a mix of all generators' images. `hostile` lists the simulated
+    attackers, which `scores` and `consensus` leave out. `unheld` lists classes that no node trains
+    on, and `unheld_names` their names. `unusable` names the nodes whose generators collapsed or
+    diverged. `sites` says how well each site's images are covered. `speed` splits the time by
+    activity only in lockstep simulations. Only a user's task has `metrics`, which holds its own by
+    name. `uncertainty` is that of the mean FID.
+    """
+    config = design.config
+    real, everybody = design.score_real(), Ensemble.of(design, directory)
+    samples = real.samples if design.model.objective else config.score.samples
+    after = outcome.standing.to_dict(samples)
+    speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
+    facts = outcome.facts or _facts_of_all(design, directory, outcome)
+    facts.is_interrupted = outcome.interrupted
+    facts.problems += outcome.problems
+    ending = conclude(design, directory, facts)
+    unfit = (one for one in ending.problems if one.code in ("diverged", "collapsed"))
+    failures = {node: one.code for one in unfit for node in one.nodes}
+    best = best_summary(design, directory)
+    history = outcome.history or (
+        RunHistory.of(directory) if directory.event_files() else RunHistory()
+    )
+    verdict = history.verdict(real_fid=real.fid if real.samples else None)
+    metrics, unsure = history.task_metrics(), mean_uncertainty(history.counted().values())
+    return {
+        "run": directory.path.name,
+        "algorithm": config.algorithm,
+        "dataset": config.dataset,
+        "data_note": design.dataset.note if isinstance(design, Experiment) else "",
+        "partition": partition_of(config.dataset, config.partition),
+        "overlay": design.overlay.name,
+        "model": config.model,
+        "scorer": design.scorer_name,
+        "nodes": len(design.nodes),
+        "iterations": outcome.iterations,
+        "rounds": outcome.rounds,
+        "exchange_every": config.exchange_every,
+        "seed": config.seed,
+        "interrupted": outcome.interrupted,
+        "verdict": {key: getattr(verdict, key) for key in _VERDICT},
+        "outcome": msgspec.to_builtins(ending),
+        "warnings": warnings_of(ending.problems),
+        "unusable": failures,
+        "unheld": [*_unheld(design)],
+        "unheld_names": [*_unheld(design).values()],
+        "hostile": [node for node in design.nodes if node in design.attackers],
+        "scores": after["scores"],
+        **({"uncertainty": msgspec.structs.asdict(unsure)} if unsure else {}),
+        **({"metrics": metrics} if metrics else {}),
+        "best": with_standing(best, history.counted(), all_sites=config.score.all_sites),
+        "sites": _sites(design, directory, best, failures),
+        "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
+        "together": everybody.scores(unsure.draws if unsure else 1) if everybody else None,
+        "quality": quality_summary(design, outcome.standing.quality, everybody),
+        "privacy": _privacy(design, outcome),
+        "guarantee": msgspec.to_builtins(in_directory(directory)),
+        "recognition": recognition_statistics(outcome.standing.recognition),
+        "consensus": after["consensus"],
+        "final": _final(outcome.last_step, after, samples),
+        "traffic": _traffic(design, outcome),
+        "speed": {
+            "wall_s": outcome.wall_s,
+            "node_iterations_per_s": speed,
+            **(asdict(outcome.costs) if outcome.costs else {}),
+        },
+    }
+
+
+def _facts_of_all(plan: RunPlan, directory: RunDirectory, totals: Outcome) -> Facts:
+    """Returns the facts of nodes that have ended alike, with what their guards have logged."""
+    facts = Facts(to_tables(plan.config), plan.honest)
+    reason = "interrupted" if totals.interrupted else "finished"
+    stop = schema.NodeStopped(reason=reason, iterations=totals.iterations, rounds=totals.rounds)
+    for node in plan.system.owners(plan.honest) if plan.algorithm.is_split else plan.honest:
+        facts.tell(node, stop)
+    is_judged = False
+    for record in skimmed(directory) if plan.is_watchful and directory.event_files() else ():
+        if isinstance(body := record.body, schema.PeerOutOfLine):
+            is_judged = True
+            # In lockstep, the workers hold the coordinator's model and stand for it.
+            facts.tell(plan.honest[0] if record.node == COORDINATOR else record.node, body)
+        elif isinstance(body, schema.Averaged) and (is_judged or body.left_out):
+            facts.tell(record.node, body)
+    return facts
+
+
+def _sites(
+    plan: RunPlan, directory: RunDirectory, best: Mapping[str, Any] | None, failed: Collection[str]
+) -> list[dict[str, Any]] | None:
+    """Returns how well the best node's latest generator covers each site's test images.
+
+    Returns `None` if this process lacks some sites' images, or that node is among the `failed`.
+    """
+    if not isinstance(plan, Experiment) or not plan.scoring.has_all_sites or best is None:
+        return None
+    path = directory.checkpoint(best["node"])
+    if best["node"] in failed or not path.is_file():
+        return None
+    return site_coverage(plan, load(path, plan.model).generator)
+
+
+def _unheld(plan: RunPlan) -> dict[int, str]:
+    """Returns the names, by label, of the classes of the data that are in no node's shard."""
+    if not isinstance(plan, Experiment):
+        return {}
+    data, names = plan.dataset, dict(enumerate(plan.own_classes or plan.class_names))
+    labels = unheld(plan.shards.values(), data.labels, data.classes)
+    return {label: names.get(label, str(label)) for label in labels if label in data.labels}
+
+
+@dataclass(frozen=True)
+class Ensemble:
+    """Treats all nodes' generators as one, by taking an equal share of the images from each.
+
+    If every node knows only a part of the data, this mix may be far better than any one generator.
+    An algorithm that communicates should beat the ensemble of nodes that trained in isolation.
+    """
+
+    experiment: Experiment
+    saved: Mapping[str, Path]
+    """Their networks, by node."""
+
+    @classmethod
+    def of(cls, design: RunPlan, directory: RunDirectory) -> "Ensemble | None":
+        """Returns the ensemble of a run's saved generators, or `None` if there are not several.
+
+        Simulated attackers and a coordinator's workers are left out.
+        """
+        paths = {node: directory.checkpoint(node) for node in design.system.peers(design.honest)}
+        saved = {node: path for node, path in paths.items() if path.is_file()}
+        has_several = len(saved) > 1 and design.model.objective is None
+        return cls(design, saved) if isinstance(design, Experiment) and has_several else None
+
+    def scores(self, draws: int) -> dict[str, float]:
+        """Scores the ensemble on `score.samples` images."""
+        scores = self.experiment.scoring._pool_scores(self._generators(), draws)
+        return {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
+
+    def quality(self) -> dict[str, Any]:
+        """Measures the ensemble's quality on `score.final_samples` images."""
+        return asdict(self.experiment.scoring._pool_quality(self._generators()))
+
+    def _generators(self) -> dict[str, Tensor]:
+        model = self.experiment.model
+        return {node: load(path, model).generator for node, path in self.saved.items()}
+
+
+def _privacy(plan: RunPlan, outcome: Outcome) -> dict[str, float] | None:
+    if outcome.epsilon is None:
+        return None
+    privacy = plan.config.privacy
+    return {
+        "epsilon": outcome.epsilon,
+        "delta": privacy.delta,
+        "noise": privacy.noise,
+        "clip": privacy.clip,
+    }
+
+
+def _traffic(plan: RunPlan, outcome: Outcome) -> dict[str, Any]:
+    sent = plan.system.traffic((outcome.messages, outcome.bytes_total), outcome.kinds)
+    return traffic(*sent, len(plan.nodes), outcome.kinds)
+
+
+def consensus_record(
+    nodes: Sequence[str],
+    distances: Mapping[Net, np.ndarray],
+    round_: int,
+    iterations: int | None = None,
+) -> schema.Consensus:
+    """Returns the log record of how far the nodes' weights are from their mean.
+
+    Args:
+        nodes: the nodes that are included.
+        distances: for each shared network, every node's distance from the mean, `(N,)`.
+        round_: rounds finished.
+        iterations: the iterations per node, if they are equal.
+    """
+    consensus = {net: consensus_of(distances_N) for net, distances_N in distances.items()}
+    each = zip(nodes, distances["G"].tolist() if "G" in distances else (), strict=False)
+    # The log cannot hold the non-finite distance of a diverged node.
+    finite = {node: distance for node, distance in each if math.isfinite(distance)}
+    return schema.Consensus(
+        round=round_,
+        iterations=iterations,
+        g=consensus.get("G"),
+        d=consensus.get("D"),
+        distances=finite or None,
+    )
+
+
+def quality_summary(
+    design: RunPlan, measured: Mapping[str, Quality], everybody: Ensemble | None = None
+) -> dict[str, Any] | None:
+    """Returns statistics of each quality metric over the nodes in `measured`; `None` if empty.
+
+    The entry `real` has the same metrics for real images. If `everybody` is given, `together` has
+    them for a mix of all generators' images.
+    """
+    if not measured:
+        return None
+    assert isinstance(design, Experiment), "quality of what is no network"
+    rows = {node: asdict(quality) for node, quality in measured.items()}
+    metrics = {**quality_statistics(rows), "real": asdict(design.scoring.quality_real())}
+    return {**metrics, "together": everybody.quality()} if everybody else metrics
+
+
+def _final(step: LastStep | None, after: dict[str, Any], samples: int) -> dict[str, Any] | None:
+    if step is None:
+        return None
+    return {
+        "step": step.step,
+        "rounds": step.rounds,
+        "agreed": step.agreed,
+        "origin": step.origin,
+        "before": step.before.to_dict(samples),
+        "after": after,
+    }
+
+
+# --------------------------------------------------------------------------------------------------
+# How well one generator covers the images of each site of a simulation.
+#
+# Shape letters: K generated images, M test images, F features.
+
+_TESTS_MAX: Final = 600
+"""Maximum number of test images of all sites. Each site gets its share, and enough to judge it."""
+
+
+def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]:
+    """Measures how well a generator covers each site's images; returns one row per site.
+
+    `coverage` is the fraction of the site's test images that have a generated image at least as
+    near as their third-nearest test image (Naeem et al. 2020). `real_coverage` is the same with
+    training images in place of generated ones. `share` is the fraction of generated images whose
+    nearest test image is from this site, and `due` is the site's fraction of all training images.
+    `tests` is the number of test images behind a row.
+    """
+    scoring, count = plan.scoring, plan.config.score.samples
+
+    def features(images: Tensor) -> Tensor:
+        return activations(scoring.scorer, images)[1]
+
+    step = -(-len(plan.dataset.test_images) // _TESTS_MAX)
+    chosen = {
+        node: own[:: min(step, len(own) // TESTS_MIN) or 1] for node, own in plan.tests.items()
+    }
+    tests = {
+        node: Manifold.of(features(torch.from_numpy(to_float(plan.dataset.test_images[places]))))
+        for node, places in chosen.items()
+    }
+    generated_KF = features(scoring.part_of_all(generator_P, EVERYONE, count))
+    real_KF = features(scoring.real_images(count))
+    nearest = [torch.cdist(generated_KF, own.centers_MF).amin(1) for own in tests.values()]
+    shares = np.bincount(torch.stack(nearest).argmin(0), minlength=len(tests)) / count
+    names = site_names(plan.config, plan.nodes)
+    return [
+        {
+            "node": node,
+            "name": names[node],
+            "due": len(plan.shards[node]) / sum(map(len, plan.shards.values())),
+            "share": float(share),
+            "coverage": _covered(own, generated_KF),
+            "real_coverage": _covered(own, real_KF),
+            "tests": len(own.centers_MF),
+        }
+        for (node, own), share in zip(tests.items(), shares, strict=True)
+    ]
+
+
+def _covered(tests: Manifold, samples_KF: Tensor) -> float:
+    squared_M = torch.cdist(tests.centers_MF, samples_KF).amin(1).square()
+    return float((squared_M <= tests.squared_radii_M).double().mean())

@@ -1,0 +1,300 @@
+"""Adapters for experiment trackers: TensorBoard, Weights & Biases and MLflow.
+
+Each client finds its server and credentials in its own files and environment variables.
+"""
+
+import json
+import re
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final, Literal, NamedTuple, Protocol, Self
+
+from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.text.escaping import printable, shell_word
+from p2pgan.views.exports.series import OVER_NODES, MetricPoint
+from p2pgan.views.exports.tensorboard import EventFiles
+
+NODES_MAX: Final = 32
+"""The most nodes that get their own curves at a tracking service, which draws a chart for each."""
+
+PROJECT: Final = "p2pgan"
+
+End = Literal["finished", "stopped", "running"]
+
+
+class Tracked(NamedTuple):
+    """The id, name and settings under which a run is registered with an experiment tracker."""
+
+    id: str
+    """Stable for a log, so that sending again resumes the tracker's run."""
+    name: str
+    config: Mapping[str, Any]
+    folder: Path
+    """The folder in which the client keeps its files."""
+
+
+class Tracker(Protocol):
+    """The interface for logging one run to an experiment tracker, such as MLflow."""
+
+    where: str
+    """Tells the user where to find the run."""
+
+    def write(self, points: Sequence[MetricPoint]) -> None:
+        """Writes the next metric values.
+
+        A log is always sent from its beginning, so values from an earlier attempt may come again.
+        """
+
+    def note(self, verdict: str) -> None:
+        """Stores `verdict`, the one-line assessment of a run that has ended."""
+
+    def close(self, end: End) -> None:
+        """Flushes and ends the run."""
+
+
+class TensorBoard:
+    """Writes TensorBoard event files, replacing those written earlier for the same run."""
+
+    def __init__(self, run: Tracked, place: str) -> None:
+        root = Path(place).expanduser() if place else run.folder / "tensorboard"
+        folder = root / f"{_word(run.name)[:100]}-{run.id[:6]}"
+        folder.mkdir(parents=True, exist_ok=True)
+        for earlier in list(folder.rglob(EventFiles.PATTERN)):
+            earlier.unlink()
+        self._files, self.where = (
+            EventFiles(folder),
+            f"view with: tensorboard --logdir {shell_word(root)}",
+        )
+
+    def write(self, points: Sequence[MetricPoint]) -> None:
+        self._files.write(points)
+
+    def note(self, verdict: str) -> None:
+        self._files.write([MetricPoint("mean", "verdict", 0, time.time(), verdict)])
+
+    def close(self, end: End) -> None:
+        """Does nothing, since nothing is buffered."""
+
+
+class WeightsAndBiases:
+    """Logs a run to Weights & Biases, with a custom `iterations` metric as the x-axis.
+
+    The built-in step must never decrease, but slow nodes report earlier iterations late.
+    """
+
+    STEPS: Final = "p2pgan_last_steps"
+    """Summary key for the last step sent of each curve."""
+
+    def __init__(self, run: Tracked, place: str) -> None:
+        import wandb
+
+        # Console output, code and machine data would describe this process, not the run.
+        settings = wandb.Settings(
+            console="off",
+            silent=True,
+            disable_git=True,
+            save_code=False,
+            x_save_requirements=False,
+            x_disable_meta=True,
+            x_disable_stats=True,
+        )
+        entity, _, project = place.rpartition("/")
+        self._run = wandb.init(
+            entity=entity or None,
+            project=project or wandb.setup().settings.project or PROJECT,
+            id=run.id,
+            name=run.name,
+            config=dict(run.config),
+            dir=run.folder,
+            resume="allow",
+            allow_val_change=True,
+            reinit="create_new",
+            settings=settings,
+        )
+        self._run.define_metric("*", step_metric="iterations")
+        self._steps = json.loads(self._run.summary.get(self.STEPS, "{}"))
+        self._keys = _Keys(lambda key: self._steps.get(key, -1))
+        sync = f"offline; upload it later with: wandb sync {shell_word(Path(self._run.dir).parent)}"
+        self.where = sync if self._run.offline else str(self._run.url)
+
+    def write(self, points: Sequence[MetricPoint]) -> None:
+        import wandb
+
+        rows: defaultdict[int, dict[str, Any]] = defaultdict(dict)
+        for key, point in self._keys.unsent(points):
+            self._steps[key] = point.step
+            if isinstance(point.value, bytes):
+                with _file(point.step, point.value) as file:
+                    self._run.log({"iterations": point.step, key: wandb.Image(file)})
+            else:
+                rows[point.step][key] = point.value
+        for step in sorted(rows):
+            self._run.log({"iterations": step, **rows[step]})
+        self._run.summary[self.STEPS] = json.dumps(self._steps)
+
+    def note(self, verdict: str) -> None:
+        self._run.summary["verdict"] = verdict
+
+    def close(self, end: End) -> None:
+        self._run.finish(exit_code=255 if end == "stopped" else 0)  # its own code for Ctrl-C
+
+
+class MLflow:
+    """Logs to MLflow: settings as parameters, which cannot change, and samples as artifacts."""
+
+    STATUSES: Final = {"finished": "FINISHED", "stopped": "KILLED"}
+
+    def __init__(self, run: Tracked, place: str) -> None:
+        from mlflow import MlflowClient, entities, environment_variables
+
+        client = self._client = MlflowClient()
+        name = place or environment_variables.MLFLOW_EXPERIMENT_NAME.get() or PROJECT
+        known = client.get_experiment_by_name(name)
+        experiment = known.experiment_id if known else client.create_experiment(name)
+        if existing := client.search_runs([experiment], f"tags.p2pgan_id = '{run.id}'"):
+            self._id = existing[0].info.run_id
+            client.update_run(self._id, status="RUNNING")
+        else:
+            created = client.create_run(experiment, tags={"p2pgan_id": run.id}, run_name=run.name)
+            self._id = created.info.run_id
+            params = [entities.Param(key, str(value)) for key, value in run.config.items()]
+            client.log_batch(self._id, params=params)
+        self._keys = _Keys(self._last_step if existing else lambda key: -1)
+        self.where = f"experiment `{name}`, run {self._id}"
+
+    def _last_step(self, key: str) -> int:
+        return max((one.step for one in self._client.get_metric_history(self._id, key)), default=-1)
+
+    def write(self, points: Sequence[MetricPoint]) -> None:
+        from mlflow.entities import Metric
+
+        metrics = []
+        for key, point in self._keys.unsent(points):
+            if isinstance(point.value, bytes):
+                with _file(point.step, point.value) as file:
+                    self._client.log_artifact(self._id, file, key)
+            else:
+                metrics.append(Metric(key, point.value, round(point.wall_s * 1000), point.step))
+        self._client.log_batch(self._id, metrics=metrics)
+
+    def note(self, verdict: str) -> None:
+        self._client.set_tag(self._id, "verdict", verdict)
+
+    def close(self, end: End) -> None:
+        if end in self.STATUSES:
+            self._client.set_terminated(self._id, self.STATUSES[end])
+
+
+class _Keys:
+    """Gives each metric value its tracker key, and filters out values that were already sent.
+
+    All nodes share one run in the tracker, so keys look like `score/fid/mean` or
+    `nodes/2/score/fid`.
+
+    Args:
+        last_step: returns the last step that the tracker already has of a key. It is called once
+            per key.
+    """
+
+    def __init__(self, last_step: Callable[[str], int]) -> None:
+        self._last_step = last_step
+        self._before: dict[str, int] = {}
+        self._nodes: set[str] = set()
+
+    def unsent(self, points: Iterable[MetricPoint]) -> Iterator[tuple[str, MetricPoint]]:
+        for point in points:
+            if point.of in OVER_NODES:
+                key = f"{point.name}/{point.of}"
+            elif self._has_room(point.of) or isinstance(point.value, bytes):
+                key = f"nodes/{_word(point.of.removeprefix('nodes/'))}/{point.name}"
+            else:
+                continue
+            if key not in self._before:
+                self._before[key] = self._last_step(key)
+            if point.step > self._before[key]:
+                yield key, point
+
+    def _has_room(self, node: str) -> bool:
+        if len(self._nodes) < NODES_MAX:
+            self._nodes.add(node)
+        return node in self._nodes
+
+
+def _word(text: str) -> str:
+    """Escapes the characters that a path or key may not contain."""
+    return re.sub(r"[^\w.-]", lambda found: f"_{ord(found[0]):x}", text)
+
+
+@contextmanager
+def _file(step: int, png: bytes) -> Iterator[str]:
+    with TemporaryDirectory(prefix="p2pgan-") as folder:
+        (path := Path(folder) / f"{step:08}.png").write_bytes(png)
+        yield str(path)
+
+
+TRACKERS: Final[Mapping[str, tuple[Callable[[Tracked, str], Tracker], str, str]]] = {
+    "tensorboard": (TensorBoard, "tensorboardX", "export"),
+    "wandb": (WeightsAndBiases, "wandb", "wandb"),
+    "mlflow": (MLflow, "mlflow", "mlflow"),
+}
+"""Each tracker's adapter, client module and pip extra."""
+
+
+class Target(NamedTuple):
+    """A tracker that the user has asked for, parsed from `NAME[+samples][:PLACE]`."""
+
+    name: str
+    place: str
+    has_samples: bool
+    """Whether to send samples. They can resemble private images, so services get them only on
+    request."""
+
+    @classmethod
+    def parsed(cls, text: str, at: str) -> Self:
+        """Parses a tracker given as `NAME[+samples][:PLACE]`; `at` names the option for errors.
+
+        Raises:
+            ConfigError: if the text is invalid, or the tracker's package is not installed.
+        """
+        head, _, place = text.partition(":")
+        name = head.removesuffix("+samples")
+        if name not in TRACKERS:
+            raise unknown_name(ConfigError, "a tracker", name, TRACKERS, at)
+        if "://" in place:
+            raise ConfigError(
+                expected="a folder, project or experiment name after the tracker's name",
+                got=f"a URL, `{printable(place.partition('://')[0])}://…`",
+                at=at,
+                hint="put the URL in the variable `MLFLOW_TRACKING_URI` or `WANDB_BASE_URL`",
+            )
+        _, module, extra = TRACKERS[name]
+        if not getattr(find_spec(module), "origin", None):  # a `wandb` log folder has no origin
+            raise ConfigError(
+                message=f"the package {module} is not installed",
+                at=at,
+                hint=f"run `pip install 'p2pgan[{extra}]'`",
+            )
+        return cls(name, place, name != head or name == "tensorboard")
+
+    def open(self, run: Tracked) -> Tracker:
+        """Opens the run in the tracker, continuing it if it exists."""
+        return TRACKERS[self.name][0](run, self.place)
+
+
+def targets_of(track: object, at: str) -> list[Target]:
+    """Parses the user's choice of experiment trackers, and removes duplicates.
+
+    `track` is `None`, a string such as `wandb:project`, or a list of such strings. `at` names the
+    option for errors.
+
+    Raises:
+        ConfigError: if a string is invalid, or a tracker's package is not installed.
+    """
+    texts = [] if track is None else track if isinstance(track, list | tuple) else [track]
+    targets = [Target.parsed(str(text), at) for text in texts]
+    return list({(target.name, target.place): target for target in targets}.values())

@@ -1,0 +1,246 @@
+"""The report's figures: the run's charts, overlay, exchanges, mixing and incidents."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from p2pgan.config.scorers import networks_of
+from p2pgan.config.toml import config_from
+from p2pgan.errors import OverlayError, P2PGanError
+from p2pgan.files import natural
+from p2pgan.overlay.analysis import overlay_gap
+from p2pgan.overlay.layout import star_around
+from p2pgan.paper import rendered
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.scores import spread
+from p2pgan.stored.logs import never_averaged
+from p2pgan.text.wording import count_text, figure_text, number_text
+from p2pgan.types import COORDINATOR
+from p2pgan.views.algorithms import overlay_with
+from p2pgan.views.drawing.charts import Chart, Drawing, Lanes, Line, Matrix, Number, figure_of
+from p2pgan.views.report.collected import ReportData, data_uri
+from p2pgan.views.report.overlay import CROWD, nodes_map
+from p2pgan.views.run_figures import run_charts, shaded
+from p2pgan.views.summary import RunState, RunSummary
+from p2pgan.views.vectors.exchanges import DENSE_NODES_MAX
+from p2pgan.views.vectors.mixing import Mixing, mixing_facts, mixing_of
+
+LANES_MAX: Final = 40
+"""The most lanes of the timeline. The nodes with the most incidents are shown."""
+
+INFLUENCE_NODES_MAX: Final = 200
+"""With more nodes the influence matrix is left out, since it is dense."""
+
+
+class Shown(NamedTuple):
+    """A drawing with its caption, which is also its text alternative."""
+
+    caption: str
+    drawing: Drawing
+    by_time: Drawing | None = None
+    """The same against time, if `drawing` is against iterations and the run has both."""
+
+
+class MixingSection(NamedTuple):
+    """How the networks that are sent together have spread among the nodes."""
+
+    title: str
+    facts: list[str]
+    figures: list[Shown]
+
+
+def svg_uri(drawing: Drawing) -> str:
+    """Returns a drawing as the source of an image, in which no text can be active."""
+    return data_uri(rendered(figure_of([drawing]), "svg"), "svg+xml")
+
+
+class Figures:
+    """Describes the figures of one report."""
+
+    def __init__(self, state: RunState, summary: RunSummary, data: ReportData) -> None:
+        self._state, self._summary, self._data = state, summary, data
+        self._time = "virtual time, s" if state.history.is_virtual else "time, s"
+        self.states = {node.node: self._state_of(node.node, node.stopped) for node in summary.nodes}
+        data.dead = {node for node, state in self.states.items() if state == "dead"}
+        self._spokes = data.traffic.spokes if COORDINATOR in self.states else Counter()
+
+    def _state_of(self, node: str, stopped: str | None) -> str:
+        standing = self._summary.standing
+        if node not in self._state.tally.writers:
+            return "no records"
+        if stopped is not None:
+            return {"crash": "dead", "finished": "finished"}.get(stopped, "interrupted")
+        if standing == "running":
+            return standing
+        # A simulated coordinator is only a mixing matrix, so it writes no stop record.
+        return "finished" if node == COORDINATOR and standing != "silent" else "dead"
+
+    def charts(self) -> list[Shown]:
+        """Returns the charts of scores, consensus distance and losses."""
+        summary, rounds = self._summary, sorted(self._data.losses.items())
+        losses = []
+        for net, name in networks_of(summary.scorer).items():
+            known = ([getattr(one, f"loss_{net}") for one in of.values()] for _, of in rounds)
+            means = [spread([x for x in each if x is not None] or [None]).mean for each in known]
+            losses.append(Line.plain(name, zip((made for made, _ in rounds), means, strict=True)))
+        charts = run_charts(summary, by_time=self._state.history.is_virtual)
+        charts.append(Chart("iterations", "loss", losses))
+        return [
+            self._on_both_axes(one) for one in charts if any(line.points for line in one.series)
+        ]
+
+    def _on_both_axes(self, chart: Chart) -> Shown:
+        ends = [
+            f"{one.name} {figure_text(one.points[-1][1])}".strip()
+            for one in chart.series
+            if one.points
+        ]
+        caption, data = f"{chart.y}, in the end {' and '.join(ends)}", self._data
+        if not data.has_pace or chart.x == "rounds":
+            return Shown(caption, chart)
+        faults = shaded(self._summary)
+        timed = chart.against(self._time, data.time_at) if chart.x == "iterations" else chart
+        counted = (
+            chart if chart.x == "iterations" else chart.against("iterations", data.iterations_at)
+        )
+        spans = [(data.iterations_at(from_s), data.iterations_at(to_s)) for from_s, to_s in faults]
+        return Shown(caption, replace(counted, faults=spans), replace(timed, faults=faults))
+
+    def overlay(self) -> Shown | None:
+        """Returns the map, with each node's state and score and each edge's traffic."""
+        log, tally, carried = self._state.log, self._state.tally, self._spokes.copy()
+        for edge in tally.edges():
+            # A vector for a node without a log has arrived unless its sender says otherwise.
+            is_logged = edge.receiver in tally.writers
+            carried[edge.sender, edge.receiver] += (
+                edge.received if is_logged else edge.sent - edge.dropped
+            )
+        try:
+            if COORDINATOR in self.states:
+                overlay = star_around(node for node in self.states if node != COORDINATOR)
+            else:
+                overlay = overlay_with(log, self.states, carried)
+        except OverlayError:
+            return None
+        if len(overlay.nodes) < 2:
+            return None
+        edges, gap = overlay.graph.number_of_edges(), overlay_gap(overlay)
+        caption = (
+            f"{overlay.name}: {count_text(len(overlay.nodes), 'node')}, {count_text(edges, 'edge')}"
+        )
+        if COORDINATOR not in self.states and not never_averaged(self._state.history.settings):
+            caption += (
+                f", spectral gap {'' if gap.is_exact else 'at most '}{number_text(gap.value)}"
+            )
+        caption += "; only the busiest edges are drawn" if edges > CROWD else ""
+        return Shown(caption, nodes_map(overlay, self._summary, self.states, carried))
+
+    def exchanges(self) -> Shown | None:
+        """Returns how many transfers each node has received from each other one, if any."""
+        tally = self._state.tally
+        arrived = self._spokes + Counter(
+            {(e.sender, e.receiver): e.received for e in tally.edges()}
+        )
+        nodes = tally.nodes()
+        if not arrived or len(nodes) > DENSE_NODES_MAX:
+            return None
+        pairs = len(nodes) * (len(nodes) - 1)
+        caption = f"{arrived.total():,} vectors arrived, over {len(arrived):,} of {pairs:,} pairs"
+        if self._spokes:
+            caption += f"; {self._spokes.total():,} of them are images, feedback or keys"
+        values: list[list[Number]] = [[arrived[one, other] for other in nodes] for one in nodes]
+        return Shown(caption, Matrix("vectors", nodes, values))
+
+    def mixing(self) -> list[MixingSection]:
+        """Returns nothing for a single log, or if the algorithm does not take weighted means."""
+        log, groups = self._state.log, []
+        with suppress(P2PGanError):
+            logged = self._state.history.settings
+            known = config_from(logged, at=str(log))  # a log may hold any settings
+            is_whole = (logged.get("algorithm"), logged.get("nodes")) == (
+                known.algorithm,
+                known.nodes,
+            )
+            groups = (
+                mixing_of(log) if isinstance(log, RunDirectory) and known.nodes and is_whole else []
+            )
+        names = networks_of(self._summary.scorer)
+        return [
+            MixingSection(
+                " and ".join(names[net.lower()] for net in group.nets if net.lower() in names),
+                [*mixing_facts(group), *group.notes],
+                [*self._of_mixing(group, names)],
+            )
+            for group in groups
+            if len(group.nodes) > 1
+        ]
+
+    def _of_mixing(self, group: Mixing, names: Mapping[str, str]) -> Iterator[Shown]:
+        if len(group.nodes) <= INFLUENCE_NODES_MAX:
+            shares = (100 * group.influence_NN).round(1).tolist()
+            matrix = Matrix(
+                "share, %", group.nodes, shares, rows="networks of", columns="trained by"
+            )
+            yield Shown("Share of each node's training in each node's networks", matrix)
+        made = {0: 0} | self._state.iterations_at
+        for net, fit in group.spread.items():
+            if net.lower() in names:
+                lines = [
+                    Line.plain("logged", ((one.round, one.logged) for one in fit.looks)),
+                    Line.plain(
+                        "by the mixing alone", ((one.round, one.predicted) for one in fit.looks)
+                    ),
+                ]
+                chart = Chart("rounds", f"distance of {names[net.lower()]}", lines, from_zero=True)
+                is_known = all(one.round in made for one in fit.looks)
+                yield self._on_both_axes(
+                    chart.against("iterations", made.__getitem__) if is_known else chart
+                )
+
+    def incidents(self) -> Shown | None:
+        """Returns the timeline of simulated faults and incidents, if there were any."""
+        troubles = self._state.troubles
+        counts = Counter(one.node for one in troubles.incidents)
+        counts.update(node for one in troubles.outages for node in one.nodes)
+        if not counts:
+            return None
+        nodes = sorted((node for node, _ in counts.most_common(LANES_MAX)), key=natural)
+        totals = {"simulated fault": len(troubles.outages), "incident": len(troubles.incidents)}
+        caption = " and ".join(count_text(count, noun) for noun, count in totals.items() if count)
+        caption += f" at {count_text(len(counts), 'node')}"
+        caption += (
+            f", of which the {LANES_MAX} most affected are shown" if len(counts) > LANES_MAX else ""
+        )
+        timed = self._lanes(nodes, self._time, float)
+        if not self._data.has_pace:
+            return Shown(caption, timed)
+        return Shown(caption, self._lanes(nodes, "iterations", self._data.iterations_at), timed)
+
+    def _lanes(self, nodes: list[str], x: str, at: Callable[[float], float]) -> Lanes:
+        state, is_virtual = self._state, self._state.history.is_virtual
+        zero_s = 0.0 if is_virtual else state.walls[0].timestamp()
+        lives = {node: times.lives for node, times in state.timings.nodes.items()}
+        end_s = max((to_s - zero_s for own in lives.values() for _, to_s in own), default=0.0)
+        end_s = end_s if is_virtual else self._summary.wall_s
+        return Lanes(
+            x=x,
+            end=at(end_s),
+            lives={
+                node: [
+                    (at(from_s - zero_s), at(to_s - zero_s)) for from_s, to_s in lives.get(node, ())
+                ]
+                for node in nodes
+            },
+            faults=[
+                (node, one.fault, (at(one.from_s), at(end_s if one.to_s is None else one.to_s)))
+                for one in state.troubles.outages
+                for node in one.nodes
+                if node in nodes
+            ],
+            incidents=[
+                (kind, n, at(at_s)) for kind, n, at_s in state.troubles.incidents if n in nodes
+            ],
+        )

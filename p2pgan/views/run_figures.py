@@ -1,0 +1,163 @@
+"""The charts of a run, and the figures in its `pictures/`."""
+
+import math
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import numpy as np
+import numpy.typing as npt
+
+from p2pgan.config.scorers import metrics_of, networks_of
+from p2pgan.files import natural
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.picture import overlay_figure
+from p2pgan.paper import SCORES, color_bar, new_figure, publish, ramp, short, styled
+from p2pgan.record.recognition import Recognitions
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.scores import ScorePoint
+from p2pgan.types import COORDINATOR
+from p2pgan.views.algorithms import as_used
+from p2pgan.views.drawing.charts import CHART_INCHES, Chart, Line, Span
+from p2pgan.views.pictures import samples_figure
+from p2pgan.views.site_names import site_names, with_site_names
+from p2pgan.views.summary import ConsensusPoint, RunState, RunSummary
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+SHADED_MAX: Final = 20
+"""The most simulated faults that a chart shades. More would cover it."""
+
+
+PICTURED_NODES: Final = 10
+"""The most nodes shown in the forgetting map."""
+
+
+def run_charts(summary: RunSummary, *, by_time: bool = False) -> list[Chart]:
+    """Returns a chart for each score and one for any consensus distance.
+
+    They are drawn against iterations, or against virtual seconds if `by_time`.
+    """
+    curves, real_fid = summary.curves, summary.verdict.real_fid or 0
+    x, faults = ("virtual time, s", shaded(summary)) if by_time else ("iterations", [])
+
+    def at(point: ScorePoint | ConsensusPoint) -> float:
+        return (point.time_s if by_time else point.iterations) or 0
+
+    charts = []
+    for key, metric in metrics_of(curves.scorer).items():
+        spreads, is_main = [(at(one), getattr(one, key)) for one in curves.scores], key == "fid"
+        diverged = [when for when, spread in spreads if is_main and math.isnan(spread.mean)]
+        chart = Chart(
+            x=x,
+            y=curves.metric if is_main and curves.metric else metric.title,
+            series=[Line("", [(when, of.mean, of.min, of.max) for when, of in spreads])],
+            levels={"real images": real_fid} if is_main and 0 < real_fid < math.inf else {},
+            moments={"diverged": diverged[0]} if diverged else {},
+            faults=faults,
+            log=is_main,
+            from_zero=not is_main,
+        )
+        charts.append(chart)
+    if curves.consensus and len(summary.nodes) > 1:
+        lines = [
+            Line.plain(name, ((at(one), getattr(one, net)) for one in curves.consensus))
+            for net, name in networks_of(curves.scorer).items()
+        ]
+        charts.append(Chart(x, "consensus distance", lines, faults=faults, from_zero=True))
+    return charts
+
+
+def shaded(summary: RunSummary) -> list[Span]:
+    """Returns the times of the simulated faults that a chart shades."""
+    end_s = summary.virtual_s or summary.wall_s
+    spans = [(one.from_s, one.to_s or end_s) for one in summary.outages if one.fault != "attack"]
+    return spans if len(spans) <= SHADED_MAX else []
+
+
+def scores_caption(summary: RunSummary) -> str:
+    samples = {point.samples for point in summary.curves.scores}
+    on = f" on {min(samples):,} samples" if len(samples) == 1 else ""
+    return f"Scores{on}; line: mean over nodes; band: from the lowest to the highest"
+
+
+@styled()
+def scores_figure(summary: RunSummary, *, by_time: bool = False) -> "Figure":
+    """Returns a figure with the charts of `run_charts`, one below the other."""
+    charts = run_charts(summary, by_time=by_time)
+    figure = new_figure(CHART_INCHES * len(charts) + 0.3, caption=scores_caption(summary))
+    for chart, axes in zip(charts, figure.subplots(len(charts), squeeze=False).flat, strict=True):
+        chart.plot(axes)
+    right = max(axes.get_xlim()[1] for axes in figure.axes)
+    for axes in figure.axes:
+        axes.set_xlim(0, right)
+    figure.align_ylabels()
+    return figure
+
+
+@styled()
+def recognition_figure(recognitions: Recognitions) -> "Figure":
+    """Returns heat maps of how well each node's discriminator recognizes each class over time."""
+    looks = recognitions.looks
+    shown = list(recognitions.last)[:PICTURED_NODES]
+    classes = max(len(known) for look in looks.values() for known in look.values())
+    columns = min(2 if len(shown) == 4 else 3, len(shown))
+    lines = -(-len(shown) // columns)
+    figure = new_figure(1.05 * lines + 0.7, caption="Recognition of each class by discriminators")
+    all_axes = [figure.add_subplot(lines, columns, place + 1) for place in range(len(shown))]
+    for node, axes in zip(shown, all_axes, strict=True):
+        known_CT = np.full((classes, len(looks)), np.nan)
+        for column, look in enumerate(looks.values()):
+            if node in look:
+                known_CT[:, column] = np.array(look[node], dtype=float)  # `None` is NaN
+        picture = axes.imshow(
+            known_CT,
+            vmin=0,
+            vmax=1,
+            cmap=ramp(SCORES).reversed(),
+            aspect="auto",
+            interpolation="none",
+        )
+        axes.set_title(f"node {short(node, 10)}", fontsize=8)
+        ends = sorted({0, len(looks) - 1}) if axes in all_axes[-columns:] else []
+        axes.set_xticks(ends, [f"{list(looks)[end]:,}" for end in ends])
+        axes.set_yticks(range(0, classes, -(-classes // 5)) if axes in all_axes[::columns] else [])
+    bar = color_bar(axes, picture, ax=all_axes, location="top", shrink=0.7)
+    bar.set_ticks([0, 0.5, 1], labels=["forgotten", "0.5", "known"])
+    figure.supylabel("class", fontsize=9)
+    figure.supxlabel("iterations", fontsize=9)
+    return figure
+
+
+def draw_run(
+    directory: RunDirectory,
+    overlay: Overlay,
+    algorithm: str,
+    images: Mapping[str, npt.NDArray[Any]],
+) -> list[Path]:
+    """Saves figures of a run's samples, score curves and graph of nodes in its `pictures/` folder.
+
+    `images` holds the generated images by node id. Returns the paths of the PNG files.
+
+    Raises:
+        RecordError: if a file cannot be written.
+    """
+    figures, state = {}, RunState.read(directory)
+    summary, recognitions = state.summary(), state.recognitions
+    if images:
+        names = {COORDINATOR: COORDINATOR, **site_names(directory)}
+        rows = {
+            names.get(node, f"node {node}"): images[node] for node in sorted(images, key=natural)
+        }
+        figures["samples"] = samples_figure(rows, "Generated images at the end")
+    figures["scores"] = scores_figure(summary)
+    if summary.virtual_s is not None:
+        figures["scores-time"] = scores_figure(summary, by_time=True)
+    figures["overlay"] = overlay_figure(as_used(with_site_names(overlay, directory), algorithm))
+    if recognitions.last:
+        figures["discriminators"] = recognition_figure(recognitions)
+    paths = [directory.pictures / f"{name}.png" for name in figures]
+    for figure, path in zip(figures.values(), paths, strict=True):
+        publish(figure, path)
+    return paths

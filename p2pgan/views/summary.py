@@ -1,0 +1,570 @@
+"""The one reading of a log that all views share, and the summary that it gives."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any, Protocol, Self
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from p2pgan.config.scorers import metrics_of, own_title, scorer_of
+from p2pgan.errors import P2PGanError
+from p2pgan.files import natural
+from p2pgan.record import schema
+from p2pgan.record.history import RunHistory, figure_in
+from p2pgan.record.problems import worded
+from p2pgan.record.recognition import Recognitions
+from p2pgan.record.rundir import Log, RunDirectory, skimmed_gulps
+from p2pgan.record.schema import UNRECORDED, VECTORS, Record, RunOutcome, Tally
+from p2pgan.record.scores import OfAll, Score, ScorePoint, quality_statistics, score_statistics
+from p2pgan.record.traffic import count_sent
+from p2pgan.record.verdict import RunStatus, RunVerdict, status_and_title
+from p2pgan.stored.summaries import unlogged_warnings
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import count_text, names_text
+from p2pgan.types import COORDINATOR
+from p2pgan.views.clock import RecordClock
+from p2pgan.views.diagnosis.diagnosis import TOO_LARGE_REMEDY, diagnose
+from p2pgan.views.diagnosis.evidence import Evidence
+from p2pgan.views.diagnosis.findings import Diagnosis, Finding, warning
+from p2pgan.views.diagnosis.timings import Timings
+from p2pgan.views.site_names import ids_in
+from p2pgan.views.stored_outcome import outcome_of
+from p2pgan.views.troubles import NodeTroubles, Outage, Troubles
+from p2pgan.views.vectors.accounts import OpenVector, OpenVectors
+from p2pgan.views.vectors.exchanges import NodeTraffic, VectorTally, tally
+
+SILENT_AFTER_S = 120.0
+"""An unfinished run counts as running while its last record is younger than this."""
+
+
+SETTINGS = ("algorithm", "dataset", "partition", "seed", "minutes")
+"""Keys of the configuration that a summary repeats."""
+
+
+_TOTALS = ("sent", "received", "mixed", "judged", "discarded", "dropped", "bytes_sent")
+"""The counts of a summary that are sums over all links."""
+
+
+class ConsensusPoint(msgspec.Struct, frozen=True, kw_only=True):
+    """How far the nodes' generators (`g`) and discriminators (`d`) are from their mean."""
+
+    round: int
+    iterations: int | None
+    """Iterations per node, if the log has them."""
+    time_s: float | None = None
+    """Virtual seconds, if the run is in virtual time."""
+    g: float | None
+    d: float | None
+
+
+class Curves(msgspec.Struct, frozen=True, kw_only=True):
+    """Scores and consensus distance over the run."""
+
+    scores: list[ScorePoint]
+    consensus: list[ConsensusPoint]
+    scorer: str = ""
+    """The scorer's name, which determines the names of the scores."""
+    metric: str = ""
+    """The name of the main score, if a task has given it one."""
+
+
+class NodeSummary(msgspec.Struct, kw_only=True):
+    """A node's progress, latest losses and scores, and counts of weight transfers."""
+
+    node: str
+    rounds: int = 0
+    iterations: int = 0
+    loss_d: float | None = None
+    loss_g: float | None = None
+    busy_s: float = 0.0
+    """Seconds of training, exchanging and mixing."""
+    is_scored: bool = False
+    """Whether its generator was scored. A diverged generator is scored but has `None` scores."""
+    fid: float | None = None
+    ms: float | None = None
+    of_all: OfAll | None = None
+    """The score against all nodes' test images, if their statistics were shared."""
+    stopped: str | None = None
+    """The stop reason; `crash` if the node died, `None` if no end is recorded."""
+    traffic: NodeTraffic
+
+    @property
+    def ending(self) -> str:
+        """How the node ended, as text for the user, such as `finished` or `died`."""
+        return {None: "no end on record", "crash": "died"}.get(self.stopped, self.stopped or "")
+
+    @property
+    def fid_all(self) -> float | None:
+        """FID against all nodes' test images."""
+        return None if self.of_all is None else self.of_all.fid
+
+
+class PeerEvent(msgspec.Struct, frozen=True, kw_only=True):
+    """A report by `node` that it lost contact with `peer`, or that their handshake was refused."""
+
+    node: str
+    peer: str
+    reason: str
+
+
+class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
+    """Totals, scores and warnings of a run."""
+
+    run: str
+    settings: dict[str, Any]
+    """Algorithm, data set, partition, seed and minutes, if the log or `run.toml` has them."""
+    nodes: list[NodeSummary]
+    rounds: int
+    """The coordinator's rounds if it has a log, else the maximum over nodes."""
+    iterations: int
+    """The coordinator's iterations if it has a log, else the maximum over nodes."""
+    wall_s: float
+    """Seconds from the first record to the last."""
+    spent_s: float = 0.0
+    """The same without pauses, which is how long the run has taken."""
+    virtual_s: float | None = None
+    """Virtual seconds until the last node stopped, in virtual time."""
+    records: int
+    sent: int
+    received: int
+    mixed: int
+    judged: int
+    discarded: int
+    """Vectors received but unused."""
+    discarded_reasons: dict[str, int]
+    dropped: int
+    """Vectors sent but never received."""
+    dropped_reasons: dict[str, int]
+    copies: int
+    """Duplicates refused."""
+    bytes_sent: int
+    payload_bytes: int = 0
+    """The run's traffic: `bytes_sent`, and the images and feedback in `unrecorded`."""
+    unrecorded: dict[str, Tally]
+    """Counts by kind of the messages without individual records, such as MD-GAN's batches."""
+    on_way: list[OpenVector]
+    """Vectors that were in flight when either end died, or still are if both are running."""
+    held: list[OpenVector]
+    """Vectors that were waiting to be mixed when their receiver died, or still are."""
+    elsewhere: list[OpenVector]
+    """Vectors sent to nodes whose logs are missing."""
+    unaccounted: list[OpenVector]
+    """Vectors without an outcome although no node died, which indicates a bug."""
+    peers_lost: list[PeerEvent]
+    peers_refused: list[PeerEvent]
+    troubled: list[NodeTroubles]
+    """Nodes that died, restarted, were suspected or lost by peers, or could not save."""
+    faults: int
+    scorer: str = ""
+    """The scorer's name; empty if the log has none."""
+    scores: dict[str, dict[str, float]]
+    """`score_statistics` of each node's last scores."""
+    quality: dict[str, Any] | None
+    """`quality_statistics` of each node's last `quality` record; `None` without any."""
+    recognition: dict[str, list[float | None]]
+    """Each discriminator's final recognition of each class; empty if not measured."""
+    curves: Curves
+    warnings: list[str]
+    too_large: int = 0
+    """Vectors that the norm gate has refused, MD-GAN's feedback among them."""
+    hostile: list[str] = []
+    """The attackers, whose scores are left out of all means."""
+    verdict: RunVerdict = RunVerdict()
+    outcome: RunOutcome | None = None
+    """How the run has ended; `None` while it runs, or if its log breaks off."""
+    metrics: dict[str, dict[str, float]] = {}
+    """The mean, deviation and range over the nodes of each metric of a user's task."""
+    diagnosis: Diagnosis = Diagnosis()
+    ranks_by_all: bool = True
+    """Whether the scores against the pooled test images can be ranked."""
+    outages: list[Outage] = []
+    advice: list[Finding] = []
+    """What holds the run back, its warnings, and any remedy of its verdict."""
+
+    @property
+    def standing(self) -> RunStatus:
+        return status_and_title(self.verdict.standing, self.outcome)[0]
+
+    @property
+    def is_timed(self) -> bool:
+        """Whether `minutes` limit the run. Peers then skip round numbers, so those say little."""
+        return bool(self.settings.get("minutes"))
+
+    @property
+    def has_ms(self) -> bool:
+        """Whether the run has an Inception score (MS), which needs a classifier for scoring."""
+        return "ms" in metrics_of(self.scorer)
+
+    @property
+    def workers(self) -> list[NodeSummary]:
+        """The nodes without any coordinator."""
+        return [node for node in self.nodes if node.node != COORDINATOR]
+
+    @property
+    def counted(self) -> list[NodeSummary]:
+        """The nodes that count toward the mean scores: all that were scored, except attackers."""
+        return [node for node in self.nodes if node.is_scored and node.node not in self.hostile]
+
+    def to_dict(self) -> dict[str, Any]:
+        """Plain values, for JSON."""
+        values: dict[str, Any] = msgspec.to_builtins(self)
+        return values
+
+
+class Reader(Protocol):
+    """A consumer of records."""
+
+    def add(self, record: Record) -> None:
+        """Consumes the next record."""
+
+
+def summarise(log: Log, *others: Reader) -> RunSummary:
+    """Summarizes a run directory or a single log file. The arguments are `RunState.read`'s."""
+    state = RunState.read(log, *others)
+    return state.summary(state.outcome())
+
+
+def read_summary(log: Log) -> tuple[RunSummary, RunHistory]:
+    """Returns the summary of a run whose outcome is still to be found, and its history."""
+    state = RunState.read(log)
+    return state.summary(), state.history
+
+
+def progress_of(nodes: Sequence[NodeSummary]) -> tuple[int, int]:
+    """Returns a run's rounds and iterations: the coordinator's, or else the most of any node."""
+    # An FL-GAN worker also counts the rounds that it missed.
+    hub = [n for n in nodes if n.node == COORDINATOR and (n.rounds or n.stopped is not None)]
+    rounds = max((node.rounds for node in hub or nodes), default=0)
+    return rounds, max((node.iterations for node in hub or nodes), default=0)
+
+
+def result_of(log: Log) -> dict[str, Any]:
+    """Returns the content of the run's `summary.json`, or `{}` if it is missing or unreadable."""
+    with suppress(P2PGanError):
+        if isinstance(log, RunDirectory):
+            return log.read_summary()
+    return {}
+
+
+def unaccounted(log: Log) -> list[OpenVector]:
+    """Returns the weight transfers whose outcome was never logged, although no process died.
+
+    Any such transfer indicates a bug or an incomplete log.
+
+    Raises:
+        RecordError: if the log cannot be read.
+    """
+    return tally(log).loose().unaccounted
+
+
+def gate_warnings(refused: int) -> list[str]:
+    """Returns a line on the transfers that have exceeded `gate.norm`, if there are any."""
+    return [str(_too_large(refused))] if refused > 0 else []
+
+
+def _too_large(refused: int) -> Finding:
+    what = f"{count_text(refused, 'vector')} refused as too large (`gate.norm`)"
+    return Finding(kind="too_large", what=what, remedy=TOO_LARGE_REMEDY)
+
+
+class RunState:
+    """What a run's log has told so far. Every view takes its figures from here.
+
+    It is given the records in batches, and may be asked between any two of them.
+    """
+
+    def __init__(self, log: Log) -> None:
+        self.log, self._run, self._records = log, "", 0
+        self.history, self.clock, self.timings = RunHistory(), RecordClock(), Timings()
+        self.tally, self.troubles = VectorTally(ids=ids_in(log)), Troubles(self.history)
+        self.recognitions = Recognitions()
+        self._diagnosis: Diagnosis | None = None
+        self._kinds: dict[str, Tally] = {}
+        self._rounds: dict[str, schema.RoundFinished] = {}
+        self._busy_s: defaultdict[str, float] = defaultdict(float)
+        self._stopped: dict[str, schema.NodeStopped] = {}
+        self._quality: dict[str, schema.Quality] = {}
+        self._scores_after: dict[str, schema.Scores] = {}
+        self._origins: dict[str, str] = {}
+        self._consensus: list[ConsensusPoint] = []
+        self.iterations_at: dict[int, int] = {}
+        """The iterations at the end of each round."""
+        self._lost: list[PeerEvent] = []
+        self._refused: list[PeerEvent] = []
+        self.walls: tuple[datetime, ...] = ()
+        """The times of the earliest and the latest record."""
+
+    @classmethod
+    def read(cls, log: Log, *others: Reader) -> Self:
+        """Reads a whole log, and passes each record to the `others` too.
+
+        Raises:
+            RecordError: if the log cannot be read.
+            ConfigError: if it does not hold the configuration, and `run.toml` cannot be read.
+        """
+        state = cls(log)
+        for records in map(list, skimmed_gulps(log)):  # a batch stays in the processor's cache
+            state.add(records)
+            for reader in others:
+                for record in records:
+                    reader.add(record)
+        if not state.history.settings and isinstance(log, RunDirectory):
+            state.history.settings = log.read_run_toml()
+        return state
+
+    def add(self, records: Sequence[Record]) -> None:
+        """Consumes the next batch of records, in log order."""
+        self._records, self._diagnosis = self._records + len(records), None
+        self._run = self._run or records[0].run
+        walls = [*self.walls, *[record.wall for record in records]]
+        self.walls = min(walls), max(walls)
+        self.clock.see(records[0])
+        self.timings.add_all(records)
+        self.tally.add_all(records)
+        for record in [record for record in records if record.kind not in VECTORS]:
+            body: Any = record.body
+            if record.kind == "round_finished":  # the two frequent kinds skip the slow `match`
+                self._rounds[record.node] = body
+                self._busy_s[record.node] += (body.train_s or 0.0) + (body.exchange_s or 0.0)
+                self.iterations_at.setdefault(body.round, body.iterations)
+            elif record.kind != "traffic":
+                self._add(record)
+            elif not body.sent.keys().isdisjoint(UNRECORDED):
+                count_sent(self._kinds, body)
+            self.history.add(record)
+        seen = {one.node: one.wall for one in records if one.kind != "fault_injected"}
+        self.history.seen.update(seen)
+
+    def _add(self, record: Record) -> None:
+        self.clock.see(record)
+        self.troubles.add(record, max(0.0, self.clock.since_s(record)))  # a clock may be set back
+        self.recognitions.add(record)
+        node, body = record.node, record.body
+        match body:
+            case schema.Scores() if body.after is not None:
+                self._scores_after[node] = body
+            case schema.NodeStarted():
+                self._stopped.pop(node, None)
+            case schema.NodeStopped():
+                self._stopped[node] = body
+            case schema.Agreed():
+                self._origins[node] = body.origin
+            case schema.Quality():
+                self._quality[node] = body
+            case schema.Consensus():
+                point = ConsensusPoint(
+                    round=body.round,
+                    iterations=body.iterations,
+                    time_s=record.time_s if self.history.is_virtual else None,
+                    g=body.g,
+                    d=body.d,
+                )
+                self._consensus.append(point)
+            case schema.PeerLost():
+                self._lost.append(PeerEvent(node=node, peer=body.peer, reason=body.reason))
+            case schema.PeerRefused():
+                who = "refused them" if body.by == "us" else "refused by them"
+                reason = f"{who}: {body.reason}"
+                self._refused.append(PeerEvent(node=node, peer=body.peer, reason=reason))
+
+    @property
+    def payload_bytes(self) -> int:
+        """The run's traffic: all networks, images and feedback that were sent."""
+        vectors = sum(row.bytes_sent for row in self.tally.node_traffic())
+        return vectors + sum(tally.payload_bytes for tally in self._unrecorded.values())
+
+    @property
+    def _unrecorded(self) -> dict[str, Tally]:
+        return {kind: self._kinds[kind] for kind in UNRECORDED if kind in self._kinds}
+
+    def curves(self) -> Curves:
+        """Returns the scores and the consensus distance over the run."""
+        scorer = scorer_of(self.history.settings)
+        metric = own_title(scorer, self.history.task_metrics())
+        consensus = [
+            replace(point, iterations=point.iterations or self.iterations_at.get(point.round))
+            for point in self._consensus
+        ]
+        return Curves(
+            scores=self.history.points(), consensus=consensus, scorer=scorer, metric=metric
+        )
+
+    def evidence(self) -> Evidence:
+        """Returns the measured times of the nodes and links."""
+        return Evidence(self.log, self.timings, self.history, self.tally)
+
+    def diagnosis(self) -> Diagnosis:
+        """Returns what holds the run back."""
+        self._diagnosis = self._diagnosis or diagnose(self.evidence())
+        return self._diagnosis
+
+    def advice(self, verdict: RunVerdict, warnings: Sequence[Finding] = ()) -> list[Finding]:
+        """Returns what holds the run back, then the `warnings`, then any remedy of the verdict."""
+        advice = [*self.diagnosis().findings, *warnings]
+        if remedy := self.diagnosis().advice(verdict.remedy):
+            advice.append(Finding(kind="verdict", what=verdict.title, remedy=remedy))
+        return advice
+
+    def outcome(self) -> RunOutcome | None:
+        """Returns how the run has ended; `None` while it runs, or if its log breaks off."""
+        return outcome_of(self.log, self.history)
+
+    def summary(self, outcome: RunOutcome | None = None) -> RunSummary:
+        """Returns the summary of a run that has ended with `outcome`, if that is given."""
+        history, tally, result = self.history, self.tally, result_of(self.log)
+        first, last = self.walls or (datetime.now(UTC),) * 2
+        is_live = not result and (datetime.now(UTC) - last).total_seconds() < SILENT_AFTER_S
+        verdict = history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid"))
+        nodes, edges, loose = self.nodes(), tally.edges(), tally.loose()
+        scores = [*map(Score.of, history.counted().values())]
+        rounds, iterations = progress_of(nodes)
+        stored = [
+            warning("reported", printable(one)) for one in unlogged_warnings(result, iterations)
+        ]
+        warnings = self._with_outcome([*self._warnings(nodes, loose), *stored], outcome)
+        quality = {node: asdict(self._quality[node]) for node in sorted(self._quality, key=natural)}
+        return RunSummary(
+            run=self._run,
+            settings={key: history.settings[key] for key in SETTINGS if key in history.settings},
+            nodes=nodes,
+            rounds=rounds,
+            iterations=iterations,
+            wall_s=(last - first).total_seconds(),
+            spent_s=history.spent_s,
+            virtual_s=history.virtual_s,
+            records=self._records,
+            **{name: sum(getattr(edge, name) for edge in edges) for name in _TOTALS},
+            discarded_reasons=dict(tally.discarded.most_common()),
+            dropped_reasons=dict((+tally.reasons).most_common()),
+            copies=tally.copies,
+            payload_bytes=self.payload_bytes,
+            unrecorded=self._unrecorded,
+            on_way=loose.on_way,
+            held=loose.held,
+            elsewhere=loose.elsewhere,
+            unaccounted=loose.unaccounted,
+            peers_lost=self._lost,
+            peers_refused=self._refused,
+            troubled=self.troubles.nodes(),
+            faults=len(self.troubles.outages),
+            outages=self.troubles.outages,
+            scorer=scorer_of(history.settings),
+            scores=score_statistics(
+                [(one.fid, one.ms) for one in scores],
+                min((one.samples for one in scores), default=0),
+                [one.of_all for one in scores if one.of_all is not None],
+            ),
+            quality=quality_statistics(quality) if quality else None,
+            recognition={node: list(row) for node, row in self.recognitions.last.items()},
+            curves=self.curves(),
+            warnings=[*map(str, warnings)],
+            too_large=self._too_large,
+            hostile=sorted(history.hostile, key=natural),
+            verdict=verdict,
+            outcome=outcome,
+            metrics=history.task_metrics(),
+            diagnosis=self.diagnosis(),
+            ranks_by_all=not history.comparability.obstacle(history.counted(), of_all=True),
+            advice=self.advice(verdict, warnings),
+        )
+
+    @property
+    def _too_large(self) -> int:
+        unrecorded = [times for (_, why), times in self.tally.refused.items() if why == "norm"]
+        return self.tally.reasons["norm"] + sum(unrecorded)
+
+    def nodes(self) -> list[NodeSummary]:
+        """Returns each node's progress, scores and traffic."""
+        gone, nodes = self.history.gone, []
+        latest = self.history.latest.without(gone)
+        for row in self.tally.node_traffic():
+            node = NodeSummary(node=row.node, traffic=row, busy_s=self._busy_s[row.node])
+            if (finished := self._rounds.get(row.node)) is not None:
+                node.rounds, node.iterations = finished.round, finished.iterations
+                node.loss_d, node.loss_g = finished.loss_d, finished.loss_g
+            if (stop := self._stopped.get(row.node)) is not None:
+                node.stopped, node.rounds, node.iterations = (
+                    stop.reason,
+                    stop.rounds,
+                    stop.iterations,
+                )
+            if row.node in gone:
+                node.stopped = "crash"
+            if (scores := latest.get(row.node)) is not None:
+                node.is_scored, node.fid, node.ms = True, scores.fid, scores.ms
+                node.of_all = Score.of(scores).of_all
+            nodes.append(node)
+        return nodes
+
+    def _with_outcome(self, warnings: list[Finding], outcome: RunOutcome | None) -> list[Finding]:
+        """Returns each warning once. An outcome words for all nodes what single ones reported."""
+        if outcome:
+            problems = [
+                Finding(
+                    kind=p.code, nodes=p.nodes, what=printable(p.text), remedy=printable(p.remedy)
+                )
+                for p in worded(outcome.problems)
+            ]
+            told = {printable(line) for lines in self.history.warnings.values() for line in lines}
+            told |= {problem.what for problem in problems}
+            warnings = [one for one in warnings if str(one) not in told] + problems
+        return [*{str(one): one for one in warnings}.values()]
+
+    def _warnings(self, nodes: list[NodeSummary], loose: OpenVectors) -> Iterator[Finding]:
+        """Yields a finding for each kind of problem that the log shows, the most serious first."""
+        history = self.history
+        yield from self._warnings_of_vectors(loose)
+        yield from self.troubles.warnings()
+        if diverged := history.diverged - history.hostile:
+            yield warning("diverged", "nodes that diverged (no finite score)", diverged)
+        scored = history.curve.last().keys() - history.gone - history.crashed
+        if unscored := scored - history.counted().keys():
+            yield warning("unscored", "not scored since a restart, so not in the mean", unscored)
+        if self._too_large:
+            yield _too_large(self._too_large)
+        if any(node.traffic.sent for node in nodes):
+            # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
+            writers = self.tally.writers - {COORDINATOR}
+            living = [n.traffic for n in nodes if n.node in writers and n.stopped != "crash"]
+            if deaf := [one.node for one in living if not one.received]:
+                yield warning("deaf", "nodes that received no vectors", deaf)
+            if mute := [one.node for one in living if one.received and not one.sent]:
+                yield warning("mute", "nodes that sent no vectors", mute)
+        yield from self._warnings_of_the_last_step(nodes)
+
+    def _warnings_of_vectors(self, loose: OpenVectors) -> Iterator[Finding]:
+        """Yields the transfers that were refused, or that are not fully logged."""
+        for kind, vectors, what in (
+            ("unaccounted", loose.unaccounted, "no outcome was logged, although no node died"),
+            ("unlogged_send", loose.unsent, "missing from the sender's log"),
+        ):
+            for one in vectors[:1]:
+                way = f"from `{one.sender}` to `{one.receiver}` in round {one.round}"
+                count = count_text(len(vectors), "vector")
+                yield warning(kind, f"{what}: {count}, the first `{one.exchange}` {way}")
+        if not loose.unsent and (wrong := self.tally.unbalanced()):
+            names = names_text({f"{edge.sender}→{edge.receiver}" for edge in wrong})
+            what = f"the counts of sent, received and dropped vectors do not add up: {names}"
+            yield warning("unbalanced", what)
+        if loose.elsewhere and len(self.tally.writers) > 1:  # a site has only its own log
+            names = names_text({one.receiver for one in loose.elsewhere})
+            count = count_text(len(loose.elsewhere), "vector")
+            yield warning("elsewhere", f"sent to nodes whose logs are missing: {count} to {names}")
+        for (kind, reason), times in self.tally.refused.items():
+            what = f"{kind} refused {count_text(times, 'time')}: {printable(reason)}"
+            yield warning("refused_messages", what)
+
+    def _warnings_of_the_last_step(self, nodes: list[NodeSummary]) -> Iterator[Finding]:
+        """Yields the nodes that missed the last step, took it alone, or ended it differently."""
+        after = self._scores_after
+        if absent := [n.node for n in nodes if after and n.is_scored and n.node not in after]:
+            yield warning("missed_last_step", "did not take the last step", absent)
+        if alone := [n.node for n in nodes if n.node in after and after[n.node].round <= n.rounds]:
+            yield warning("alone_in_last_step", "found nobody to take the last step with", alone)
+        if len(holders := Counter(self._origins.values())) > 1:
+            counts = ", ".join(f"{n} with the pair of `{one}`" for one, n in holders.most_common())
+            what = f"after the last step not all nodes hold the same pair: {counts}"
+            yield warning("unlike_pairs", what)

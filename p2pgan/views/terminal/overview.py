@@ -1,0 +1,374 @@
+"""`p2pgan logs summary`: a run's results, warnings and nodes in 80 columns."""
+
+import math
+import statistics
+import textwrap
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from operator import itemgetter
+from typing import Any, Final, NamedTuple
+
+from p2pgan.config.run import partition_of
+from p2pgan.config.scorers import (
+    DINO,
+    OF_SINGLE,
+    RANDOM,
+    RESNET,
+    main_metric,
+    networks_of,
+    shown_metrics,
+    titles_of,
+)
+from p2pgan.config.sites import dataset_text, names_by_node
+from p2pgan.record.closing import outcome_lines, time_text, traffic_text
+from p2pgan.record.comparable import plus_minus
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
+from p2pgan.views.diagnosis.findings import Diagnosis
+from p2pgan.views.summary import NodeSummary, RunSummary
+from p2pgan.views.terminal.result import Result, coverage_text, details
+from p2pgan.views.terminal.tables import quality_lines, table
+from p2pgan.views.troubles import Outage
+
+NODES_MAX: Final = 20
+"""With more nodes, only the extremes are shown by default."""
+
+OUTAGES_MAX: Final = 12
+
+WARNING: Final = "warning: "
+_INDENT: Final = " " * 10
+
+_SCORERS: Final = {
+    RANDOM: ", an untrained network: FID shows large differences only; a new run with "
+    f"`--set score.scorer={DINO}` sees more",
+    DINO: ", a pretrained network that the discriminators do not use",
+    RESNET: ", a network trained on photographs",
+}
+"""What a reader must know of each scorer that was not trained on the run's own data set."""
+
+
+class Column(NamedTuple):
+    """A column of the per-node table that `p2pgan logs summary` prints."""
+
+    title: str
+    field: str
+    of_traffic: bool = False
+
+    def of(self, node: NodeSummary) -> float | None:
+        value: float | None = getattr(node.traffic if self.of_traffic else node, self.field)
+        return value
+
+
+COLUMNS: Final = (
+    Column("round", "rounds"),
+    Column("FID", "fid"),
+    Column("FID (all)", "fid_all"),
+    Column("MS", "ms"),
+    Column("loss_D", "loss_d"),
+    Column("loss_G", "loss_g"),
+    Column("sent", "sent", of_traffic=True),
+    Column("received", "received", of_traffic=True),
+    Column("mixed", "mixed", of_traffic=True),
+)
+
+
+def summary_text(
+    summary: RunSummary,
+    *,
+    every_node: bool = False,
+    reasons: Mapping[str, str] | None = None,
+    result: Result | None = None,
+) -> str:
+    """Formats a run's summary for the terminal.
+
+    `every_node` lists all nodes even if there are many. `reasons` maps each logged reason for
+    dropping a weight transfer to its explanation. `result` adds what only `summary.json` has.
+    """
+    further, coverage = [], ""
+    with suppress(LookupError, TypeError, ValueError, AttributeError):  # it may have been edited
+        if result:
+            further = [line for row in details(result) for line in _labeled(*map(printable, row))]
+            coverage = coverage_text(result)
+    times = summary.diagnosis.table(None if every_node else NODES_MAX)
+    parts = [
+        "\n".join([*_head(summary), *(outcome_lines(summary.outcome) if summary.outcome else ())]),
+        "\n".join(_outages(summary.outages, None if every_node else OUTAGES_MAX)),
+        "\n".join(_diagnosis(summary.diagnosis)),
+        "\n".join(f"{WARNING}{printable(warning)}" for warning in summary.warnings),
+        "\n".join((*_scores(summary), *further)),
+        coverage,
+        "\n".join((*_traffic(summary), *_vectors(summary, reasons or {}), *_others(summary))),
+        table(times[0], times[1:]) if times else "",
+        _nodes(summary, every_node=every_node),
+    ]
+    return "\n\n".join(part for part in parts if part)
+
+
+def progress_text(summary: RunSummary) -> str:
+    """Returns how many nodes have trained for how long, and how they have ended."""
+    nodes = summary.workers
+    trained = sum(node.iterations > 0 for node in nodes)
+    part = "" if trained in (0, len(nodes)) else f" ({trained} trained)"
+    if unlogged := {node.node for node in nodes}.intersection(summary.diagnosis.unlogged):
+        part = f" ({len(unlogged)} without a log)"
+    part += " and a coordinator" if len(nodes) < len(summary.nodes) else ""
+    rounds = "up to " if summary.is_timed else f"{count_text(summary.rounds, 'round')}, "
+    work = f"{rounds}{count_text(summary.iterations, 'iteration')}"
+    took = time_text(summary.spent_s, summary.virtual_s)
+    return f"{count_text(len(nodes), 'node')}{part}, {work} in {took}: {_standing(nodes)}"
+
+
+def _head(summary: RunSummary) -> Iterator[str]:
+    run = f"run {summary.run}: " if summary.run else ""
+    yield printable(f"{run}{_settings(summary.settings) or 'nothing on record'}")
+    yield progress_text(summary)
+
+
+def _outages(outages: Sequence[Outage], most: int | None) -> Iterator[str]:
+    for number, outage in enumerate(shown := outages[:most]):
+        yield from _labeled("" if number else "simulated", str(outage))
+    if more := len(outages) - len(shown):
+        yield from _labeled("", f"and {more:,} more, which `--nodes` lists")
+
+
+def _diagnosis(diagnosis: Diagnosis) -> Iterator[str]:
+    for finding in diagnosis.findings:
+        yield from _labeled("held back", finding.what)
+        yield from _labeled("  cost", finding.cost)
+        yield from _labeled("  remedy", finding.remedy)
+    yield from _labeled("diagnosis", diagnosis.note)
+
+
+def _labeled(label: str, text: str) -> list[str]:
+    """Wraps a text beside its label, and keeps names and options whole."""
+    return textwrap.wrap(
+        text,
+        80,
+        initial_indent=f"{label:<10}",
+        subsequent_indent=_INDENT,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+
+
+def _settings(settings: Mapping[str, Any]) -> str:
+    """Formats the known settings, such as `gossip on digits (iid), seed 0`."""
+    forms = {"algorithm": "{}", "dataset": " on {}", "partition": " ({})", "seed": ", seed {}"}
+    if "partition" in settings:
+        spread = partition_of(settings.get("dataset"), settings["partition"])
+        settings = {**settings, "partition": spread}
+    if "dataset" in settings:
+        settings = {**settings, "dataset": dataset_text(settings["dataset"])}
+    parts = [form.format(settings[name]) for name, form in forms.items() if name in settings]
+    return "".join(parts).lstrip(" ,")
+
+
+def _standing(nodes: Sequence[NodeSummary]) -> str:
+    """Returns how the nodes ended: `finished`, or `3 finished, 1 died`."""
+    # The end of a node without a log is unknown.
+    logged = [node for node in nodes if node.stopped or node.rounds]
+    ends = Counter(node.ending for node in logged)
+    if len(ends) < 2 and len(logged) == len(nodes):
+        return printable("".join(ends)) or "nothing on record"
+    return printable(
+        ", ".join(f"{count} {end}" for end, count in ends.most_common()) or "no end yet"
+    )
+
+
+def _scores(summary: RunSummary) -> Iterator[str]:
+    samples = next((spread["samples"] for spread in summary.scores.values()), 0)
+    if summary.verdict.fid and samples:
+        yield f"{'verdict':<10}{summary.verdict.title}"
+        yield from _labeled("", summary.diagnosis.advice(summary.verdict.remedy))
+    shown = shown_metrics(summary.scorer, summary.metrics)
+    labels = {key: (one.title, one.better) for key, one in shown.items()}
+    if not samples:  # stand-ins for networks generate no images
+        labels = {"fid": ("distance", "from the mean of all optima")}
+    for name, (title, meaning) in labels.items():
+        if name in summary.scores and not summary.verdict.lacks_tests:
+            about = f"{meaning}, {samples} samples" if samples else meaning
+            yield f"{title:<9} {_spread(summary, name)} ({about})"
+    for name, row in summary.metrics.items():
+        if summary.scorer not in OF_SINGLE or name != main_metric(summary.metrics):
+            mean, deviation = figure_text(row["mean"]), figure_text(row["std"])
+            yield f"{printable(name):<9} {mean} ± {deviation} over nodes"
+    if (real := summary.verdict.real_fid) and samples and not summary.verdict.lacks_tests:
+        yield f"{'real data':<10}FID {figure_text(real)}, which a perfect generator would get"
+    if (of_all := summary.scores.get("fid_all")) is not None:
+        whose = f"{of_all['images']:,} test images of {of_all['nodes']} nodes"
+        yield f"{'FID (all)':<10}{_spread(summary, 'fid_all')} (against {whose})"
+    if summary.verdict.unranked and samples:
+        yield from _labeled("unranked", summary.verdict.unranked)
+    if summary.scores and summary.hostile:
+        yield f"{'hostile':<10}{names_text(summary.hostile)}, left out of the means"
+    if summary.scores and samples and summary.scorer:
+        yield from _labeled("scorer", printable(summary.scorer) + _SCORERS.get(summary.scorer, ""))
+    if summary.curves.consensus:
+        last = summary.curves.consensus[-1]
+        both = f"of G {figure_text(last.g)}, of D {figure_text(last.d)}"
+        distances = both if "d" in networks_of(summary.scorer) else figure_text(last.g)
+        yield f"{'consensus':<10}distance {distances}"
+    is_judged = of_all is not None or not summary.verdict.lacks_tests
+    if summary.quality is not None and is_judged:
+        yield from quality_lines(summary.quality)
+
+
+def _spread(summary: RunSummary, name: str) -> str:
+    """Formats the mean and any margin of the score `name`, and its lowest and highest node."""
+    spread, column = summary.scores[name], Column(name, name)
+    if not math.isfinite(spread["mean"]):
+        return "not finite"
+    margin = plus_minus(summary.verdict.margin, name, spread["std"])
+    mean = figure_text(spread["mean"]) + (f" ± {figure_text(margin)}" if margin else "")
+    if not spread["std"]:
+        return f"{mean} of each node"
+    if not _is_ranked(summary, name):
+        return mean
+    (least, one), (most, other) = _ends(summary.counted, column)
+    one, other = (_site_names(summary).get(node, node) for node in (one, other))
+    return (
+        f"{mean}, "
+        f"{figure_text(least)} (`{printable(one)}`) to {figure_text(most)} (`{printable(other)}`)"
+    )
+
+
+def _is_ranked(summary: RunSummary, field: str) -> bool:
+    """Returns whether the nodes with the lowest and highest value of a column may be named."""
+    if field == "fid_all":
+        return summary.ranks_by_all
+    return field not in ("fid", "ms") or not summary.verdict.unranked
+
+
+def _site_names(summary: RunSummary) -> dict[str, str]:
+    """Returns the name of each node's site, if the sites have names."""
+    return names_by_node(summary.settings.get("dataset"), [one.node for one in summary.nodes])
+
+
+def _ends(
+    nodes: Sequence[NodeSummary], column: Column
+) -> tuple[tuple[float, str], tuple[float, str]]:
+    """Returns (value, node id) for the smallest and for the largest value in a table column."""
+    known = [(value, node.node) for node in nodes if (value := column.of(node)) is not None]
+    return min(known, key=itemgetter(0)), max(known, key=itemgetter(0))
+
+
+def _traffic(summary: RunSummary) -> Iterator[str]:
+    if summary.payload_bytes:
+        yield f"{'traffic':<10}{traffic_text(summary.payload_bytes, len(summary.workers))}"
+
+
+def _vectors(summary: RunSummary, reasons: Mapping[str, str]) -> Iterator[str]:
+    """Yields summary lines on how many weight transfers were sent, received, dropped or in flight.
+
+    `reasons` maps each logged reason for dropping a transfer to its explanation.
+    """
+    if not summary.sent and not summary.received:
+        return
+    lost = sum(not one.is_received for one in summary.unaccounted)
+    ends = {
+        "received": summary.received,
+        "dropped": summary.dropped,
+        "in flight": len(summary.on_way),
+        "to nodes without a log": sum(not one.is_received for one in summary.elsewhere),
+        "with no recorded outcome": lost,
+    }
+    # A single node's log records what it received, but not what others sent.
+    sign, plus = (" = ", " + ") if summary.sent == sum(ends.values()) else (", ", ", ")
+    counts = plus.join(f"{count} {end}" for end, count in ends.items() if count)
+    yield f"{'vectors':<10}{summary.sent} sent ({bytes_text(summary.bytes_sent)}){sign}{counts}"
+    if summary.received:
+        fates = {
+            "mixed": summary.mixed,
+            "judged": summary.judged,
+            "discarded": summary.discarded,
+            "not yet mixed when the log ends": len(summary.held),
+        }
+        counts = ", ".join(f"{count} {fate}" for fate, count in fates.items() if count)
+        yield f"{'received':<10}{counts}"
+        yield from _reasons(summary.discarded_reasons, reasons)
+    if summary.dropped:
+        yield f"{'dropped':<10}{summary.dropped}"
+        yield from _reasons(summary.dropped_reasons, reasons)
+    if summary.on_way:
+        ways = names_text({f"{one.sender}→{one.receiver}" for one in summary.on_way})
+        yield f"{'in flight':<10}{len(summary.on_way)} when a log ends: {ways}"
+    if summary.copies:
+        yield f"{'repeated':<10}{summary.copies} arrived twice; the duplicates were refused"
+
+
+def _reasons(counts: Mapping[str, int], reasons: Mapping[str, str]) -> Iterator[str]:
+    for reason, times in counts.items():
+        meaning = f": {reasons[reason]}" if reason in reasons else ""
+        yield f"{'':<10}{times:>5} {printable(reason)}{meaning}"
+
+
+def _others(summary: RunSummary) -> Iterator[str]:
+    """Yields the remaining lines of a run's summary.
+
+    They cover messages that are logged only as totals, suspected nodes and broken connections.
+    """
+    for kind, tally in summary.unrecorded.items():
+        yield f"{kind:<10}{tally.messages} sent ({bytes_text(tally.payload_bytes)})"
+    suspected = [one for one in summary.troubled if one.suspected_by]
+    if suspected:
+        recovered = sum(one.recovered > 0 for one in suspected)
+        names = names_text([one.node for one in suspected])
+        yield f"{'suspected':<10}{names}; {recovered} of them answered again"
+    missed = [one for one in summary.troubled if one.lost_by]
+    if missed:
+        yield f"{'missed':<10}{names_text([one.node for one in missed])}: connections broke"
+
+
+def _logged(summary: RunSummary) -> list[NodeSummary]:
+    """Returns the nodes with a log, since the counts of the others are unknown rather than 0."""
+    unlogged = set(summary.diagnosis.unlogged)
+    return [node for node in summary.nodes if node.node not in unlogged or node.stopped]
+
+
+def _nodes(summary: RunSummary, *, every_node: bool) -> str:
+    nodes = _logged(summary)
+    if not nodes:
+        return ""
+    titles = titles_of(summary.scorer)
+    titles["fid"] = shown_metrics(summary.scorer, summary.metrics)["fid"].title
+    if "d" not in networks_of(summary.scorer):
+        titles["loss_g"] = "training loss"
+    columns = [
+        column._replace(title=titles.get(column.field, column.title))
+        for column in COLUMNS
+        if any(column.of(node) is not None for node in nodes)
+        and (summary.has_ms or column.field != "ms")
+        and not (summary.verdict.lacks_tests and column.field in ("fid", "ms"))
+    ]
+    if summary.is_timed:
+        columns[0] = Column("iterations", "iterations")
+    if len(nodes) > NODES_MAX and not every_node:
+        return _spreads(summary, columns)
+    sites = _site_names(summary)
+    rows = [
+        [
+            sites.get(node.node, node.node),
+            *(_cell(column.of(node)) for column in columns),
+            node.ending if node.stopped else "-",
+        ]
+        for node in nodes
+    ]
+    return table(["node", *(column.title for column in columns), "end"], rows)
+
+
+def _spreads(summary: RunSummary, columns: Sequence[Column]) -> str:
+    """Returns a table with each metric's minimum, median and maximum over the nodes."""
+    nodes, rows = _logged(summary), []
+    for column in columns:
+        (least, one), (most, other) = _ends(nodes, column)
+        known = [value for node in nodes if (value := column.of(node)) is not None]
+        is_named = least != most and _is_ranked(summary, column.field)
+        whose = (f"`{one}`", f"`{other}`") if is_named else ("", "")
+        middle = _cell(statistics.median_low(known))
+        rows.append([column.title, _cell(least), whose[0], middle, _cell(most), whose[1]])
+    return table(["each node", "least", "", "median", "most", ""], rows)
+
+
+def _cell(value: float | None) -> str:
+    return str(value) if isinstance(value, int) else figure_text(value)

@@ -1,0 +1,324 @@
+"""The history of one node: its work, its peers, and what they reported about it."""
+
+from collections import Counter
+from typing import Final
+
+import msgspec
+
+from p2pgan.config.scorers import main_metric, metrics_of
+from p2pgan.files import natural
+from p2pgan.record import schema
+from p2pgan.record.rundir import Log
+from p2pgan.record.schema import Record
+from p2pgan.text.escaping import printable
+from p2pgan.text.wording import bytes_text, count_text, figure_text, names_text
+from p2pgan.views.clock import RecordClock
+from p2pgan.views.site_names import ids_in
+from p2pgan.views.summary import NodeSummary, summarise
+from p2pgan.views.terminal.sentences import REFUSALS, Narrator, Weight, weight_of, words
+from p2pgan.views.terminal.tables import table
+from p2pgan.views.terminal.tail import check_nodes, fields_of
+from p2pgan.views.vectors.exchanges import Edge, VectorTally
+
+TOGETHER_S: Final = 1.0
+"""Equal reports within this time are merged into one event."""
+
+PARTNERS_MAX: Final = 8
+"""The most partners to list, busiest first."""
+
+LEFT_OUT: Final = frozenset({"traffic", "overlay_changed", "run_started", "vector_mixed",
+                             "vector_judged", "checkpoint_saved", "consensus", "quality",
+                             "recognition", "samples_saved"})  # fmt: skip
+"""Record kinds that make no event of their own."""
+
+LOST: Final = {
+    "left": "{} left",
+    "silent": "declared {} dead",
+    "disconnected": "lost the connection to {}",
+    "detached": "no longer a neighbor of {}",
+}
+"""The wording for each reason of `peer_lost`."""
+
+
+class Chapter(msgspec.Struct, kw_only=True):
+    """One entry in a node's history: an event, or the training rounds between two events."""
+
+    at: str
+    """The start as text: time of day (UTC), or virtual seconds."""
+    since_s: float
+    """The start in seconds since the run began."""
+    until_s: float
+    key: str
+    """Events with equal keys may be merged."""
+    weight: Weight = "news"
+    told: str = ""
+    """The sentence, with `{}` for the names in `others`."""
+    others: list[str] = []
+    """The other nodes involved."""
+
+    def text(self) -> str:
+        return self.told.replace("{}", names_text(self.others)) if self.others else self.told
+
+
+class Rounds(Chapter, kw_only=True):
+    """An entry in a node's printed history that sums up consecutive uneventful training rounds."""
+
+    first: int = 0
+    last: int = 0
+    iterations: int = 0
+    sent: int = 0
+    received: int = 0
+    discarded: int = 0
+    """Vectors received but not used."""
+    dropped: int = 0
+    """Vectors from or to the node that were never received."""
+    fids: list[float | None] = []
+    title: str = "FID"
+
+    def text(self) -> str:
+        span = (
+            f"round {self.last}"
+            if self.first == self.last
+            else f"rounds {self.first} to {self.last}"
+        )
+        parts = [span] if self.last else []
+        counts = {
+            "sent": self.sent,
+            "received": self.received,
+            "discarded": self.discarded,
+            "dropped": self.dropped,
+        }
+        parts += [f"{count} {what}" for what, count in counts.items() if count]
+        if self.fids:
+            ends = dict.fromkeys([self.fids[0], self.fids[-1]])
+            parts.append(f"{self.title} " + " → ".join(map(figure_text, ends)))
+        return ", ".join(parts)
+
+
+class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
+    """One node's history: its events in order, and its weight transfers with each peer."""
+
+    run: str
+    scorer: str = ""
+    """The scorer's name; empty if the log has none."""
+    metric: str = ""
+    """The name of the main score, if a task has given it one."""
+    node: NodeSummary
+    chapters: list[Chapter]
+    partners: list[Edge]
+    """Vectors to and from each other node, in natural order."""
+    reasons: dict[str, int]
+    """Counts of vectors from or to the node that were never received, by reason."""
+    discarded_reasons: dict[str, int]
+    """Counts of vectors that the node received but did not use, by reason."""
+
+
+class _Teller:
+    """Builds the entries of one node's history from log records."""
+
+    def __init__(self, node: str, tally: VectorTally) -> None:
+        self._node = node
+        self._clock, self._narrator = RecordClock(), Narrator()
+        self.chapters: list[Chapter] = []
+        self.writers: set[str] = set()
+        self.discarded: Counter[str] = Counter()
+        """Counts of vectors that the node received but did not use, by reason."""
+        self._is_up = False
+        self.tally = tally
+        """Counts the vectors from and to this node."""
+
+    def add(self, record: Record) -> None:
+        self._clock.see(record)
+        self.writers.add(record.node)
+        is_own = record.node == self._node
+        if not is_own and getattr(record.body, "peer", None) != self._node:
+            return
+        self._narrator.retell(record)
+        if isinstance(record.body, schema.VectorDropped):
+            self._dropped(record, record.body, is_own=is_own)
+            return
+        self.tally.add(record)
+        if is_own:
+            self._own(record)
+        else:
+            self._of_others(record)
+
+    def _dropped(self, record: Record, body: schema.VectorDropped, *, is_own: bool) -> None:
+        """Counts a dropped weight transfer in the node's history, unless it was already counted.
+
+        `is_own` says that the node itself wrote the record, rather than its peer.
+        """
+        dropped, discarded = self.tally.reasons.total(), self.tally.discarded.total()
+        self.tally.add(record)
+        if self.tally.reasons.total() > dropped:
+            self._rounds(record).dropped += 1
+        elif is_own and self.tally.discarded.total() > discarded:
+            self._rounds(record).discarded += 1
+            self.discarded[body.reason] += 1
+
+    def _own(self, record: Record) -> None:
+        body = record.body
+        match body:
+            case schema.RoundFinished():
+                rounds = self._rounds(record)
+                rounds.first, rounds.last = rounds.first or body.round, body.round
+                rounds.iterations = body.iterations
+            case schema.Scores():
+                self._rounds(record).fids.append(body.fid)
+                self._rounds(record).title = (
+                    printable(main_metric(body.metrics))
+                    if isinstance(body, schema.Evaluated)
+                    else "FID"
+                )
+            case schema.VectorSent():
+                self._rounds(record).sent += 1
+            case schema.VectorReceived():
+                self._rounds(record).received += 1
+            case schema.PeerJoined():
+                self._event(record, "met {}", body.peer)
+            case schema.PeerLost():
+                self._event(record, LOST.get(body.reason, "lost {}"), body.peer)
+            case schema.PeerSuspected():
+                self._event(record, "{} stopped answering", body.peer)
+            case schema.PeerRecovered():
+                self._event(record, "{} answered again", body.peer)
+            case schema.NodeStarted():
+                died = ": it had died" if self._is_up else ""
+                self._event(record, f"{words(record.kind, fields_of(record))}{died}")
+                self._is_up = True
+            case schema.NodeStopped():
+                self._event(record, words(record.kind, fields_of(record)))
+                self._is_up = False
+            case schema.RunStarted() if body.is_anew:
+                self._event(record, words(record.kind, fields_of(record)))
+            case _ if record.kind not in LEFT_OUT:
+                self._event(record, words(record.kind, fields_of(record)).replace("{}", "{ }"))
+
+    def _of_others(self, record: Record) -> None:
+        match record.body:
+            case schema.PeerSuspected():
+                self._event(record, "stopped answering {}", record.node)
+            case schema.PeerRecovered():
+                self._event(record, "answered {} again", record.node)
+            case schema.PeerLost(reason="silent"):
+                has_died = self._narrator.has_died(self._node)
+                template = "died, noticed by {}" if has_died else "declared dead by {}"
+                self._event(record, template, record.node)
+            case schema.PeerLost() if record.body.reason != "left":
+                self._event(record, LOST.get(record.body.reason, "lost by {}"), record.node)
+            case schema.PeerDegraded() if record.body.is_degraded:
+                self._event(record, "seen to be stuck by {}", record.node)
+            case schema.PeerRefused() if record.body.by == "us" and record.body.reason != "leaving":
+                why = REFUSALS.get(record.body.reason) or printable(record.body.reason)
+                self._event(record, f"refused by {{}}: {why}", record.node)
+
+    def _event(self, record: Record, told: str, other: str | None = None) -> None:
+        """Adds an event to the node's history, or merges it with the same event about another peer.
+
+        `told` is the event's sentence, in which `{}` stands for the peer `other`. Only events
+        within `TOGETHER_S` seconds of each other are merged.
+        """
+        now_s = self._clock.since_s(record)
+        if other is not None:
+            for chapter in reversed(self.chapters):
+                if now_s - chapter.until_s > TOGETHER_S:
+                    break
+                if chapter.key == told:
+                    chapter.until_s = now_s
+                    if other not in chapter.others:
+                        chapter.others.append(other)
+                    return
+        self.chapters.append(
+            Chapter(
+                at=self._clock.text(record),
+                since_s=now_s,
+                until_s=now_s,
+                key=told,
+                weight=weight_of(record.kind, fields_of(record)),
+                told=told,
+                others=[] if other is None else [other],
+            )
+        )
+
+    def _rounds(self, record: Record) -> Rounds:
+        """Returns the history entry that sums up the current stretch of training rounds.
+
+        If the latest entry is an event instead, a new stretch is begun at the time of `record`.
+        """
+        now_s = self._clock.since_s(record)
+        last = self.chapters[-1] if self.chapters else None
+        if not isinstance(last, Rounds):
+            last = Rounds(at=self._clock.text(record), since_s=now_s, until_s=now_s, key="rounds",
+                          weight="progress", others=[], fids=[])  # fmt: skip
+            self.chapters.append(last)
+        last.until_s = now_s
+        return last
+
+
+def story_of(log: Log, node: str) -> NodeStory:
+    """Returns the history of one node: its events, training progress and transfers.
+
+    What peers reported about the node is included only if `log` contains their records too.
+
+    Raises:
+        RecordError: if the log cannot be read, or has no record of the node.
+    """
+    teller = _Teller(node, VectorTally(ids=ids_in(log)))
+    summary = summarise(log, teller)
+    check_nodes([node], teller.writers, "ID")
+    (own,) = (one for one in summary.nodes if one.node == node)
+    return NodeStory(
+        run=summary.run,
+        scorer=summary.scorer,
+        metric=summary.curves.metric,
+        node=own,
+        chapters=teller.chapters,
+        partners=teller.tally.edges(),
+        reasons={why: times for why, times in teller.tally.reasons.most_common() if times},
+        discarded_reasons=dict(teller.discarded.most_common()),
+    )
+
+
+def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
+    """Formats a node's history as pairs of a line and its importance, such as `warning`."""
+    node = story.node
+    progress = f"{count_text(node.rounds, 'round')}, {count_text(node.iterations, 'iteration')}"
+    head = f"node {node.node} of run {story.run}: {progress}, {node.ending}"
+    lines: list[tuple[str, Weight]] = [(printable(head), "news")]
+    if node.is_scored:
+        titles = {key: one.title for key, one in metrics_of(story.scorer).items()}
+        titles["fid"] = story.metric or titles["fid"]
+        scores = ", ".join(f"{titles[key]} {figure_text(getattr(node, key))}" for key in titles)
+        by = f", scored by `{printable(story.scorer)}`" if story.scorer else ""
+        lines.append((scores + by, "progress"))
+    lines.append(("", "progress"))
+    lines += [(f"{one.at}  {one.text()}", one.weight) for one in story.chapters]
+    rest = [
+        f"{what} {times}: {printable(why)}"
+        for what, reasons in (("dropped", story.reasons), ("discarded", story.discarded_reasons))
+        for why, times in reasons.items()
+    ]
+    for line in ("", *_partners(story), "", *rest):
+        lines.append((line, "progress"))
+    return lines if rest else lines[:-1]
+
+
+def _partners(story: NodeStory) -> list[str]:
+    """Returns the lines of a table of transfers to and from the node's busiest peers."""
+    node = story.node.node
+    to = {edge.receiver: edge for edge in story.partners if edge.sender == node}
+    back = {edge.sender: edge for edge in story.partners if edge.sender != node}
+    none = Edge(sender="", receiver="")
+    both = {
+        peer: (to.get(peer, none), back.get(peer, none)) for peer in sorted(to | back, key=natural)
+    }
+    most = sorted(both.items(), key=lambda item: -item[1][0].sent - item[1][1].received)
+    rows = []
+    for peer, (out, into) in most[:PARTNERS_MAX]:
+        counts = (out.sent, out.received, into.received, into.mixed + into.judged)
+        rows.append([peer, *map(str, counts), bytes_text(out.bytes_sent + into.bytes_received)])
+    if not rows:
+        return ["exchanged with nobody"]
+    lines = table(["exchanged with", "sent", "arrived", "received", "used", "bytes"], rows)
+    more = [f"and with {len(most) - len(rows)} more"] if len(most) > len(rows) else []
+    return [*lines.splitlines(), *more]

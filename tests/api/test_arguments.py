@@ -1,0 +1,29 @@
+"""How the arguments of Python calls become settings."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from p2pgan.api.arguments import read_arguments
+from p2pgan.errors import ConfigError
+from tests.api.given import pixels
+
+
+def test_numpy_values_and_paths_become_plain_settings_and_none_is_left_out():
+    site = {"labels": Path("labels.csv"), "channels": np.array([1, 2])}
+    given = read_arguments({"nodes": np.int64(3), "seed": None, "site": site}, None).sources.given()
+    labels = str(Path.cwd() / "labels.csv")
+    assert given == {"nodes": 3, "site": {"labels": labels, "channels": [1, 2]}}
+
+
+@pytest.mark.parametrize(
+    ("settings", "told"),
+    [
+        ({"data": pixels(), "dataset": "own"}, "not both"),
+        ({"dataset": pixels()}, "images as `data`"),
+    ],
+)
+def test_images_go_into_data_alone(settings, told):
+    with pytest.raises(ConfigError, match=told):
+        read_arguments(settings, None)

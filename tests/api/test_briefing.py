@@ -1,0 +1,62 @@
+"""What a run says before it trains."""
+
+import re
+
+import pytest
+
+from p2pgan.api.briefing import Forecast
+from p2pgan.errors import CheckpointError
+from p2pgan.gan.sites.groups import SizeTable
+from tests.gan.sites.plans import plan_of
+from tests.sites import write_shaded
+
+pytestmark = pytest.mark.usefixtures("pretrained")
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory):
+    root = tmp_path_factory.mktemp("sites")
+    for site in "abcd":
+        write_shaded(root / site, "dark", 14, side=17)
+    return f"sites:{root}"
+
+
+@pytest.mark.parametrize(("slots", "is_warned"), [(3, True), (4, False)])
+def test_it_warns_if_there_are_more_sites_than_slots(sites, slots, is_warned):
+    plan = plan_of(sites)
+    vars(plan)["size_table"] = SizeTable.of((1, slots, 1), plan.nodes, is_trusting=True)
+    assert any("2 sites share" in line for line in Forecast(plan, 0.1).lines()) == is_warned
+
+
+@pytest.mark.parametrize(
+    ("model", "is_secure", "is_warned"),
+    [("joint-17-gray", True, True), ("joint-17-gray", False, False), ("mlp-digits", True, False)],
+)
+def test_it_warns_that_secure_sums_show_each_sites_classes(sites, model, is_secure, is_warned):
+    plan = plan_of(sites, algorithm="fl-gan", fl__secure=is_secure, model=model)
+    lines = Forecast(plan, 0.1).lines()
+    assert any("`fl.secure` does not hide" in line for line in lines) == is_warned
+
+
+def test_a_run_directory_as_the_start_is_answered_with_its_checkpoint(sites, tmp_path):
+    (path := tmp_path / "nodes" / "west" / "checkpoint.safetensors").parent.mkdir(parents=True)
+    path.touch()
+    with pytest.raises(CheckpointError, match="is a folder") as caught:
+        _ = plan_of(sites, start_from=str(tmp_path)).given_vectors
+    assert str(path) in str(caught.value)
+
+
+@pytest.mark.slow
+def test_a_node_that_sits_out_a_round_is_not_expected_to_send(sites):
+    def megabytes(overlay):
+        lines = Forecast(plan_of(sites, overlay=overlay, exchange__draw="pairs"), 0.1).lines(100)
+        return float(re.search(r"sends about ([0-9.]+) MB", " ".join(lines))[1])
+
+    assert megabytes("star") == pytest.approx(megabytes("complete") / 2, abs=0.1)
+
+
+@pytest.mark.parametrize(
+    ("length", "expected"), [({"minutes": 5}, "sends up to about"), ({}, "sends about")], ids=str
+)
+def test_the_traffic_of_a_timed_run_is_given_as_a_bound(sites, length, expected):
+    assert expected in " ".join(Forecast(plan_of(sites, **length), 0.1).lines())

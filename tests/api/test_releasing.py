@@ -1,0 +1,173 @@
+"""What `sample` and `export` let out holds no real image and no name, and destroys nothing."""
+
+import json
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+from safetensors.torch import load_file
+
+import p2pgan
+from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.gan.joint.family import JointFamily
+from p2pgan.pixels import to_float
+from p2pgan.plan.fingerprint import digest_of
+from p2pgan.results.erasure import Erasure
+from p2pgan.results.saved import Run
+from tests.docs import terminal
+from tests.docs.terminal import done
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:the training was too short")]
+
+QUICK = "-i 2 --set score.scorer=random --set score.times=1 --set score.samples=8"
+IMAGES = np.random.default_rng(0).integers(256, size=(102, 1, 8, 8), dtype=np.uint8)
+
+
+@pytest.fixture(scope="module")
+def stored(tmp_path_factory, pretrained):
+    root = tmp_path_factory.mktemp("secret_place")
+    names = ["benign"] * 50 + ["malignant"] * 50 + ["secret_patient"] * 2
+    for number, (name, image) in enumerate(zip(names, IMAGES, strict=True)):
+        (root / "scans" / name).mkdir(parents=True, exist_ok=True)
+        Image.fromarray(image[0]).save(root / "scans" / name / f"{number}.png")
+    done(f"train {root / 'scans'} --model joint-8-gray --out {root / 'secret_run'} {QUICK}")
+    return root
+
+
+@pytest.fixture(autouse=True)
+def _run(stored, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    shutil.copytree(stored / "secret_run", "run")
+
+
+@pytest.fixture
+def copying(stored, monkeypatch):
+    """Returns a function that makes a share of all samples copies of training images."""
+    run = Run.open(stored / "secret_run")
+    real = torch.from_numpy(
+        to_float(run.prepared(Path(), run.config.score, None)("0").dataset.images)
+    )
+
+    def make(share):
+        def images(_, vector, latents, at_once):
+            rng = torch.Generator().manual_seed(int(1e6 * latents[0, 0].abs()))
+            made = 2 * torch.rand(len(latents), 1, 8, 8, generator=rng) - 1
+            copies = real[torch.randint(len(real), [len(made)], generator=rng)] + made / 50
+            yield copies.where(torch.rand(len(made), 1, 1, 1, generator=rng) < share, made)
+
+        monkeypatch.setattr(JointFamily, "images", images)
+        monkeypatch.setattr(JointFamily, "with_masks", images)
+
+    return make
+
+
+def copies_in(images):
+    flat = torch.as_tensor(images).flatten(-3).flatten(0, -2)
+    return int((torch.cdist(flat, torch.from_numpy(to_float(IMAGES)).flatten(1)) < 1).sum())
+
+
+def refusal(command):
+    error = terminal.p2pgan(command).exception
+    assert isinstance(error, ConfigError | CheckpointError), error
+    return str(error)
+
+
+def files_in(folder):
+    return {path: path.read_bytes() for path in Path(folder).rglob("*") if path.is_file()}
+
+
+def test_a_generator_that_copies_is_refused_and_its_accepted_samples_hold_no_copy(copying):
+    copying(0.8)
+    for command in ("sample run --out made", "export run --out made.safetensors"):
+        assert "reproduces training images" in refusal(command)
+    with pytest.raises(ConfigError, match="accept-leak"):
+        p2pgan.open("run").sample()
+    assert not [*Path().glob("made*")]
+    done("sample run --count 200 --out still.npy --accept-leak")
+    done("sample run --interpolate 2 --frames 3 --out moving.npy --accept-leak")
+    assert len(np.load("still.npy")) == 200
+    assert copies_in(np.load("still.npy")) == copies_in(np.load("moving.npy")) == 0
+    assert copies_in(p2pgan.open("run").sample(50, accept_leak=True)) == 0
+    done("export run --out made.safetensors --accept-leak")
+    assert json.loads(Path("made.json").read_text())["copies"]["many"]
+    copying(1)
+    assert "nearly all" in refusal("sample run --out none --accept-leak")
+
+
+def test_a_withdrawal_finds_every_kind_of_sample_and_no_other_file():
+    made = [Path(f"run/made.{ending}") for ending in ("gif", "npy", "npz", "png")]
+    for path in made:
+        done(f"sample run --count 2 --out {path}" + " --frames 1" * (path.suffix == ".gif"))
+    np.save("run/real.npy", IMAGES)
+    np.savez("run/real.npz", images=IMAGES)
+    Image.fromarray(IMAGES[0, 0]).save("run/real.png")
+    run = Run.open(Path("run"))
+    found = Erasure(directory=run.directory, model=run.model, slots=[]).outputs()
+    assert [path.name for path in found] == [path.name for path in made]
+    assert len(np.load(made[1])) == len(np.load(made[2])["images"]) == 2
+    for path in (made[0], made[3]):
+        with Image.open(path) as image:
+            image.load()
+
+
+def test_the_leak_of_an_audit_counts_for_the_audited_generator_only():
+    digest = digest_of(Run.open(Path("run")).checkpoint("0").generator)
+    verdict = {"outcome": "leak", "scope": "all sites"}
+    Path("run/nodes/0/audit.json").write_text(json.dumps(verdict | {"digest": digest}))
+    for command in ("sample run --out made", "export run --out made.safetensors"):
+        assert "an audit has found a leak" in refusal(command)
+    Path("run/nodes/0/audit.json").write_text(json.dumps(verdict | {"digest": "another"}))
+    done("sample run --out made")
+
+
+@pytest.mark.parametrize("ending", [".safetensors", ".pt2"])
+def test_an_export_names_no_left_out_folder_and_no_path_and_replaces_only_exports(stored, ending):
+    Path("out").mkdir()
+    command = f"export {stored / 'secret_run'} --out out/group{ending}"
+    done(command)
+    assert not [path for path, content in files_in("out").items() if b"secret_" in content]
+    assert "group.json" in refusal(command)
+    done(f"{command} --force")
+    for path in files_in("out"):
+        before = path.read_bytes()
+        path.write_text('{"nodes": []}')
+        assert path.name in refusal(f"{command} --force")
+        assert path.read_text() == '{"nodes": []}'
+        path.write_bytes(before)
+
+
+def test_new_samples_replace_all_earlier_ones_and_nothing_else(stored):
+    done("sample run --count 40 --out made")
+    assert "--force" in refusal("sample run --count 4 --out made")
+    done("sample run --count 4 --class benign --out made --force")
+    assert sorted(map(str, files_in("made"))) == [f"made/benign/{n}.png" for n in range(4)]
+    with Image.open("made/benign/0.png") as image:
+        image.verify()
+    shutil.copy(stored / "scans/benign/0.png", "made/benign/0.png")
+    before = files_in("made")
+    assert "no earlier sample" in refusal("sample run --out made --force")
+    assert files_in("made") == before
+
+
+def test_an_export_counts_the_iterations_of_all_its_runs(stored):
+    done(f"train {stored / 'scans'} --from run/nodes/0/checkpoint.safetensors --out on {QUICK}")
+    done("export on --out made.safetensors")
+    assert json.loads(Path("made.json").read_text())["iterations"] == 4
+
+
+def test_only_its_owner_can_read_the_picture_of_real_images(stored):
+    assert not (stored / "secret_run/real-and-generated.png").stat().st_mode & 0o077
+
+
+def test_an_export_does_not_keep_a_site_in_the_slot_of_its_name(monkeypatch):
+    monkeypatch.setattr("p2pgan.results.export.follow_names", lambda *_: True)
+    run = Run.open(Path("run"))
+    before = run.model.family.sizes(vector := run.checkpoint("0").generator)
+    assert "whoever knows" not in terminal.p2pgan("export run --out made.safetensors").output
+    (after,) = (one for one in load_file("made.safetensors").values() if one.shape == before.shape)
+    assert after.sum(1).equal(before.sum(1))
+    assert not (after * before).any()
+    assert digest_of(vector)[:8] not in Path("made.json").read_text()
