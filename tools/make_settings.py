@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 PACKAGE = Path(__file__).parents[1] / "p2pgan"
-TARGET = PACKAGE / "library" / "settings.py"
+TARGET = PACKAGE / "api" / "settings.py"
 
 NAMED = ("algorithm", "nodes", "overlay", "data", "model", "minutes")
 """Keys that are parameters of their own."""
