@@ -37,7 +37,7 @@ from p2pgan.record.verdict import Ranked
 
 PACKAGE = Path(p2pgan.__file__).parent
 STATIC = PACKAGE / "dashboard" / "static"
-THEME = PACKAGE / "inspect" / "static" / "theme.css"
+THEME = PACKAGE / "views" / "static" / "theme.css"
 STARTED = {
     "id": 1,
     "at_s": 0.0,
