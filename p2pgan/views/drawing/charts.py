@@ -216,11 +216,12 @@ class Matrix(Drawing, frozen=True):
         from matplotlib.colors import PowerNorm
         from matplotlib.patches import PathPatch
         from matplotlib.path import Path
-        from matplotlib.ticker import EngFormatter
+        from matplotlib.ticker import EngFormatter, MaxNLocator
 
         values_NN, ends = np.nan_to_num(np.array(self.values, float)), (-0.5, len(self.ids) - 0.5)
         axes = figure.add_subplot(xlim=ends, ylim=ends[::-1], xlabel=self.columns, ylabel=self.rows)
-        scale = PowerNorm(0.5, 0, max(values_NN.max(), 0) or 1, clip=True)
+        most = max(values_NN.max(), 0) or 1
+        scale = PowerNorm(0.5, 0, most, clip=True)
         tones_NN = np.where(values_NN != 0, np.round(31 * scale(values_NN)) / 31, -1)
         corners = np.array([(-0.5, -0.5), (0.5, -0.5), (0.5, 0.5), (-0.5, 0.5)])
         for tone in np.unique(tones_NN[tones_NN >= 0]):  # one path for all cells of a tone
@@ -240,7 +241,9 @@ class Matrix(Drawing, frozen=True):
             name_ticks(axis, [short(name, 12) for name in self.ids], 16)
         axes.tick_params("x", rotation=90 * (max(map(len, self.ids)) > 2))
         axes.spines[:].set_visible(True)
-        color_bar(axes, ScalarMappable(scale, ramp()), label=short(self.what, 40))
+        # The scale is clipped, so a tick beyond its end would be drawn onto the last one.
+        ticks = [tick for tick in MaxNLocator(5).tick_values(0, most) if tick <= most]
+        color_bar(axes, ScalarMappable(scale, ramp()), label=short(self.what, 40), ticks=ticks)
 
 
 class Lanes(Drawing, frozen=True):
