@@ -72,6 +72,8 @@ def next_command(outcome: RunOutcome, run: Path, model: str) -> str:
     if not (outcome.state == "finished" and outcome.fingerprint and model):
         return f"p2pgan logs summary {shell_word(run)}"
     code = " --model FILE.py:NAME" if is_own(model) else ""
+    if any(problem.code == "nears_images" for problem in outcome.problems):  # `sample` may refuse
+        return f"p2pgan audit {shell_word(run)}{code}"
     return f"p2pgan sample {shell_word(run)}{code} --count 1000 --out samples"
 
 

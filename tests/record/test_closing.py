@@ -53,6 +53,7 @@ def test_sites_get_their_names_and_classes_keep_theirs():
         ({}, "", "logs summary 'my run'"),
         ({"state": "incomplete"}, "mlp-digits", "logs summary"),
         ({"fingerprint": None}, "mlp-digits", "logs summary"),
+        ({"problems": [Problem(code="nears_images")]}, "joint-32", "audit 'my run'"),
     ],
 )
 def test_only_a_finished_generator_is_offered_for_sampling(changes, model, start):
