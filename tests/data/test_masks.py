@@ -490,3 +490,14 @@ def test_an_overlay_colors_only_the_labels(rng):
     image, mask = drawn(rng)
     gray = np.float32(image[None, None] / 127.5 - 1)
     assert np.array_equal((overlaid(gray, mask[None]) != gray).any(axis=1)[0], mask > 0)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_labels_that_some_masks_spread_over_the_grays_raise_a_question(seed):
+    rng = np.random.default_rng(seed)
+    numbers = np.arange(1, rng.integers(3, 6))
+    grays = np.round(numbers * rng.uniform(160, 254) / len(numbers)).astype(int)
+    with pytest.raises(DataError, match="same labels as grays"):
+        agreed_labels({*map(str, numbers), *map(str, grays)})
+    for values in (numbers, grays, [*numbers, *grays[1:]]):
+        assert agreed_labels({*map(str, values)}) == [*map(str, values)]

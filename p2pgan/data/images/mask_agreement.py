@@ -190,7 +190,18 @@ def agreed_labels(marks: Collection[str], meaning: Meaning | None = None) -> lis
     if len(near) == 1 and values[0] > INDEX_MAX and not names:
         ((low, high),) = near
         raise _open(f"cannot tell whether {low} and {high} are one gray, rounded in two ways")
+    if _has_two_scales(values) and not names:
+        raise _open(f"cannot tell whether some masks have the same labels as grays, among {listed}")
     return [*map(text_of, values)]
+
+
+def _has_two_scales(values: list[int]) -> bool:
+    """Returns whether sorted values are 1, 2, … and then as many multiples, such as 127 and 254."""
+    count = len(values) // 2
+    numbers, grays = values[:count], values[count:]
+    if count < 2 or numbers != [*range(1, len(grays) + 1)] or grays[0] <= INDEX_MAX:
+        return False
+    return bool(np.allclose(grays, np.multiply(numbers, grays[-1] / count), atol=1))
 
 
 def _open(message: str) -> DataError:
