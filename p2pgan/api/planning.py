@@ -52,7 +52,8 @@ def plan_run(
         briefing: is told of the images, the model, and the expected time and traffic. Without it,
             the speed is measured only if a time limit needs it.
         beneath: more settings, such as a recipe's, which override only the defaults.
-        start_s: when the time limit began, if that is before the first round.
+        start_s: when the command began, if its time limit covers all of it and not only the
+            rounds. A model that is fitted in seconds has no rounds to limit, but meets that limit.
     Raises:
         P2PGanError: if the run cannot start.
     """
@@ -64,7 +65,7 @@ def plan_run(
     config, given = new_config(config, sources, clock, say), flat(sources.given())
     if clock == "daemons":
         config = daemons_in_time(config, given)
-    if minutes and not is_instant(config):
+    if minutes and (start_s is None or not is_instant(config)):
         tell = briefing or only_warnings
         return NewRun(brief_in_time(config, minutes, given, tell, start_s), minutes)
     if briefing is not None:

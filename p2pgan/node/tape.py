@@ -189,9 +189,9 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
     known: TapedMembers | None
     sealed: bytes | None
     """The saved state that the machine resumed from, if any."""
-    gives_sums: bool | None
+    gives_sums: bool | None = None
     """Whether the node contributes to the summed test statistics; `None` if the run sums none."""
-    is_fresh: bool
+    is_fresh: bool = False
 
     @classmethod
     def of(

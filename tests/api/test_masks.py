@@ -118,7 +118,7 @@ def test_utility_has_dice_beside_accuracy(run, monkeypatch):
 @pytest.mark.usefixtures("rough_audits")
 @pytest.mark.parametrize("has_bfloat16", [False, True])
 def test_a_run_is_audited_with_and_without_bfloat16(run, tmp_path, monkeypatch, has_bfloat16):
-    for module in ("sites._joint.features", "hardware"):
+    for module in ("joint.features", "hardware"):
         monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: has_bfloat16)
     words = ["audit", str(run.path), "--out", str(tmp_path / "audit.html")]
     CliRunner().invoke(app, words, catch_exceptions=False)

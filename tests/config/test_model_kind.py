@@ -43,4 +43,4 @@ def test_no_other_module_looks_inside_a_models_name():
         r"""|partition\(["']-x|model!?=\w+-\*"""
     )
     files = [f for f in Path(p2pgan.__file__).parent.rglob("*.py") if f.parent.name != "stored"]
-    assert [file.name for file in files if looks.search(file.read_text())] == ["_model_kind.py"]
+    assert [file.name for file in files if looks.search(file.read_text())] == ["model_kind.py"]

@@ -95,6 +95,6 @@ def test_a_newcomer_trusts_no_key_in_the_overlay_that_it_was_sent(
     tmp_path, monkeypatch, newcomer, trusted
 ):
     monkeypatch.setattr(startup, "key_folder", lambda *_, **__: tmp_path)
-    monkeypatch.setattr(startup, "Keyring", lambda folder, node, keys, say, _old: keys)
+    monkeypatch.setattr(startup, "Keyring", lambda folder, node, keys, say, old: keys)
     plan = Mock(directory=tmp_path, newcomer=newcomer)
     assert startup.keyring_of(plan, Mock(public_keys={"1": "key"}), print) == trusted

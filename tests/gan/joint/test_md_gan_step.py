@@ -21,7 +21,7 @@ from tests.gan.sites.stand_ins import DESCRIBED, examples_of
 def test_a_worker_answers_each_stage_and_trains_its_heads_only_after_the_warm_up(stage):
     examples, steps, gain = examples_of([6, 0, 6]), [], torch.ones((), requires_grad=True)
     judge = SimpleNamespace(
-        module=lambda maps, _: [gain * maps[0].flatten(1)], trained=[gain], _step=steps.append
+        module=lambda maps, _: [gain * maps[0].flatten(1)], trained=[gain], step=steps.append
     )
     rng = np.random.default_rng(0)
     critic = JointCritic(examples=examples, loss=loss("hinge"), precision="float32", rng=rng)

@@ -291,7 +291,7 @@ def test_the_step_needs_no_float64(plan):
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_warm_up")
 def test_large_color_images_train_in_bfloat16(tmp_path, monkeypatch):
-    for module in ("sites._joint.features", "hardware"):
+    for module in ("joint.features", "hardware"):
         monkeypatch.setattr(f"p2pgan.gan.{module}.has_bfloat16", lambda device: True)
     write_shaded(tmp_path / "a", "dark", 12, side=100, mode="RGB")
     plan = plan_of(f"sites:{tmp_path}")

@@ -199,7 +199,7 @@ def test_the_last_step_waits_for_a_neighbor_however_long_ago_it_was_lost(back_s)
 @pytest.mark.parametrize("fanout", [2, 5])
 def test_pushes_of_one_round_take_turns_on_slow_links(monkeypatch, fanout):
     paced = {"is_paced": True}
-    monkeypatch.setattr(roles, "_simulated", lambda settings: replace(settings, **paced))
+    monkeypatch.setattr(roles, "_simulated", lambda _, settings: replace(settings, **paced))
     graph, exchange = nx.star_graph(5), {"draw": "auto", "fanout": fanout}
     nx.set_edge_attributes(graph, 3, "transfer")
     played = play(graph, iterations=30 * PERIOD, exchange=exchange, final="none")
@@ -211,7 +211,7 @@ def test_pushes_of_one_round_take_turns_on_slow_links(monkeypatch, fanout):
 @pytest.mark.parametrize("seed", range(3))
 def test_a_slow_link_holds_up_no_pushes_on_fast_ones(monkeypatch, seed):
     paced = {"is_paced": True}
-    monkeypatch.setattr(roles, "_simulated", lambda settings: replace(settings, **paced))
+    monkeypatch.setattr(roles, "_simulated", lambda _, settings: replace(settings, **paced))
     given = {"iterations": 30 * PERIOD, "exchange": {"draw": "auto"}, "final": "none", "seed": seed}
     slow, fast = play(four(transfer=6), **given), play(four(), **given)
 
@@ -349,7 +349,7 @@ def test_a_node_that_returns_over_a_slow_link_catches_up_only_once(back_s):
 
 
 def test_nodes_that_lose_their_patience_still_take_the_last_mean(monkeypatch):
-    monkeypatch.setattr(roles, "_simulated", lambda settings: replace(settings, patience=2))
+    monkeypatch.setattr(roles, "_simulated", lambda _, settings: replace(settings, patience=2))
     played = play(four(), iterations=800, score={"every": 1}, virtual={"train": "none"})
     assert all(iterations(played, node) < 100 for node in played.generators)
     assert all(played.of(node, Averaged)[0].nodes == 4 for node in played.generators)
