@@ -29,6 +29,7 @@ from p2pgan.node.tape import (
     Plain,
     TapeHeader,
     TapePart,
+    TapeStamp,
     TapeStep,
     event_of,
     is_same,
@@ -128,6 +129,7 @@ def read(path: Path) -> Iterator[TapePart]:
         RecordError: during iteration, if the file cannot be read or is not such a recording.
     """
     decoder = msgspec.msgpack.Decoder(TapeHeader | TapeStep | End)
+    stamps = msgspec.msgpack.Decoder(TapeStamp | TapeStep | End)
     number = 0
     try:
         with path.open("rb") as file:
@@ -136,6 +138,8 @@ def read(path: Path) -> Iterator[TapePart]:
                 if len(data := file.read(length)) < length:
                     return
                 number += 1
+                if number == 1 and isinstance(stamp := stamps.decode(data), TapeStamp):
+                    check_tape(stamp.version, stamp.made_by, str(path))
                 yield decoder.decode(data)
     except OSError as error:
         raise RecordError(
@@ -158,7 +162,6 @@ class _Player:
     """Replays a recording step by step on a rebuilt state machine, and compares the outputs."""
 
     def __init__(self, path: Path, header: TapeHeader) -> None:
-        check_tape(header.version, header.made_by, str(path))
         self._path, self._header = path, header
         self._asked: deque[tuple[str, Any]] = deque()
         self._machine = machine(header, self._answer)

@@ -172,12 +172,17 @@ class TapedMembers(msgspec.Struct, frozen=True, kw_only=True):
     anchors: tuple[str, ...]
 
 
-class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="birth"):
-    """The first entry of a state machine's recording, with all that is needed to rebuild it."""
+class TapeStamp(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="birth"):
+    """The beginning of a recording's first entry, which is the same in every format."""
 
     version: int = TAPE_FORMAT
     made_by: dict[str, str]
     """Versions of p2pgan and of the libraries that affect its results."""
+
+
+class TapeHeader(TapeStamp, frozen=True, kw_only=True):
+    """The first entry of a state machine's recording, with all that is needed to rebuild it."""
+
     node: str
     run: str
     boot: str
@@ -189,9 +194,9 @@ class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
     known: TapedMembers | None
     sealed: bytes | None
     """The saved state that the machine resumed from, if any."""
-    gives_sums: bool | None = None
+    gives_sums: bool | None
     """Whether the node contributes to the summed test statistics; `None` if the run sums none."""
-    is_fresh: bool = False
+    is_fresh: bool
 
     @classmethod
     def of(

@@ -7,7 +7,7 @@ import pytest
 
 import p2pgan
 from p2pgan.errors import RecordError
-from p2pgan.node.replay import play_run, read
+from p2pgan.node.replay import play_run
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual.replay import first_play
 
@@ -30,8 +30,7 @@ def test_virtual_runs(stored, name):
 
 @pytest.mark.parametrize(("name", "nodes"), [("tapes-ind", 3), ("tapes-md", 5)])
 def test_tapes(stored, name, nodes):
-    tapes = (stored / name).glob("nodes/*/machine.tape")
-    assert [len(list(read(tape))) > 20 for tape in tapes] == [True] * nodes
+    assert len([*(stored / name).glob("nodes/*/machine.tape")]) == nodes
     with pytest.raises(RecordError, match="an earlier version") as refusal:
         next(play_run(RunDirectory(stored / name)))
     assert refusal.value.hint.startswith("replay it with p2pgan 0.1")
