@@ -95,6 +95,7 @@ def _story(overlay: Overlay, rng: np.random.Generator) -> Iterator[tuple[str, An
 
 
 def visit(page: Page, url: str, run: RunDirectory) -> None:
+    page.goto("about:blank")  # a new fragment alone would leave the last map drawn for a moment
     page.goto(f"{url}#{run.path.name}")
     page.wait_for_function(IS_DRAWN)
 
