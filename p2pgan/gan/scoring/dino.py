@@ -1,11 +1,9 @@
-"""Features of DINOv2-small (Oquab et al. 2023), the scorer of a user's own images.
-
-No discriminator uses this network, so a generator cannot overfit to it. To keep scoring cheap, it
-sees small images and runs only its first blocks.
+"""DINOv2-small (Oquab et al. 2023), in which the second critic and the scorer `dinov2` see images.
 
 Shape letters: B batch, C H W image, T tokens, M width of a token, F features.
 """
 
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -28,61 +26,102 @@ WEIGHTS: Final = HubFile(
 FEATURES: Final = 32
 """The number of features, small enough that a small site's test images fix their covariance."""
 
-_WIDTH, _HEADS, _PATCH, _TRAINED_GRID = 384, 6, 14, 37
-_BLOCKS, _GRID = 4, 5
-_SCALE: Final = 1.0
-"""The factor on the features, chosen to make distances easy to read."""
+WIDTH: Final = 384
+PATCH: Final = 14
+
+_HEADS, _TRAINED_GRID, _EPSILON = 6, 37, 1e-6
+_SCORED_SIDE, _SCORED_BLOCK = 70, 3
+"""To keep scoring cheap, the scorer sees small images and runs only the first blocks."""
+
+
+class Dino(nn.Module):
+    """The frozen network for images of one `side`, up to the last of the blocks in `taps`."""
+
+    def __init__(self, path: Path, side: int, taps: Sequence[int]) -> None:
+        super().__init__()
+        tensors, self._taps = load_file(path), taps
+        trained = tensors["embeddings.position_embeddings"]
+        grid = trained[:, 1:].mT.reshape(1, WIDTH, _TRAINED_GRID, _TRAINED_GRID)
+        places = functional.interpolate(grid, side // PATCH, mode="bicubic")
+        self.places = nn.Buffer(places.flatten(2).mT.contiguous())
+        self.first = nn.Buffer(tensors["embeddings.cls_token"] + trained[:, :1])
+        weight, bias = _layer(tensors, "embeddings.patch_embeddings.projection")
+        self.embedding = _Dense(weight.flatten(1), bias)
+        self.blocks = nn.ModuleList(_Block(tensors, block) for block in range(max(taps) + 1))
+
+    def forward(self, images_BCHW: Tensor) -> list[Tensor]:
+        """Returns the normalized tokens `(B, T, M)` after each tap, with the class token first."""
+        patches = functional.pixel_unshuffle(normalised(images_BCHW), PATCH).flatten(2).mT
+        x_BTM = self.embedding(patches.to(self.first.dtype)) + self.places
+        x_BTM = torch.cat([self.first.expand(len(x_BTM), -1, -1), x_BTM], 1)
+        tokens = []
+        for number, block in enumerate(self.blocks):
+            x_BTM = block(x_BTM)
+            if number in self._taps:
+                tokens.append(functional.layer_norm(x_BTM.float(), [WIDTH]))
+        return tokens
+
+
+class _Dense(nn.Module):
+    def __init__(self, weight: Tensor, bias: Tensor) -> None:
+        super().__init__()
+        self.weight, self.bias = nn.Buffer(weight.clone()), nn.Buffer(bias.clone())
+
+    def forward(self, x_BTM: Tensor) -> Tensor:
+        return functional.linear(x_BTM, self.weight, self.bias)
+
+
+class _Block(nn.Module):
+    """A transformer block, with the weights of its norms and scales folded into its layers."""
+
+    def __init__(self, tensors: Mapping[str, Tensor], number: int) -> None:
+        super().__init__()
+        block = f"encoder.layer.{number}"
+
+        def after_norm(norm: str, *names: str) -> _Dense:
+            gain, shift = _layer(tensors, f"{block}.{norm}")
+            layers = [_layer(tensors, f"{block}.{name}") for name in names]
+            weight, bias = map(torch.cat, zip(*layers, strict=True))
+            return _Dense(weight * gain, bias + weight @ shift)
+
+        def before_scale(name: str, scale: str) -> _Dense:
+            weight, bias = _layer(tensors, f"{block}.{name}")
+            gain = tensors[f"{block}.{scale}.lambda1"]
+            return _Dense(weight * gain[:, None], bias * gain)
+
+        parts = (f"attention.attention.{part}" for part in ("query", "key", "value"))
+        self.heads = after_norm("norm1", *parts)
+        self.attended = before_scale("attention.output.dense", "layer_scale1")
+        self.wide = after_norm("norm2", "mlp.fc1")
+        self.narrow = before_scale("mlp.fc2", "layer_scale2")
+
+    def forward(self, x_BTM: Tensor) -> Tensor:
+        heads = self.heads(functional.layer_norm(x_BTM, [WIDTH], eps=_EPSILON))
+        query, key, value = heads.unflatten(2, (3, _HEADS, -1)).permute(2, 0, 3, 1, 4)
+        # On a CPU, the gradient of PyTorch's fused attention is slow for so few tokens.
+        attended = (query @ key.mT * query.shape[-1] ** -0.5).softmax(-1) @ value
+        x_BTM = x_BTM + self.attended(attended.transpose(1, 2).flatten(2))
+        hidden = functional.gelu(self.wide(functional.layer_norm(x_BTM, [WIDTH], eps=_EPSILON)))
+        result: Tensor = x_BTM + self.narrow(hidden)
+        return result
+
+
+def _layer(tensors: Mapping[str, Tensor], name: str) -> tuple[Tensor, Tensor]:
+    return tensors[f"{name}.weight"], tensors[f"{name}.bias"]
 
 
 class DinoFeatures(nn.Module):
-    """Extracts image features with the first transformer blocks of a pretrained DINOv2.
-
-    The patch tokens are averaged, and randomly projected to `FEATURES` dimensions.
-    """
+    """The scorer: the mean of the patch tokens, randomly projected to `FEATURES` dimensions."""
 
     def __init__(self, path: Path, rng: np.random.Generator) -> None:
         super().__init__()
-        used = ("embeddings.", *(f"encoder.layer.{block}." for block in range(_BLOCKS)))
-        tensors = {name: t for name, t in load_file(path).items() if name.startswith(used)}
-        trained = tensors.pop("embeddings.position_embeddings")
-        grid = trained[:, 1:].mT.reshape(1, _WIDTH, _TRAINED_GRID, _TRAINED_GRID)
-        tensors["positions"] = functional.interpolate(grid, _GRID, mode="bicubic")
-        tensors["first"] = tensors["embeddings.cls_token"] + trained[:, :1]
-        mixing_MF = rng.standard_normal((_WIDTH, FEATURES)) * _SCALE / FEATURES**0.5
-        tensors["mixing"] = torch.from_numpy(mixing_MF).float()
-        for name, tensor in tensors.items():
-            self.register_buffer(name.replace(".", "/"), tensor)
+        self.network = Dino(path, _SCORED_SIDE, [_SCORED_BLOCK])
+        mixing_MF = rng.standard_normal((WIDTH, FEATURES)) / FEATURES**0.5
+        self.mixing_MF = nn.Buffer(torch.from_numpy(mixing_MF).float())
 
     def forward(self, images_BCHW: Tensor) -> tuple[Tensor, Tensor]:
         """Returns dummy logits `[B, 1]`, all 0, and features `[B, F]`."""
-        seen = functional.interpolate(images_BCHW, _GRID * _PATCH, mode="bilinear", antialias=True)
-        patches = functional.conv2d(
-            normalised(seen), *self._of("embeddings/patch_embeddings/projection"), stride=_PATCH
-        )
-        first = self.get_buffer("first").expand(len(seen), -1, -1)
-        x_BTM = torch.cat([first, (patches + self.get_buffer("positions")).flatten(2).mT], 1)
-        for block in range(_BLOCKS):
-            x_BTM = self._block(x_BTM, f"encoder/layer/{block}")
-        mean_BM = functional.layer_norm(x_BTM[:, 1:], [_WIDTH]).mean(1)
-        return mean_BM.new_zeros(len(mean_BM), 1), mean_BM @ self.get_buffer("mixing")
-
-    def _block(self, x_BTM: Tensor, name: str) -> Tensor:
-        def linear(x: Tensor, part: str) -> Tensor:
-            return functional.linear(x, *self._of(f"{name}/{part}"))
-
-        def norm(x: Tensor, part: str) -> Tensor:
-            return functional.layer_norm(x, [_WIDTH], *self._of(f"{name}/{part}"), 1e-6)
-
-        normed, heads = norm(x_BTM, "norm1"), (*x_BTM.shape[:2], _HEADS, -1)
-        query, key, value = (
-            linear(normed, f"attention/attention/{part}").view(heads).transpose(1, 2)
-            for part in ("query", "key", "value")
-        )
-        attended = functional.scaled_dot_product_attention(query, key, value)
-        change = linear(attended.transpose(1, 2).flatten(2), "attention/output/dense")
-        x_BTM = x_BTM + change * self.get_buffer(f"{name}/layer_scale1/lambda1")
-        change = linear(functional.gelu(linear(norm(x_BTM, "norm2"), "mlp/fc1")), "mlp/fc2")
-        return x_BTM + change * self.get_buffer(f"{name}/layer_scale2/lambda1")
-
-    def _of(self, layer: str) -> tuple[Tensor, Tensor]:
-        return self.get_buffer(f"{layer}/weight"), self.get_buffer(f"{layer}/bias")
+        seen = functional.interpolate(images_BCHW, _SCORED_SIDE, mode="bilinear", antialias=True)
+        (tokens_BTM,) = self.network(seen)
+        mean_BM = tokens_BTM[:, 1:].mean(1)
+        return mean_BM.new_zeros(len(mean_BM), 1), mean_BM @ self.mixing_MF
