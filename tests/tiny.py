@@ -34,7 +34,7 @@ ROUGH = {
 
 TINY = ROUGH | {
     "p2pgan.gan.scoring.resnet.read_weights": narrow_weights,
-    "p2pgan.gan.scoring.dino._BLOCKS": 0,
+    "p2pgan.gan.scoring.dino._SCORED_BLOCK": 0,
     "p2pgan.gan.joint.features.SIDE_MAX": 0,  # Winograd's form pays only for wide layers
     "p2pgan.gan.joint.shampoo._SIDE_MAX": 16,
 }

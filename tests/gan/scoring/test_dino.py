@@ -1,4 +1,4 @@
-"""The scorer of own images computes the first blocks of DINOv2."""
+"""The scorer `dinov2` computes the first blocks of DINOv2."""
 
 import numpy as np
 import pytest
@@ -23,8 +23,8 @@ def test_the_features_are_those_of_pytorchs_own_layers_in_float64():
     patches = functional.conv2d(
         normalised(images), tensors[f"{name}.weight"], tensors[f"{name}.bias"], 14
     )
-    tokens = (patches + network.positions).flatten(2).mT
-    x = torch.cat([network.first.expand(2, -1, -1), tokens], 1).double()
+    tokens = patches.flatten(2).mT + network.network.places
+    x = torch.cat([network.network.first.expand(2, -1, -1), tokens], 1).double()
     for block in range(4):
         own = {key.removeprefix(f"encoder.layer.{block}."): t for key, t in tensors.items()}
         state = {}
@@ -42,5 +42,5 @@ def test_the_features_are_those_of_pytorchs_own_layers_in_float64():
         layer = nn.TransformerEncoderLayer(384, 6, 1536, 0, "gelu", 1e-6, True, True)
         layer.load_state_dict(state)
         x = layer.double()(x)
-    expected = functional.layer_norm(x[:, 1:], [384]).mean(1) @ network.mixing.double()
+    expected = functional.layer_norm(x[:, 1:], [384]).mean(1) @ network.mixing_MF.double()
     torch.testing.assert_close(network(images)[1].double(), expected, atol=1e-3, rtol=1e-3)
