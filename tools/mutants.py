@@ -37,8 +37,8 @@ PARTS: Final = {
     "pairs": (
         (
             "protocol/gossip/fresh_pairs.py protocol/gossip/pace.py "
-            "protocol/gossip/claims.py protocol/gossip/shared_work.py "
-            "protocol/gossip/transfers.py"
+            "protocol/gossip/shared_work.py "
+            "protocol/gossip/fresh_pairs.py"
         ),
         _IN_PAIRS,
     ),

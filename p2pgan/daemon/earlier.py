@@ -23,8 +23,8 @@ from p2pgan.files import made_whole, write_atomic
 from p2pgan.gan.checkpoint import about_of, encode, load
 from p2pgan.node.saving import previous_of
 from p2pgan.record.rundir import EARLIER, RunDirectory, earlier_runs
-from p2pgan.results.best_checkpoint import BEST
 from p2pgan.results.finished import is_result, stored_outcome
+from p2pgan.results.scoring_step import BEST
 from p2pgan.stored.groups import keeps_all_networks
 from p2pgan.stored.results import OTHER_ENTRIES
 from p2pgan.system.locks import is_in_use

@@ -21,7 +21,7 @@ from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.health import Health
 from p2pgan.daemon.local import keep_local
 from p2pgan.daemon.log import Log
-from p2pgan.daemon.loop import NodeLoop, Services
+from p2pgan.daemon.loop import NodeLoop, Services, Trainer
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.startup import (
@@ -32,7 +32,6 @@ from p2pgan.daemon.startup import (
     open_transport,
     place_of,
 )
-from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched

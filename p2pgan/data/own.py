@@ -26,7 +26,6 @@ from p2pgan.data.images.archive import archive_of
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.burned_in import without_text
 from p2pgan.data.images.cache import forget_withdrawn, note_source, shape_name
-from p2pgan.data.images.classes import are_ids, missing_from, with_classes
 from p2pgan.data.images.copies import COPIES, copied_tests, with_copies_joined
 from p2pgan.data.images.fitting import (
     LOCALIZERS,
@@ -46,10 +45,13 @@ from p2pgan.data.images.sources import (
     IMAGES_MIN,
     TEST_MIN,
     Arrays,
+    are_ids,
     array_masks,
     images_at,
     kept_folder,
     labelled,
+    missing_from,
+    with_classes,
 )
 from p2pgan.data.images.tree import ImageTree, spellings
 from p2pgan.data.site_places import site_places

@@ -1,4 +1,4 @@
-"""Seeded partitions of the training images into one shard per node, and poisoned shards.
+"""Seeded partitions of the training images into one shard per node, and their picture.
 
 Schemes are named as on the command line, such as `by-class:2`. Every image goes to exactly one
 node, unless `by-class` assigns its class to none.
@@ -6,6 +6,7 @@ node, unless `by-class` assigns its class to none.
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 import numpy as np
 import numpy.typing as npt
@@ -13,6 +14,8 @@ import numpy.typing as npt
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.types import Indices, Labels
 from p2pgan.errors import DataError, unknown_name
+from p2pgan.files import write_atomic
+from p2pgan.paper import class_bars, class_bars_inches, new_figure, rendered, short, styled
 from p2pgan.seeds import stream
 
 Shards = list[Indices]
@@ -232,3 +235,32 @@ def poisoned(data: Dataset, shards: Mapping[str, np.ndarray], kind: str, seed: i
             case _:
                 raise AssertionError(kind)
     return replace(data, images=images, labels=labels)
+
+
+SUFFIXES = (".png", ".svg", ".pdf")
+
+
+def draw_shards(shards: Sequence[Shard], title: str, path: Path) -> None:
+    """Draws each node's class counts as a stacked bar, and saves the chart as PNG, SVG or PDF.
+
+    Raises:
+        DataError: for another suffix, or if the file cannot be written.
+    """
+    check_suffix(path)
+    counts = np.array([shard.counts for shard in shards])
+    classes = [str(label) for label in range(counts.shape[1])]
+    with styled():
+        figure = new_figure(class_bars_inches(len(shards), classes) + 0.2, caption=title)
+        axes = figure.add_subplot(title=short(title, 50))
+        class_bars(axes, [shard.node for shard in shards], classes, counts)
+    write_atomic(path, rendered(figure, path.suffix.lower().removeprefix(".")), DataError)
+
+
+def check_suffix(path: Path) -> None:
+    """Checks that `draw_shards` can write a file with this suffix.
+
+    Raises:
+        DataError: if the suffix is not in `SUFFIXES`.
+    """
+    if path.suffix.lower() not in SUFFIXES:
+        raise unknown_name(DataError, "a picture suffix", path.suffix, SUFFIXES, str(path))

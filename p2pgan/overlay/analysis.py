@@ -6,22 +6,269 @@ Shape letters: N nodes, T trials.
 import dataclasses
 import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from itertools import chain
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 import networkx as nx
 import numpy as np
 import numpy.typing as npt
 
 from p2pgan.files import natural
-from p2pgan.overlay import structure
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.schedules import LEFT
-from p2pgan.overlay.spectrum import Gap, sparse_gap
 
 if TYPE_CHECKING:
     from scipy.sparse import csr_array
+
+# Computes the spectral gap of a large sparse mixing matrix in near-linear time and memory.
+#
+# Shape letters: N nodes, K steps of Lanczos's iteration.
+
+Vector = npt.NDArray[np.float64]
+
+TOLERANCE: Final = 1e-5
+"""Maximum relative error at which a computed gap counts as exact."""
+
+LANCZOS_COST_MAX: Final = 4_000_000_000
+"""Cost limit, in steps times values read (a few seconds); beyond it the gap is only bounded."""
+
+STEPS_BEFORE_FACTORING: Final = 200
+
+CYCLES_MAX: Final = 1000
+"""Maximum number of edges beyond a spanning tree at which a factorization stays small."""
+
+FACTOR_COST_MAX: Final = 1_000_000_000
+"""Maximum number of operations for a banded factorization."""
+
+
+class Gap(NamedTuple):
+    """The spectral gap `1 - |λ₂|`. If it is not exact, `value` is an upper bound."""
+
+    value: float
+    is_exact: bool = True
+
+
+def sparse_gap(w_NN: "csr_array") -> Gap:
+    """Returns the spectral gap of a connected graph's symmetric, doubly stochastic mixing matrix.
+
+    The graph must have at least two nodes. Lanczos iteration needs about `1 / sqrt(gap)` steps. The
+    graphs with the smallest gaps, such as rings and trees, are cheap to factorize, so for them it
+    runs on the inverse of `I - W`, whose eigenvalues are well separated.
+    """
+    count = w_NN.shape[0]
+    steps = max(STEPS_BEFORE_FACTORING, LANCZOS_COST_MAX // (w_NN.nnz + 5 * count + 20_000))
+    is_thin = _is_thin(w_NN)
+    largest, is_found = _largest(
+        w_NN.dot, count, STEPS_BEFORE_FACTORING if is_thin else steps, lambda value: 1 - value
+    )
+    if is_found or not is_thin:
+        return Gap(max(0.0, 1 - largest), is_found)
+    inverse, is_found = _largest(_inverse_laplacian(w_NN), count, 2 * STEPS_BEFORE_FACTORING, abs)
+    # By Gershgorin's theorem, no eigenvalue is closer to -1 than twice the smallest diagonal entry.
+    if is_found and 1 / inverse <= 2 * w_NN.diagonal().min():
+        return Gap(1 / inverse)
+    largest, is_found = _largest(w_NN.dot, count, steps, lambda value: 1 - value)
+    return Gap(max(0.0, min(1 - largest, 1 / inverse)), is_found)
+
+
+def _largest(
+    times: Callable[[Vector], Vector], count: int, steps: int, scale: Callable[[float], float]
+) -> tuple[float, bool]:
+    """Estimates the largest absolute eigenvalue of a symmetric operator by Lanczos iteration.
+
+    `times` applies the operator to a vector of length `count`. Only vectors of mean 0 are
+    considered, for at most `steps` iterations. No basis is kept, since losing orthogonality
+    duplicates eigenvalues but does not move the extreme ones.
+
+    Returns:
+        The estimate (a lower bound), and whether its error is at most `TOLERANCE * scale(value)`.
+    """
+    now_N = np.random.default_rng(0).standard_normal(count)
+    now_N -= now_N.mean()
+    now_N /= np.linalg.norm(now_N)
+    before_N, beta, look = np.zeros(count), 0.0, 10
+    alphas, betas = [], []
+    for step in range(1, steps + 1):
+        next_N = times(now_N) - beta * before_N
+        alphas.append(float(next_N @ now_N))
+        next_N -= alphas[-1] * now_N
+        next_N -= next_N.mean()
+        beta = float(np.linalg.norm(next_N))
+        betas.append(beta)
+        is_exhausted = beta < 1e-12
+        if is_exhausted or step in (look, steps):
+            (other, other_error), (value, error) = sorted(_ends(alphas, betas))
+            allowed = TOLERANCE * scale(value)
+            if is_exhausted or max(error, other + other_error - value) <= allowed:
+                return value, True
+            look += 1 + look // 8
+        before_N, now_N = now_N, next_N / beta
+    return value, False
+
+
+def _ends(alphas: list[float], betas: list[float]) -> list[tuple[float, float]]:
+    """Returns the magnitude and error bound of the lowest and highest Lanczos eigenvalue estimates.
+
+    `alphas` and `betas` are the diagonal and off-diagonal of the Lanczos tridiagonal matrix.
+    """
+    from scipy.linalg import eigh_tridiagonal
+
+    ends = []
+    for place in (0, len(alphas) - 1):
+        values, vectors_K1 = eigh_tridiagonal(
+            alphas, betas[:-1], select="i", select_range=(place, place)
+        )
+        ends.append((abs(float(values[0])), betas[-1] * abs(float(vectors_K1[-1, 0]))))
+    return ends
+
+
+def _is_thin(w_NN: "csr_array") -> bool:
+    """Returns whether the sparse matrix is cheap to factorize.
+
+    It is if its graph is nearly a tree, or if it can be reordered into a narrow band.
+    """
+    from scipy.sparse.csgraph import reverse_cuthill_mckee
+
+    count = w_NN.shape[0]
+    if (w_NN.nnz - count) // 2 - (count - 1) <= CYCLES_MAX:
+        return True
+    place_N = np.argsort(reverse_cuthill_mckee(w_NN, symmetric_mode=True))
+    widths_N = place_N - np.minimum.reduceat(place_N[w_NN.indices], w_NN.indptr[:-1])
+    return bool(np.square(widths_N, dtype=np.float64).sum() <= FACTOR_COST_MAX)
+
+
+def _inverse_laplacian(w_NN: "csr_array") -> Callable[[Vector], Vector]:
+    """Returns a solver of `(I - W) x = b` for `b` of mean 0, with the first node fixed at 0."""
+    from scipy.sparse import eye_array
+    from scipy.sparse.linalg import splu
+
+    laplacian = (eye_array(w_NN.shape[0], format="csr") - w_NN)[1:, 1:].tocsc()
+    factors = splu(laplacian, "MMD_AT_PLUS_A", diag_pivot_thresh=0, options={"SymmetricMode": True})
+    return lambda b_N: np.append(0.0, factors.solve(b_N[1:]))
+
+
+# Computes diameter, clustering and rumor spreading from a sparse adjacency matrix.
+#
+# Shape letters: N nodes, A arcs (an edge in one direction), D neighbors, G nodes of one degree.
+
+SWEEPS: Final = 16
+"""Number of single-source searches used to bound the eccentricities of all other nodes."""
+
+DIAMETER_COST_MAX: Final = 1_500_000_000
+"""Cost limit for the searches from the remaining nodes, in values read (a few seconds)."""
+
+SOURCES_AT_ONCE: Final = 64
+"""Number of sources searched together, one for each bit of a 64-bit word."""
+
+ROWS_AT_ONCE: Final = 2000
+"""Rows of a matrix product computed at a time, since it is much denser than its factors."""
+
+
+def adjacency(overlay: Overlay) -> "csr_array":
+    """Returns the sparse adjacency matrix, shape (N, N), in node order."""
+    from scipy.sparse import csr_array
+
+    peers = overlay.neighbor_indices()
+    starts = np.cumsum([0, *map(len, peers)], dtype=np.int32)
+    columns_A = np.fromiter(chain.from_iterable(peers), np.int32, starts[-1])
+    return csr_array((np.ones(len(columns_A)), columns_A, starts), shape=(len(peers),) * 2)
+
+
+def diameter(adjacency_NN: "csr_array") -> tuple[int, bool]:
+    """Returns the diameter of a connected graph, and whether it is exact or only a lower bound.
+
+    A node's eccentricity is at most another node's plus their distance. Searches start only from
+    nodes whose bound still exceeds the longest path found.
+    """
+    from scipy.sparse.csgraph import dijkstra
+
+    count = adjacency_NN.shape[0]
+    if adjacency_NN.nnz == 2 * count and np.diff(adjacency_NN.indptr).max() == 2:
+        return count // 2, True  # a ring
+    least_N, most_N = np.zeros(count), np.full(count, np.inf)
+    for sweep in range(SWEEPS):
+        # Outer nodes raise the lower bound, and central ones lower the upper bounds.
+        outer, central = most_N.argmax(), np.where(least_N < most_N, least_N, np.inf).argmin()
+        hops_N = dijkstra(adjacency_NN, indices=central if sweep % 2 else outer)
+        least_N = np.maximum(least_N, np.maximum(hops_N, hops_N.max() - hops_N))
+        most_N = np.minimum(most_N, hops_N.max() + hops_N)
+        if most_N.max() <= least_N.max():
+            break
+    longest = int(least_N.max())
+    open_ = np.argsort(-least_N, kind="stable")
+    open_ = open_[most_N[open_] > longest]
+    affordable = DIAMETER_COST_MAX // ((longest + 1) * (adjacency_NN.nnz + 4 * count))
+    is_exact = len(open_) <= affordable * SOURCES_AT_ONCE
+    sources = open_ if is_exact else open_[: affordable // 8 * SOURCES_AT_ONCE]
+    for start in range(0, len(sources), SOURCES_AT_ONCE):
+        longest = max(longest, _farthest(adjacency_NN, sources[start : start + SOURCES_AT_ONCE]))
+    return longest, is_exact or bool(most_N.max() <= longest)
+
+
+def _farthest(adjacency_NN: "csr_array", sources: npt.NDArray[np.intp]) -> int:
+    """Returns the largest hop count from any of up to 64 `sources` to any node.
+
+    All breadth-first searches run at once, each in one bit of a 64-bit word.
+    """
+    peers_A, starts_N = adjacency_NN.indices.astype(np.intp), adjacency_NN.indptr[:-1]
+    seen_N = np.zeros(adjacency_NN.shape[0], np.uint64)
+    seen_N[sources] = np.uint64(1) << np.arange(len(sources), dtype=np.uint64)
+    hops = 0
+    while seen_N.min() < np.uint64(2 ** len(sources) - 1):
+        seen_N |= np.bitwise_or.reduceat(seen_N[peers_A], starts_N)
+        hops += 1
+    return hops
+
+
+def clustering(adjacency_NN: "csr_array") -> float:
+    """Returns the average clustering coefficient.
+
+    Edges are directed toward the node of higher degree, so a hub's neighbor pairs are never
+    enumerated.
+    """
+    from scipy.sparse import triu
+
+    degree_N = np.diff(adjacency_NN.indptr).astype(np.float64)
+    order_N = np.argsort(degree_N, kind="stable")
+    up_NN = triu(adjacency_NN[order_N][:, order_N], format="csr")
+    down_NN = up_NN.T.tocsr()
+    triangles_N = np.zeros(len(degree_N))
+    for start in range(0, len(degree_N), ROWS_AT_ONCE):
+        rows = slice(start, start + ROWS_AT_ONCE)
+        outer = (up_NN[rows] @ up_NN) * up_NN[rows]  # by a triangle's first and last node
+        inner = (down_NN[rows] @ up_NN) * up_NN[rows]  # by its second and last
+        triangles_N[rows] += outer.sum(1) + inner.sum(1)
+        triangles_N += outer.sum(0)
+    pairs_N = (degree_N * (degree_N - 1) / 2)[order_N]
+    return float(np.mean(triangles_N / np.maximum(1, pairs_N)))
+
+
+def push_times(adjacency_NN: "csr_array", rng: np.random.Generator, trials: int) -> list[float]:
+    """Simulates push gossip `trials` times; returns the rounds each took to reach all nodes.
+
+    In push gossip, every informed node tells one random neighbor per round. The graph must be
+    connected. Simulating single rounds would be slow (a star takes `N ln N`), so the delay until a
+    node first tells each neighbor is drawn directly, and the result is the longest shortest path
+    from the source under those delays.
+    """
+    from scipy.sparse.csgraph import dijkstra
+
+    delays_NN, degree_N = adjacency_NN.copy(), np.diff(adjacency_NN.indptr)
+    arcs = [
+        adjacency_NN.indptr[:-1][degree_N == degree, None] + np.arange(degree)
+        for degree in np.unique(degree_N)
+    ]
+    times = []
+    for _ in range(trials):
+        for arcs_GD in arcs:
+            degree = arcs_GD.shape[1]
+            waits_GD = rng.geometric(np.arange(degree, 0, -1) / degree, arcs_GD.shape)
+            delays_NN.data[arcs_GD] = rng.permuted(waits_GD.cumsum(1), axis=1)
+        times.append(float(dijkstra(delays_NN, indices=rng.integers(len(degree_N))).max()))
+    return times
+
 
 PUSH_TRIALS = 101
 """Number of rumor trials. It is odd, so that the median is a whole number of rounds."""
@@ -93,8 +340,8 @@ def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
     degrees = [degree for _, degree in graph.degree]
     components = nx.number_connected_components(graph)
     connected = components == 1
-    adjacency_NN, gap = structure.adjacency(overlay), overlay_gap(overlay)
-    diameter, is_exact = structure.diameter(adjacency_NN) if connected else (None, True)
+    adjacency_NN, gap = adjacency(overlay), overlay_gap(overlay)
+    longest, is_exact = diameter(adjacency_NN) if connected else (None, True)
     bounds: dict[str, Literal["at least", "at most"]] = {} if is_exact else {"diameter": "at least"}
     if not gap.is_exact:
         bounds |= {"spectral_gap": "at most", "consensus_rounds": "at least"}
@@ -109,9 +356,9 @@ def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
         degree_max=max(degrees),
         components=components,
         connected=connected,
-        diameter=diameter,
+        diameter=longest,
         connectivity=_connectivity(graph, connected),
-        clustering=structure.clustering(adjacency_NN),
+        clustering=clustering(adjacency_NN),
         spectral_gap=gap.value,
         push_rounds=push_rounds(overlay, rng, trials=trials),
         push_trials=trials if connected else 0,
@@ -145,7 +392,7 @@ def sparse_metropolis_hastings(overlay: Overlay) -> "csr_array":
     """Returns the Metropolis-Hastings matrix in sparse form; see `metropolis_hastings`."""
     from scipy.sparse import diags_array
 
-    w_NN = structure.adjacency(overlay)
+    w_NN = adjacency(overlay)
     degree_N = np.diff(w_NN.indptr)
     w_NN.data /= 1 + np.maximum(np.repeat(degree_N, degree_N), degree_N[w_NN.indices])
     return w_NN + diags_array(1 - w_NN.sum(1), format="csr")
@@ -231,7 +478,7 @@ def push_rounds(
     if count == 1:
         return 0.0
     if count > PLAYED_NODES_MAX:
-        return float(np.median(structure.push_times(structure.adjacency(overlay), rng, trials)))
+        return float(np.median(push_times(adjacency(overlay), rng, trials)))
     peers = overlay.neighbor_indices()
     degree_N = np.array([len(indices) for indices in peers])
     first_N = np.cumsum(degree_N) - degree_N

@@ -2,8 +2,7 @@
 
 from typing import Any
 
-from p2pgan.protocol.coordinator.asgd import AsgdCoordinator
-from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator, FlGanWorker
+from p2pgan.protocol.coordinator.fl_gan import AsgdCoordinator, FlGanCoordinator, FlGanWorker
 from p2pgan.protocol.coordinator.fl_gan_masked import MaskedCoordinator, MaskedWorker
 from p2pgan.protocol.coordinator.md_gan import MdGanCoordinator
 from p2pgan.protocol.coordinator.md_gan_worker import MdGanWorker

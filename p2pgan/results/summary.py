@@ -33,8 +33,8 @@ from p2pgan.record.recognition import recognition_statistics
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.scores import OfAll, quality_statistics, score_statistics
 from p2pgan.record.traffic import traffic
-from p2pgan.results.best_checkpoint import best_summary
 from p2pgan.results.conclusion import conclude
+from p2pgan.results.scoring_step import best_summary
 from p2pgan.seeds import EVERYONE
 from p2pgan.types import COORDINATOR, Net
 

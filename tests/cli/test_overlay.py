@@ -223,7 +223,7 @@ def test_the_module_loads_nothing_heavy() -> None:
 
 @pytest.mark.slow
 def test_a_bound_is_said_to_be_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("p2pgan.overlay.structure.DIAMETER_COST_MAX", 0)
+    monkeypatch.setattr("p2pgan.overlay.analysis.DIAMETER_COST_MAX", 0)
     assert "at least 10" in done("stats", "torus:10,10")
     assert json.loads(done("stats", "torus:10,10", "--json"))["bounds"] == {"diameter": "at least"}
 

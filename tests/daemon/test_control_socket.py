@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.daemon import control_socket
-from p2pgan.daemon import control_socket as local_socket
-from p2pgan.daemon.control_socket import ASKERS_MAX, MAX_BYTES, ControlSocket, ask
+from p2pgan.daemon import control
+from p2pgan.daemon import control as local_socket
+from p2pgan.daemon.control import ASKERS_MAX, MAX_BYTES, ControlSocket, ask
 from p2pgan.errors import TransportError
 
 
@@ -97,7 +97,7 @@ def test_who_says_too_much_or_goes_is_forgotten(open_desk: ControlSocket) -> Non
 def test_it_lives_on_when_no_descriptor_is_left(
     open_desk: ControlSocket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(control_socket, "DEAF_S", 0.0)
+    monkeypatch.setattr(control, "DEAF_S", 0.0)
     answer = asked(open_desk, b"later")
     accept = socket.socket.accept
     refusals = iter([OSError(24, os.strerror(24))] * 3)
@@ -147,7 +147,7 @@ def temporary(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 @pytest.fixture
 def listening(temporary: Path) -> Iterator[str]:
     """An address where somebody listens."""
-    address = control_socket.new_address()
+    address = control.new_address()
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(address.removeprefix("ipc://"))
         listener.listen()
@@ -166,17 +166,17 @@ def dead_pid() -> int:
 
 def test_the_runtime_folder_comes_first(temporary: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(temporary))
-    assert folder_of(control_socket.new_address()) == temporary / "p2pgan"
+    assert folder_of(control.new_address()) == temporary / "p2pgan"
 
 
 def test_else_the_folder_is_among_the_temporary_files(temporary: Path) -> None:
-    folder = folder_of(control_socket.new_address())
+    folder = folder_of(control.new_address())
     assert folder == temporary / f"p2pgan-{os.getuid()}"
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
 
 
 def test_two_addresses_differ(temporary: Path) -> None:
-    assert control_socket.new_address() != control_socket.new_address()
+    assert control.new_address() != control.new_address()
 
 
 def test_a_path_that_is_too_long_is_not_taken(
@@ -185,16 +185,16 @@ def test_a_path_that_is_too_long_is_not_taken(
     deep = temporary / ("x" * 90)
     deep.mkdir()
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(deep))
-    assert folder_of(control_socket.new_address()).parent == temporary
+    assert folder_of(control.new_address()).parent == temporary
     monkeypatch.setattr("tempfile.tempdir", str(deep))
     with pytest.raises(TransportError, match="too long"):
-        control_socket.new_address()
+        control.new_address()
 
 
 def test_a_folder_that_others_may_enter_is_closed(temporary: Path) -> None:
     folder = temporary / f"p2pgan-{os.getuid()}"
     folder.mkdir(mode=0o755)
-    control_socket.new_address()
+    control.new_address()
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
 
 
@@ -203,11 +203,11 @@ def test_a_link_or_a_file_in_its_place_is_refused(temporary: Path) -> None:
     place = temporary / f"p2pgan-{os.getuid()}"
     place.symlink_to(temporary)
     with pytest.raises(TransportError, match="belongs to you"):
-        control_socket.new_address()
+        control.new_address()
     place.unlink()
     place.write_text("")
     with pytest.raises(TransportError, match="belongs to you"):
-        control_socket.new_address()
+        control.new_address()
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can give a folder away")
@@ -216,28 +216,28 @@ def test_a_folder_of_somebody_else_is_refused(temporary: Path) -> None:
     place.mkdir()
     os.chown(place, 65534, 65534)
     with pytest.raises(TransportError, match="belongs to you"):
-        control_socket.new_address()
+        control.new_address()
 
 
 def test_who_listens_is_alive(listening: str) -> None:
-    control_socket.check_alive(listening)
+    control.check_alive(listening)
 
 
 def test_who_was_killed_is_gone_and_so_is_who_never_was(temporary: Path) -> None:
-    address = control_socket.new_address()
+    address = control.new_address()
     with pytest.raises(TransportError, match="no longer running"):
-        control_socket.check_alive(address)
+        control.check_alive(address)
     with socket.socket(socket.AF_UNIX) as killed:
         killed.bind(address.removeprefix("ipc://"))
     with pytest.raises(TransportError, match="no longer running"):
-        control_socket.check_alive(address)
+        control.check_alive(address)
 
 
 def test_tcp_waits_for_keys() -> None:
     with pytest.raises(TransportError, match="`ssh`"):
-        control_socket.check_alive("tcp://127.0.0.1:5550")
+        control.check_alive("tcp://127.0.0.1:5550")
     with pytest.raises(TransportError, match="`--run DIR`"):
-        control_socket.check_alive("foo")
+        control.check_alive("foo")
 
 
 def test_what_the_killed_leave_behind_is_swept(listening: str) -> None:
@@ -258,7 +258,7 @@ def test_what_the_killed_leave_behind_is_swept(listening: str) -> None:
         elsewhere.bind(str(foreign))
         elsewhere.listen()
         killed.close()
-        control_socket.new_address()
+        control.new_address()
         assert {path.name for path in folder.iterdir()} == {
             foreign.name, starting.name, strange.name, Path(listening).name
         }  # fmt: skip

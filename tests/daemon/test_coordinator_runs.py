@@ -16,9 +16,8 @@ from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, ScoreConfig
-from p2pgan.daemon.loop import NodeLoop, Services
+from p2pgan.daemon.loop import NodeLoop, Services, Trainer
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.up import children, processes, supervisor
 from p2pgan.daemon.up.processes import Progress, RestartPolicy
 from p2pgan.daemon.up.supervisor import UpOptions, reserve_ports

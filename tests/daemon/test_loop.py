@@ -14,12 +14,11 @@ import pytest
 import zmq
 
 from p2pgan.daemon import control
-from p2pgan.daemon.control_socket import ask
+from p2pgan.daemon.control import ask
 from p2pgan.daemon.health import NO_WAY_S, OPEN, Health
-from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop, Services
+from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop, Services, Trainer
 from p2pgan.daemon.network.intake import RUBBISH_MAX
 from p2pgan.daemon.network.transport import ControlRequest, Transport
-from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.mixing.last_step import Voter
 from p2pgan.mixing.weights import SumWeights

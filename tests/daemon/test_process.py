@@ -226,7 +226,7 @@ def test_a_listener_that_is_gone_does_not_stop_the_node(tmp_path: Path) -> None:
 ABORTED = """
 import threading, torch
 from p2pgan.daemon import process
-from p2pgan.daemon.trainer import THREAD_NAME
+from p2pgan.daemon.loop import THREAD_NAME
 
 busy = threading.Event()
 

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from p2pgan.daemon.trainer import FIRST_SLICE, OTHER_WORK, SLICE_S, Trainer
+from p2pgan.daemon.loop import FIRST_SLICE, OTHER_WORK, SLICE_S, Trainer
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -291,7 +291,7 @@ def resident_mib():
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's heap is trimmed")
 def test_holes_in_the_heap_go_back_to_the_system(trainer, monkeypatch):
-    monkeypatch.setattr("p2pgan.daemon.trainer.TRIM_EVERY_S", 0.0)
+    monkeypatch.setattr("p2pgan.daemon.loop.TRIM_EVERY_S", 0.0)
     blocks = [np.ones(2**16, np.uint8) for _ in range(2048)]
     del blocks[::2]  # 64 MiB, between blocks that stay
     before = resident_mib()

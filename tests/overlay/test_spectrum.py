@@ -5,10 +5,14 @@ import numpy as np
 import pytest
 from scipy.sparse import csr_array
 
-from p2pgan.overlay import spectrum
-from p2pgan.overlay.analysis import metropolis_hastings, sparse_metropolis_hastings, spectral_gap
+from p2pgan.overlay import analysis
+from p2pgan.overlay.analysis import (
+    metropolis_hastings,
+    sparse_gap,
+    sparse_metropolis_hastings,
+    spectral_gap,
+)
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.spectrum import sparse_gap
 
 GRAPHS = {
     "pair": nx.path_graph(2),
@@ -31,8 +35,8 @@ def test_the_gap_is_that_of_all_eigenvalues(
     name: str, is_factored: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not is_factored:
-        monkeypatch.setattr(spectrum, "CYCLES_MAX", -1)
-        monkeypatch.setattr(spectrum, "FACTOR_COST_MAX", -1)
+        monkeypatch.setattr(analysis, "CYCLES_MAX", -1)
+        monkeypatch.setattr(analysis, "FACTOR_COST_MAX", -1)
     overlay = Overlay("graph", GRAPHS[name])
     w_NN, dense_NN = sparse_metropolis_hastings(overlay), metropolis_hastings(overlay)
     np.testing.assert_allclose(w_NN.toarray(), dense_NN, atol=1e-14)
@@ -52,7 +56,7 @@ def test_a_long_ring_has_its_closed_form() -> None:
 
 def test_an_unfinished_iteration_gives_an_upper_bound(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("CYCLES_MAX", "FACTOR_COST_MAX", "LANCZOS_COST_MAX"):
-        monkeypatch.setattr(spectrum, name, -1)
+        monkeypatch.setattr(analysis, name, -1)
     w_NN, gap = ring(2000)
     found = sparse_gap(w_NN)
     assert not found.is_exact
@@ -60,7 +64,7 @@ def test_an_unfinished_iteration_gives_an_upper_bound(monkeypatch: pytest.Monkey
 
 
 def test_a_ring_that_lanczos_does_not_finish_is_factored(monkeypatch) -> None:
-    monkeypatch.setattr(spectrum, "STEPS_BEFORE_FACTORING", 10)
-    monkeypatch.setattr(spectrum, "LANCZOS_COST_MAX", 0)
+    monkeypatch.setattr(analysis, "STEPS_BEFORE_FACTORING", 10)
+    monkeypatch.setattr(analysis, "LANCZOS_COST_MAX", 0)
     w_NN, gap = ring(100)
     assert sparse_gap(w_NN) == (pytest.approx(gap, rel=1e-5), True)

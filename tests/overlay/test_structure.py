@@ -2,9 +2,9 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from p2pgan.overlay import structure
+from p2pgan.overlay import analysis
+from p2pgan.overlay.analysis import adjacency, clustering, diameter, push_times
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.structure import adjacency, clustering, diameter, push_times
 from tests.overlay.rumors import naive_rounds
 
 GRAPHS = [
@@ -24,13 +24,13 @@ GRAPHS = [
 @pytest.mark.sampled
 @pytest.mark.parametrize("graph", GRAPHS)
 def test_figures_are_those_of_networkx(graph: nx.Graph, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(structure, "ROWS_AT_ONCE", 50)
+    monkeypatch.setattr(analysis, "ROWS_AT_ONCE", 50)
     adjacency_NN, longest = adjacency(Overlay("graph", graph)), nx.diameter(graph)
     assert clustering(adjacency_NN) == pytest.approx(nx.average_clustering(graph), abs=1e-12)
     assert diameter(adjacency_NN) == (longest, True)
-    monkeypatch.setattr(structure, "SWEEPS", 1)
+    monkeypatch.setattr(analysis, "SWEEPS", 1)
     assert diameter(adjacency_NN) == (longest, True)
-    monkeypatch.setattr(structure, "DIAMETER_COST_MAX", 0)
+    monkeypatch.setattr(analysis, "DIAMETER_COST_MAX", 0)
     found, is_exact = diameter(adjacency_NN)
     assert found == longest if is_exact else longest / 2 <= found <= longest
 
@@ -54,9 +54,9 @@ def test_as_many_edges_as_nodes_make_a_ring_only_if_no_node_has_three(graph, lon
 
 def test_a_diameter_that_the_sweeps_miss_is_searched_for_or_called_a_bound(monkeypatch) -> None:
     adjacency_NN = adjacency(Overlay("path", nx.Graph([(0, 1), (0, 2), (1, 3), (2, 4)])))
-    monkeypatch.setattr(structure, "SWEEPS", 1)  # from the middle
+    monkeypatch.setattr(analysis, "SWEEPS", 1)  # from the middle
     assert diameter(adjacency_NN) == (4, True)
-    monkeypatch.setattr(structure, "DIAMETER_COST_MAX", 0)
+    monkeypatch.setattr(analysis, "DIAMETER_COST_MAX", 0)
     assert diameter(adjacency_NN) == (2, False)
 
 

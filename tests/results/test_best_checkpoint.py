@@ -11,8 +11,13 @@ from p2pgan.gan.checkpoint import Checkpoint, about_of
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.plan.experiment import Experiment
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.results.best_checkpoint import BEST, best_summary, keep_before_divergence, keep_if_best
-from p2pgan.results.scoring_step import score_and_keep
+from p2pgan.results.scoring_step import (
+    BEST,
+    best_summary,
+    keep_before_divergence,
+    keep_if_best,
+    score_and_keep,
+)
 from tests.plan.experiments import experiment, unchecked
 
 

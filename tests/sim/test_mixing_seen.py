@@ -15,7 +15,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.mixing.averaging import Rows
 from p2pgan.sim.lockstep.exchange import NodewiseExchange
 from p2pgan.sim.output import Finished
-from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.sim.parallel.ranks import RankNodes
 from p2pgan.types import NETS
 from p2pgan.views.vectors.mixing import TRAINING, mixing_of
 

@@ -7,7 +7,7 @@ import networkx as nx
 import pytest
 
 import p2pgan
-from p2pgan.protocol.coordinator.pace import WorkerPace, round_plan
+from p2pgan.protocol.coordinator.roster import WorkerPace, round_plan
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory, records_of
 

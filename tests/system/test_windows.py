@@ -12,7 +12,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from p2pgan.daemon.control_socket import ControlSocket, ask, check_alive, path_of
+from p2pgan.daemon.control import ControlSocket, ask, check_alive, path_of
 from p2pgan.errors import TransportError
 from p2pgan.system import files, local_sockets, shell
 

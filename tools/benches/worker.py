@@ -41,8 +41,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.output import RECORDS_AT_ONCE
-from p2pgan.sim.parallel.collectives import RankNodes
-from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 from tools.benches.jobs import SEED, Ceilings, Failure, Job, Sample
 from tools.benches.plain import PlainNode, train_plain
 

@@ -16,8 +16,7 @@ from p2pgan.plan.experiment import Experiment
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.lockstep.gossip import Exchanged, Lockstep
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.parallel.collectives import RankNodes
-from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 from p2pgan.types import Net
 
 S = TypeVar("S", bound=Simulation)

@@ -20,7 +20,7 @@ from typing import Any, Final
 import zmq
 from zmq.utils.monitor import recv_monitor_message
 
-from p2pgan.daemon.control_socket import ControlSocket
+from p2pgan.daemon.control import ControlSocket
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.daemon.network.auth import Authenticator
 from p2pgan.daemon.network.circuits.routing import Routing, Station

@@ -17,7 +17,7 @@ from PIL import Image, ImageOps
 from p2pgan.config.image_form import ratio_of, sample_size
 from p2pgan.data.images import dicom, nifti, tiff
 from p2pgan.data.images.archive import HEAD_BYTES, refuse_pointer
-from p2pgan.data.images.deep_frames import (
+from p2pgan.data.images.levels import (
     Frame,
     deep_color_frames,
     has_deep_color,

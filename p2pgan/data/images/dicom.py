@@ -22,7 +22,7 @@ import numpy as np
 
 from p2pgan.config.image_form import PLANES, Window, window_of
 from p2pgan.data.images import levels as _levels
-from p2pgan.data.images.deep_frames import (
+from p2pgan.data.images.levels import (
     Frame,
     Values,
     leveled_frame,

@@ -11,8 +11,8 @@ import numpy as np
 
 from p2pgan.config.image_form import PLANES
 from p2pgan.data.images import levels as _levels
-from p2pgan.data.images.deep_frames import Frame, leveled_frame
 from p2pgan.data.images.dicom import UnreadableError
+from p2pgan.data.images.levels import Frame, leveled_frame
 from p2pgan.data.images.rules import Rules
 
 SUFFIXES: Final = (".nii", ".nii.gz")

@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 
 from p2pgan.data.images.columns import OF_A_PATIENT
 from p2pgan.data.images.fitting import FittedImages
-from p2pgan.data.images.people import is_person
 from p2pgan.data.images.rules import ChoiceError, Rules
 from p2pgan.data.images.sequences import sequence_in
 from p2pgan.data.images.sources import TEST_MIN
@@ -19,6 +18,7 @@ from p2pgan.data.images.words import (
     is_filler,
     is_id,
     is_part,
+    is_person,
     may_be_patients,
     side_of,
     words_of,

@@ -36,9 +36,8 @@ from p2pgan.data.images.decode import (
     scans_of,
     tag,
 )
-from p2pgan.data.images.deep_frames import Frame
 from p2pgan.data.images.fitting import CORES
-from p2pgan.data.images.levels import Levels
+from p2pgan.data.images.levels import Frame, Levels
 from p2pgan.data.images.rules import Rules, with_progress
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.data.images.units import common_units

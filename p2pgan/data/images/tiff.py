@@ -16,9 +16,8 @@ from typing import IO, Any, Final
 import numpy as np
 from PIL import Image, ImageSequence, UnidentifiedImageError
 
-from p2pgan.data.images.deep_frames import Frame, measured_frame, no_data_of
 from p2pgan.data.images.dicom import FRAME_PIXELS_MAX, UnreadableError
-from p2pgan.data.images.levels import BLANK, Values
+from p2pgan.data.images.levels import BLANK, Frame, Values, measured_frame, no_data_of
 from p2pgan.data.images.rules import Rules
 from p2pgan.errors import ConfigError
 

@@ -26,8 +26,7 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import decoded
-from p2pgan.protocol.coordinator.pace import RoundPlan, WorkerPace, round_plan
-from p2pgan.protocol.coordinator.roster import Register
+from p2pgan.protocol.coordinator.roster import Register, RoundPlan, WorkerPace, round_plan
 from p2pgan.protocol.coordinator.settings import CoordinatorSettings
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.handshake import Link

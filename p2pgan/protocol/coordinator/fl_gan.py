@@ -1,4 +1,4 @@
-"""FL-GAN: the coordinator sends its model to some workers, and averages their updates.
+"""FL-GAN and its asynchronous variant: a coordinator sends its model, and merges updates.
 
 More workers are asked than needed, and the first answers form the round. A worker that joins gets
 the model with its first request. A worker that missed a deadline is not asked again until it
@@ -446,3 +446,82 @@ class FlGanWorker(WorkerMachine):
         adopts = self.phase is Phase.ADOPTING
         assert adopts or self._adopting is None, "a model is held outside of the adopting phase"
         assert self._iterations_of(self._playing) >= 1 or not self._playing, "an unknown round"
+
+
+# The coordinator of asynchronous SGD, which waits for no worker.
+#
+# The coordinator applies each update on arrival and replies with the current model. A model's
+# `slot` is its version (the number of updates so far), and the update repeats it. A round has as
+# many updates as the run had workers at the start, so fast workers contribute more than slow ones.
+# The workers are the same as in FL-GAN.
+#
+# Source: thesis, chapter 3, algorithm 2.
+
+
+class AsgdCoordinator(FlGanCoordinator):
+    """The coordinator of asynchronous SGD, which applies each worker's update as it arrives.
+
+    Invariant, in addition to those of `CoordinatorMachine`: a worker whose update is waiting to be
+    applied has no pending request.
+    """
+
+    __slots__ = ()
+
+    @property
+    def _question(self) -> Key:
+        return self._round + 1, self._updates
+
+    @property
+    def _updates_due(self) -> int:
+        """The number of worker updates that are still needed to complete the current round."""
+        return (self._round + 1) * len(self._settings.neighbors) - self._updates
+
+    def _assemble(self) -> None:
+        if self._taken or self._ready():
+            self._enter(Cause.ASKED)
+            self._collect()
+
+    def _collect(self) -> None:
+        for worker in self._ready():
+            if self._debtors[worker].owed is None and worker not in self._taken:
+                self._pose(worker, MODEL_NETS, Parcel(purpose="model", slot=self._updates))
+        if self._taken:
+            self._enter(Cause.HEARD)
+            self._averaging = tuple(map(self._taken.pop, list(self._taken)[: self._updates_due]))
+            self._core.emit(do.Average(updates=self._averaging))
+
+    def _await_longer(self) -> None:
+        """Does nothing, because asynchronous SGD has no deadline for workers that could be
+        extended."""
+
+    def _take(self, arrival: Arrival, link: Link) -> None:
+        del link
+        debtor = self._debtors[arrival.peer]
+        is_new = (arrival.round, arrival.slot) in debtor.open and arrival.peer not in self._taken
+        self._answered_by(arrival)
+        if is_new and debtor.owed is None and not self._reason:
+            self._taken[arrival.peer] = arrival
+        else:
+            self._exchanges.discard((arrival,), "late")
+
+    def _averaging_done(self, event: ev.AveragingDone) -> None:
+        self._updates += self._log_averaged(event)
+        if not self._updates_due:
+            self._iterations = self._iterations_after(self._round + 1)
+            self._finish_round()
+            self._after_round(Cause.AVERAGED)
+        elif self._reason:
+            self._save(Cause.HALTED)
+        else:
+            self._enter(Cause.AVERAGED)
+            self._go_on()
+
+    def _restored(self, state: CoordinatorState) -> None:
+        self._iterations = self._iterations_after(state.round)
+
+    def validate(self) -> None:
+        CoordinatorMachine.validate(self)
+        assert self._updates_due > 0, "too many updates in a round"
+        assert all(self._debtors[worker].owed is None for worker in self._taken), (
+            "a worker was asked before its update was applied"
+        )

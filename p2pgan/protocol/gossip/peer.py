@@ -23,9 +23,7 @@ from p2pgan.protocol.gossip.ending import Peer, ending_of
 from p2pgan.protocol.gossip.fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.pace import Pace, TimeNews
-from p2pgan.protocol.gossip.pairs import Pairs
-from p2pgan.protocol.gossip.push_sum import PushSum
-from p2pgan.protocol.gossip.strategies import Held, ImagePush, Push, Strategy
+from p2pgan.protocol.gossip.strategies import Held, ImagePush, Pairs, Push, PushSum, Strategy
 from p2pgan.protocol.gossip.swaps import Swaps
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine

@@ -32,8 +32,7 @@ from p2pgan.protocol.links.handshake import Link, Outward
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_TRAIL, Readiness, SwapState
 from p2pgan.protocol.settings import PeerSettings, SwapSettings
-from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
-from p2pgan.protocol.vectors.retransmission import Retransmitter
+from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel, Retransmitter
 from p2pgan.record import schema
 
 ASK_TIMER: Final = "ask"

@@ -19,8 +19,7 @@ from typing import Final
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.instructions import CancelTimer, SetTimer
-from p2pgan.protocol.membership.rumors import RumorQueues
-from p2pgan.protocol.membership.table import MemberTable, Neighbors
+from p2pgan.protocol.membership.table import MemberTable, Neighbors, RumorQueues
 from p2pgan.protocol.messages import Ask, Ping, Pong
 from p2pgan.protocol.settings import MembershipSettings
 from p2pgan.protocol.timers import Alarms, Deadline, DeadlineSettings

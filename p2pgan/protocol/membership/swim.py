@@ -21,13 +21,14 @@ from msgspec.structs import replace
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.membership.probes import ANSWER_TIMER, PROBE_TIMER, Probes
-from p2pgan.protocol.membership.rumors import RUMOR_TIMER, RumorQueues
 from p2pgan.protocol.membership.table import (
     MAX_MEMBERS,
+    RUMOR_TIMER,
     SUSPICION_TIMER,
     Change,
     MemberTable,
     Neighbors,
+    RumorQueues,
     Suspicions,
     joined,
 )

@@ -33,7 +33,7 @@ from p2pgan.plan.updates import (
     read_update,
 )
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.sim.parallel.ranks import RankNodes
 from p2pgan.types import COORDINATOR, NETS, Net
 
 Weights = Mapping[int, float]

@@ -46,8 +46,15 @@ from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
 from p2pgan.results.summary import LastStep
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange, OwnStates
-from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
+from p2pgan.sim.lockstep.exchange import (
+    Attackers,
+    Entry,
+    ExchangeLog,
+    FeedbackRequests,
+    LossyExchange,
+    NodewiseExchange,
+    OwnStates,
+)
 from p2pgan.sim.lockstep.fl_gan import AsyncFederation, ChangeFederation, Federation, Weights
 from p2pgan.sim.lockstep.guards import Guards, WorkerWatch
 from p2pgan.sim.lockstep.last_step import Conclusion, Election

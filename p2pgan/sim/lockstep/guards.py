@@ -18,7 +18,7 @@ from p2pgan.protocol.gossip.last_mean import precedence, rounds_to_mean
 from p2pgan.protocol.suspicions import Steps, Suspicions
 from p2pgan.record.schema import OutOfLineReason, PeerOutOfLine
 from p2pgan.sim.lockstep.last_step import MeanTree, trusted
-from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.sim.parallel.ranks import RankNodes
 from p2pgan.types import NETS, Net
 
 Received = Mapping[Net, Sequence[Mapping[int, Tensor]]]

@@ -19,8 +19,8 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.experiment import Experiment
 from p2pgan.record.result import is_majority, missing_from
 from p2pgan.record.schema import MissingReason
-from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog
-from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.sim.lockstep.exchange import Entry, ExchangeLog
+from p2pgan.sim.parallel.ranks import RankNodes
 
 
 class Election:

@@ -38,7 +38,7 @@ from p2pgan.plan.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.lockstep.exchange_log import ExchangeLog
+from p2pgan.sim.lockstep.exchange import ExchangeLog
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.stored.state import current
 from p2pgan.types import COORDINATOR, Net

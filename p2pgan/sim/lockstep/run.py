@@ -27,11 +27,11 @@ from p2pgan.protocol.stopping import SAVING_SHARE, Chore
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.schema import Problem, RunOutcome
 from p2pgan.record.writer import exclusive, rewind
-from p2pgan.results.best_checkpoint import keep_before_divergence
+from p2pgan.results.scoring_step import keep_before_divergence
 from p2pgan.results.summary import Outcome, summary
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt, terminable
-from p2pgan.sim.lockstep import snapshot, spending
+from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.gossip import Lockstep, check_size
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from p2pgan.sim.lockstep.md_joint import JointLockstep
@@ -40,8 +40,7 @@ from p2pgan.sim.output import (
     Finished,
     open_log,
 )
-from p2pgan.sim.parallel.collectives import RankNodes
-from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 from p2pgan.text.wording import count_text
 
 
@@ -134,7 +133,7 @@ class _Run:
             self.simulation, has_new_settings = simulation, True
             if directory is out:
                 head = ranks.everywhere(lambda: self._restore(simulation))
-                simulation.repeated = ranks.everywhere(lambda: spending.repeated_steps(simulation))
+                simulation.repeated = ranks.everywhere(lambda: snapshot.repeated_steps(simulation))
                 resume.check_budget(experiment, directory, repeated=simulation.repeated)
                 has_new_settings = ranks.everywhere(
                     lambda: ranks.is_first and _rewind(simulation, head)
@@ -145,7 +144,7 @@ class _Run:
                 simulation.records = stack.enter_context(log)
                 if has_new_settings:
                     simulation.records.write(first_record(experiment))
-                spending.book_next_round(simulation)
+                snapshot.book_next_round(simulation)
             with self.interrupt:  # a first interrupt must not break off the saving
                 try:
                     interrupted = self._play(simulation)
@@ -253,7 +252,7 @@ class _Run:
             simulation.offer_state()
             raise KeyboardInterrupt
         if self.ranks.is_first and not simulation.patience.is_over:
-            spending.book_next_round(simulation)
+            snapshot.book_next_round(simulation)
         engine, now_s = simulation.experiment.config.engine, time.monotonic()
         self.saves = self.saves or Chore(engine.checkpoint_s, SAVING_SHARE, self.began_s)
         is_due = self.saves.is_due(now_s)

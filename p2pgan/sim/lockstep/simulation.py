@@ -34,13 +34,12 @@ from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.scores import OfAll, spread
 from p2pgan.record.writer import RecordWriter
-from p2pgan.results.best_checkpoint import keep_if_best
 from p2pgan.results.gaps import sites_compared, warn_of
-from p2pgan.results.scoring_step import scores_for_log
+from p2pgan.results.scoring_step import keep_if_best, scores_for_log
 from p2pgan.results.summary import Costs, LastStep, Standing, consensus_record
 from p2pgan.seeds import EVERYONE
 from p2pgan.sim.output import save_node_samples, with_relative_path
-from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.sim.parallel.ranks import RankNodes
 from p2pgan.types import Net
 
 

@@ -1,4 +1,4 @@
-"""The file that a simulation in lockstep resumes from: its whole state between two rounds.
+"""What a simulation in lockstep resumes from: its state between two rounds, and its spent steps.
 
 A ZIP archive without compression, written and read piece by piece: `head`, and `RANK/NUMBER` for
 the pieces of every process (`p2pgan.gan.serialisation`).
@@ -8,16 +8,18 @@ import hashlib
 import itertools
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Literal
+from typing import Final, Literal
 from zipfile import ZIP_STORED, BadZipFile, ZipFile, ZipInfo
 
 import msgspec
 import numpy as np
 
 from p2pgan.errors import CheckpointError
-from p2pgan.files import made_whole
+from p2pgan.files import made_whole, write_atomic
 from p2pgan.plan.experiment import Experiment
+from p2pgan.plan.reading import has_secrets
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.stored.splits import other_cause, resumes_with_any_split
 
 
@@ -112,4 +114,40 @@ def opened(
     ) as error:
         raise CheckpointError(
             message=f"cannot resume: the saved state is unreadable ({error})", at=at, hint=way_out
+        ) from None
+
+
+# Counts the steps of DP-SGD that a simulation has taken on private images, over all its starts.
+#
+# A run resumes from a state that may be older than its last scores, samples and networks. It takes
+# the steps since then again, with new secret noise, so they spend ε once more.
+
+_NAME: Final = "private-steps.json"
+
+
+def book_next_round(simulation: Simulation) -> None:
+    """Records the next round's steps before they run. Raises `CheckpointError` if that fails."""
+    plan = simulation.experiment
+    if has_secrets(plan.config) and not plan.price.is_once:
+        steps = min(simulation.iterations + plan.exchange_every, plan.config.iterations)
+        content = msgspec.json.encode(simulation.repeated + steps)
+        write_atomic(simulation.directory.path / _NAME, content, CheckpointError)
+
+
+def repeated_steps(simulation: Simulation) -> int:
+    """Returns how many of the booked steps a restored simulation has lost.
+
+    Raises:
+        CheckpointError: if their record cannot be read.
+    """
+    path = simulation.directory.path / _NAME
+    if not path.is_file():
+        return 0
+    try:
+        return max(0, msgspec.json.decode(path.read_bytes(), type=int) - simulation.iterations)
+    except (OSError, msgspec.DecodeError) as error:
+        raise CheckpointError(
+            message=f"cannot read the record of the spent privacy budget: {error}",
+            at=str(path),
+            hint="restore the file from a backup",
         ) from None

@@ -50,8 +50,8 @@ from p2pgan.sim.output import (
 )
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
+from p2pgan.sim.virtual.checks.invariant import Trace
 from p2pgan.sim.virtual.checks.members import has_views
-from p2pgan.sim.virtual.checks.story import Trace
 from p2pgan.sim.virtual.connected import FEW_NODES
 from p2pgan.sim.virtual.faults import Outage, outages, planned_outages, resolved
 from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds

@@ -13,7 +13,7 @@ from unittest.mock import Mock, patch
 import pytest
 import zmq
 
-from p2pgan.daemon.control_socket import ask
+from p2pgan.daemon.control import ask
 from p2pgan.daemon.network import sockets as descriptors
 from p2pgan.daemon.network import transport
 from p2pgan.daemon.network.sockets import MESSAGES_AT_ONCE

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.data.images.classes import are_patients, spellings_of, with_classes
 from p2pgan.data.images.rules import Rules
+from p2pgan.data.images.sources import are_patients, spellings_of, with_classes
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.errors import DataError
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.data.images.classes import with_classes
 from p2pgan.data.images.rules import Rules
+from p2pgan.data.images.sources import with_classes
 from p2pgan.data.images.tree import ImageTree, images_below
 from p2pgan.errors import DataError
 

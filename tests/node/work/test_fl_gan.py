@@ -23,8 +23,7 @@ from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.prepare import prepare
 from p2pgan.protocol.frames import Arrival
 from p2pgan.sim.lockstep.fl_gan import Federation
-from p2pgan.sim.parallel.collectives import RankNodes
-from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
 from tests.sim.lockstep.untrained import small_plan

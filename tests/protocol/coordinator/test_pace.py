@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from p2pgan.protocol.coordinator.pace import WorkerPace, round_plan
+from p2pgan.protocol.coordinator.roster import WorkerPace, round_plan
 from p2pgan.protocol.timers import FORBEARANCE
 
 

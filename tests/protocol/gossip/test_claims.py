@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pgan.protocol.gossip.claims import Claims
 from p2pgan.protocol.gossip.pace import Pace
+from p2pgan.protocol.gossip.shared_work import Claims
 from p2pgan.protocol.gossip.shares import ROUND
 from tests.protocol.cores import Node
 

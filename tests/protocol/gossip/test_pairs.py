@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip.pairs import PATIENCE, Pairs
+from p2pgan.protocol.gossip.strategies import PATIENCE, Pairs
 from p2pgan.protocol.messages import Refuse
 from tests.protocol.cores import Node, arrival_from
 from tests.protocol.party import Member, Party

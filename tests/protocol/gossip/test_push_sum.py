@@ -15,7 +15,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import split
 from p2pgan.protocol.messages import VectorAck, Welcome
-from p2pgan.protocol.vectors.retransmission import RESEND_MAX_S, RESEND_TIMER
+from p2pgan.protocol.vectors.exchanges import RESEND_MAX_S, RESEND_TIMER
 from tests.protocol.party import Member, Party
 from tests.selection import examples
 

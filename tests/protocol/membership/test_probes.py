@@ -12,8 +12,7 @@ from p2pgan.protocol.membership.probes import (
     LocalHealth,
     Probes,
 )
-from p2pgan.protocol.membership.rumors import RumorQueues
-from p2pgan.protocol.membership.table import MemberTable
+from p2pgan.protocol.membership.table import MemberTable, RumorQueues
 from p2pgan.protocol.messages import Ask, Member, Ping, Pong, Talk
 from p2pgan.protocol.settings import PRESETS, MembershipSettings
 from tests.protocol.membership.party import Party, complete, names

@@ -4,8 +4,7 @@ from collections.abc import Collection, Sequence
 
 import pytest
 
-from p2pgan.protocol.membership.rumors import PARTS_AT_ONCE, SPARE, RumorQueues
-from p2pgan.protocol.membership.table import MemberTable
+from p2pgan.protocol.membership.table import PARTS_AT_ONCE, SPARE, MemberTable, RumorQueues
 from p2pgan.protocol.messages import MAX_RUMORS, Member, Rumors, Talk
 from p2pgan.protocol.settings import PRESETS, MembershipSettings
 from tests.protocol.membership.party import Party, complete, names

@@ -9,13 +9,13 @@ from p2pgan.mixing.weights import SumWeights
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import VectorAck, Welcome
-from p2pgan.protocol.vectors.exchanges import Parcel
-from p2pgan.protocol.vectors.retransmission import (
+from p2pgan.protocol.vectors.exchanges import (
     ANSWERS,
     RESEND_FIRST_S,
     RESEND_MAX_S,
     RESEND_MIN_S,
     RESEND_TIMER,
+    Parcel,
     Retransmitter,
 )
 from tests.protocol.cores import Node

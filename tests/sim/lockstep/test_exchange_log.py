@@ -14,7 +14,7 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog
+from p2pgan.sim.lockstep.exchange import Entry, ExchangeLog
 from p2pgan.types import NETS
 
 NODES = ("a", "b", "c")

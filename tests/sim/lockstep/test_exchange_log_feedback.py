@@ -19,7 +19,7 @@ from p2pgan.plan.traffic_formulas import RunExtent, predict
 from p2pgan.record import schema
 from p2pgan.record.reader import read
 from p2pgan.record.traffic import measure
-from p2pgan.sim.lockstep.exchange_log import FeedbackRequests
+from p2pgan.sim.lockstep.exchange import FeedbackRequests
 from p2pgan.sim.output import Finished
 
 Simulate = Callable[..., Finished]

@@ -16,8 +16,7 @@ from p2pgan.mixing.averaging import copying_rows, mixing_rows
 from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.prepare import prepare
 from p2pgan.sim.lockstep.exchange import LossyExchange
-from p2pgan.sim.parallel.collectives import RankNodes
-from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 
 ARRIVALS = [[1], [0, 2], [], [2]]
 

@@ -26,7 +26,7 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.sim.lockstep.exchange_log import ExchangeLog
+from p2pgan.sim.lockstep.exchange import ExchangeLog
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.last_step import Election, MeanTree
 from p2pgan.sim.output import Finished

@@ -22,8 +22,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.results.summary import Costs
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.parallel.collectives import RankNodes
-from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 
 Make = Callable[..., "Idle"]
 

@@ -13,8 +13,7 @@ from p2pgan.gan.tasks import Losses
 from p2pgan.plan.prepare import prepare
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.lockstep.gossip import Lockstep
-from p2pgan.sim.parallel.collectives import RankNodes
-from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 from p2pgan.types import NETS
 
 SMALL = "model=mlp-digits nodes=3 iterations=2 exchange_every=2 device=cpu engine.threads=1"

@@ -13,9 +13,8 @@ from scipy.sparse import csr_array
 from p2pgan.errors import ConfigError
 from p2pgan.mixing import averaging
 from p2pgan.mixing.peer_selection import Arrivals, everyone, permutation, push
-from p2pgan.sim.parallel import collectives as module
-from p2pgan.sim.parallel.collectives import RankNodes
-from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.sim.parallel import ranks as module
+from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
 
 RoomOf = Callable[[int], Any]
 

@@ -11,12 +11,11 @@ import p2pgan.mixing.mixers
 from p2pgan.errors import CheckpointError
 from p2pgan.mixing.averaging import merge
 from p2pgan.node.wire import Outbox, QueuedVector
-from p2pgan.protocol.gossip.push_sum import PushSum
+from p2pgan.protocol.gossip.strategies import PushSum
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.joins_and_deaths import Rewiring
-from p2pgan.protocol.membership.rumors import RumorQueues
 from p2pgan.protocol.membership.swim import Membership
-from p2pgan.protocol.membership.table import Suspicions
+from p2pgan.protocol.membership.table import RumorQueues, Suspicions
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing
 from p2pgan.sim.virtual.hardware import Disk
 from p2pgan.sim.virtual.network import SimulatedWire

@@ -17,7 +17,15 @@ from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Obey, OutageHistory, Read, See
+from p2pgan.sim.virtual.checks.invariant import (
+    Ground,
+    Invariant,
+    Obey,
+    OutageHistory,
+    Read,
+    See,
+    Story,
+)
 from p2pgan.sim.virtual.checks.members import LinksHeal, MemberTablesHeal, PartialViewsHeal
 from p2pgan.sim.virtual.checks.nodes import (
     BoundedMemory,
@@ -25,7 +33,6 @@ from p2pgan.sim.virtual.checks.nodes import (
     LoadableCheckpoints,
     UniqueDiscriminators,
 )
-from p2pgan.sim.virtual.checks.story import Story
 from p2pgan.sim.virtual.checks.sums import CommonSums, Masses, Mixtures
 from p2pgan.sim.virtual.checks.vectors import DeliveredOnce
 from p2pgan.sim.virtual.faults import Outage

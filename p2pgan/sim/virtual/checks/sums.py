@@ -16,7 +16,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Summing
-from p2pgan.protocol.vectors.retransmission import RESEND_MAX_S
+from p2pgan.protocol.vectors.exchanges import RESEND_MAX_S
 from p2pgan.record import schema
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Obey, Read, See, handlers
 from p2pgan.sim.virtual.checks.members import HEALED_S, LEAVES

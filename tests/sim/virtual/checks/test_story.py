@@ -8,7 +8,7 @@ import torch
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.sim.virtual.checks.story import STORY_EVENTS, TRACE_LINES, Story, Trace
+from p2pgan.sim.virtual.checks.invariant import STORY_EVENTS, TRACE_LINES, Story, Trace
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.trials import Recorded

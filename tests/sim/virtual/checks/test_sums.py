@@ -21,10 +21,9 @@ from p2pgan.mixing.weights import SumWeights
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip.push_sum import PushSum
+from p2pgan.protocol.gossip.strategies import PushSum
 from p2pgan.protocol.messages import Summing
-from p2pgan.protocol.vectors.exchanges import Exchanges
-from p2pgan.protocol.vectors.retransmission import Retransmitter
+from p2pgan.protocol.vectors.exchanges import Exchanges, Retransmitter
 from p2pgan.record import schema
 from p2pgan.sim.virtual.checks.sums import DECIDED_S, CommonSums, Masses
 from p2pgan.sim.virtual.standin import StandIn
