@@ -35,42 +35,38 @@ _IN_PAIRS: Final = (
 
 PARTS: Final = {
     "pairs": (
-        (
-            "protocol/gossip/fresh_pairs.py protocol/gossip/pace.py "
-            "protocol/gossip/shared_work.py "
-            "protocol/gossip/fresh_pairs.py"
-        ),
+        "protocol/gossip/fresh_pairs.py protocol/gossip/pace.py protocol/gossip/shared_work.py",
         _IN_PAIRS,
     ),
     "last-mean": (
-        (
-            "protocol/gossip/last_mean.py protocol/gossip/shares.py "
-            "protocol/gossip/confirmation.py protocol/gossip/ending.py"
-        ),
+        "protocol/gossip/last_mean.py protocol/gossip/confirmation.py protocol/gossip/ending.py",
         _IN_PAIRS,
     ),
     "guard": (
         "mixing/guard.py protocol/suspicions.py",
-        ("mixing/test_guard.py protocol/test_suspicions.py sim/virtual/test_guard.py"),
+        (
+            "mixing/test_guard.py mixing/test_norms.py protocol/test_suspicions.py "
+            "sim/virtual/test_guard.py"
+        ),
     ),
     "outcome": (
         "record/outcome.py record/problems.py record/closing.py record/result.py",
         "record/test_outcome.py record/test_closing.py sim/virtual/test_endings.py",
     ),
     "handshake": (
-        "protocol/links/handshake.py protocol/links/settings.py",
+        "protocol/links/handshake.py",
         "protocol/links protocol/test_identities.py protocol/test_taken_ids.py",
     ),
     "mixing": (
-        (
-            "mixing/averaging.py mixing/mixers.py mixing/weights.py mixing/robust.py "
-            "mixing/pairing.py"
-        ),
+        "mixing/averaging.py mixing/robust.py mixing/pairing.py",
         "mixing",
     ),
     "coordinators": (
-        "protocol/coordinator/coordinator.py protocol/coordinator/??_gan.py mixing/??_gan.py",
-        "protocol/coordinator mixing/test_fl_gan.py mixing/test_md_gan.py sim/test_slow_workers.py",
+        "protocol/coordinator/coordinator.py protocol/coordinator/??_gan.py mixing/coordinator.py",
+        (
+            "protocol/coordinator mixing/test_fl_gan.py mixing/test_md_gan.py "
+            "mixing/test_parameter_server.py sim/test_slow_workers.py"
+        ),
     ),
     "patients": (
         "plan/min_patients.py data/small_classes.py",

@@ -11,8 +11,7 @@ from p2pgan.config.editions import edition_number
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.earlier import is_locked, keep_copy
 from p2pgan.daemon.local import local_of
-from p2pgan.daemon.network.identity import earlier_key_files, overridden
-from p2pgan.daemon.network.keys import Keyring, folder_of
+from p2pgan.daemon.network.keys import Keyring, earlier_key_files, folder_of, overridden
 from p2pgan.data.images.sources import Survey
 from p2pgan.data.types import Say
 from p2pgan.errors import TransportError

@@ -6,9 +6,8 @@ from dataclasses import replace
 from typing import Final
 
 from p2pgan.api.paths import data_dir
-from p2pgan.data.datasets import Dataset
+from p2pgan.data.datasets import Dataset, Split
 from p2pgan.data.images.sources import TEST_MIN
-from p2pgan.data.split import Split
 from p2pgan.errors import P2PGanError
 from p2pgan.plan.defaults import is_built_in
 from p2pgan.plan.experiment import Experiment

@@ -28,7 +28,7 @@ from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, P2PGanError, unknown_name
 from p2pgan.plan.prepare import with_model
 from p2pgan.results import saved
-from p2pgan.sim.interrupt import deferred_sigterm
+from p2pgan.system.signals import deferred_sigterm
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

@@ -16,9 +16,15 @@ from p2pgan.daemon.earlier import check_stopped, set_aside
 from p2pgan.daemon.local import local_of, node_settings
 from p2pgan.data.images.cache import remembered
 from p2pgan.errors import P2PGanError, RecordError
-from p2pgan.overlay.editions import changes, code_of, edition_text, history_of
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.group_file import is_group, listed_in
+from p2pgan.overlay.group_file import (
+    changes,
+    code_of,
+    edition_text,
+    history_of,
+    is_group,
+    listed_in,
+)
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory, earlier_name, earlier_runs
 from p2pgan.stored.groups import edition_in, is_unmarked_first, names_start

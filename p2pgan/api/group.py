@@ -15,7 +15,7 @@ from p2pgan.api.sources import Sources
 from p2pgan.config.mask_labels import ANY, MEANING_KEYS
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, RUN_TABLE, config_from, flat, read_tables
-from p2pgan.daemon.network.identity import KEYS_FOLDER
+from p2pgan.daemon.network.keys import KEYS_FOLDER
 from p2pgan.data.datasets import DATASETS, OWN
 from p2pgan.data.images.sources import Survey
 from p2pgan.data.types import Say
@@ -24,10 +24,10 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files
-from p2pgan.overlay.editions import history_of
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import (
     check_callable,
+    history_of,
     is_group,
     listed_in,
     settings_in,

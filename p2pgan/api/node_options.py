@@ -36,7 +36,7 @@ class NodeOptions(NamedTuple):
 
         That works if the overlay lists exactly one of its keys, or it holds only one key pair.
         """
-        from p2pgan.daemon.network.identity import id_by_key
+        from p2pgan.daemon.network.keys import id_by_key
         from p2pgan.overlay.group_file import listed_in
 
         if self.id is not None or self.role is Role.coordinator or config.keys in ("auto", "none"):

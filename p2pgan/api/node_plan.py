@@ -37,8 +37,7 @@ from p2pgan.daemon.joining import overlay_file
 from p2pgan.daemon.local import Local, local_of, unshared
 from p2pgan.daemon.log import plan_line
 from p2pgan.daemon.meeting import Attendance
-from p2pgan.daemon.network.identity import check_member
-from p2pgan.daemon.network.keys import Keyring, folder_of
+from p2pgan.daemon.network.keys import Keyring, check_member, folder_of
 from p2pgan.daemon.startup import Launch, check_addresses
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import DATASETS, FOLDER, kind_of

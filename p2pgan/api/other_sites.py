@@ -31,7 +31,7 @@ from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.startup import key_folder
 from p2pgan.data.datasets import OWN
 from p2pgan.data.images.fitting import reading_progress
-from p2pgan.data.images.mask_agreement import shortened
+from p2pgan.data.images.mask_survey import shortened
 from p2pgan.data.images.plan import CLASSES_MAX
 from p2pgan.data.images.sources import Survey
 from p2pgan.data.images.survey import is_color_run
@@ -39,7 +39,7 @@ from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.gan.models import BUILT_IN, fitting_site_model, model, task_of
 from p2pgan.gan.scoring import resnet
-from p2pgan.mixing.weights import rounded_up
+from p2pgan.mixing.averaging import rounded_up
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.group_file import listed_in
 from p2pgan.plan import compatibility

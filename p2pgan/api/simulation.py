@@ -22,7 +22,7 @@ from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.prepare import with_model
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved
-from p2pgan.sim.interrupt import deferred_sigterm
+from p2pgan.system.signals import deferred_sigterm
 
 
 @with_settings

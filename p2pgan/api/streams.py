@@ -14,8 +14,7 @@ from torch.utils.data import DataLoader, Dataset, Subset, TensorDataset
 from p2pgan.data.datasets import SITES
 from p2pgan.data.examples import Examples
 from p2pgan.data.images.arrays import ArrayPart
-from p2pgan.data.memory import MemoryImages, Site, hold, place_of
-from p2pgan.data.streams import Stream
+from p2pgan.data.memory import MemoryImages, Site, Stream, hold, place_of
 from p2pgan.errors import DataError
 from p2pgan.gan.model import Model
 from p2pgan.gan.modules.randomness import own_randomness

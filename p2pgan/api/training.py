@@ -29,9 +29,9 @@ from p2pgan.plan.prepare import prepare_all
 from p2pgan.protocol.stopping import Chore
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.results import saved, sheets
-from p2pgan.sim.interrupt import deferred_sigterm
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.lockstep.time_limit import WallLimit
+from p2pgan.system.signals import deferred_sigterm
 
 _MINUTES: Final = 10.0
 _PREVIEW_EVERY_S: Final = 30.0

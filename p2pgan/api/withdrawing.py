@@ -10,7 +10,7 @@ from p2pgan.daemon.directory import node_lock
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files as overlay_files
-from p2pgan.overlay.editions import history_of
+from p2pgan.overlay.group_file import history_of
 from p2pgan.plan.slots import size_table_of
 from p2pgan.plan.splits import forget_split
 from p2pgan.record.rundir import earlier_runs, note_withdrawal, withdrawn

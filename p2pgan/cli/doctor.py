@@ -118,7 +118,7 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | N
         return None
     from p2pgan.api.servers import behind_router
     from p2pgan.daemon.doctor import Place
-    from p2pgan.daemon.network.identity import KEYS_FOLDER, check_member, id_by_key
+    from p2pgan.daemon.network.keys import KEYS_FOLDER, check_member, id_by_key
     from p2pgan.overlay import files
     from p2pgan.overlay.group_file import is_group
 

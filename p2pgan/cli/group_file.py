@@ -14,7 +14,7 @@ from p2pgan.config.model_kind import model_kind
 from p2pgan.config.toml import config_from, flat, merge, nested
 from p2pgan.daemon.network.site_lines import place_text, read_sites
 from p2pgan.errors import ConfigError, OverlayError, unknown_name
-from p2pgan.overlay import editions
+from p2pgan.overlay import group_file
 from p2pgan.overlay.graph import Overlay, composed
 from p2pgan.overlay.group_file import (
     as_group,
@@ -99,7 +99,7 @@ def next_edition(
         overlay = with_sites(overlay.first(len(listed)), listed)
     members = listed or {node: dict(about) for node, about in overlay.graph.nodes(data=True)}
     added = checked_sites(read_sites(changes.add), str(changes.add)) if changes.add else {}
-    former = editions.history_of(last).kept
+    former = group_file.history_of(last).kept
     removed = _known(changes.remove, [*last.nodes, *former], "--remove")
     if both := removed & added.keys():
         raise OverlayError(
@@ -121,16 +121,16 @@ def next_edition(
         if COORDINATOR in members:
             raise OverlayError(message="a coordinator's group is always a star", at="--graph")
         overlay = with_sites(changes.graph(len(members)), members)
-    overlay = editions.with_terms_of(editions.with_members(overlay, members), last)
+    overlay = group_file.with_terms_of(group_file.with_members(overlay, members), last)
     inherited = replace(sources, _group=(_inherited(last, changes), "the last edition"))
     settings = new_settings(inherited, has_sites=bool(listed), has_hub=COORDINATOR in members)
     group = as_group(overlay, settings)
-    is_same = editions.code_of(group) == editions.code_of(last)
+    is_same = group_file.code_of(group) == group_file.code_of(last)
     is_asked = changes.fresh or removed or sources.given()
-    if is_same and not is_asked and any(editions.changes(last, group)):
+    if is_same and not is_asked and any(group_file.changes(last, group)):
         return group
     kept |= {*former} - removed
-    return with_secret_slots(editions.following(last, group, kept, is_fresh=changes.fresh))
+    return with_secret_slots(group_file.following(last, group, kept, is_fresh=changes.fresh))
 
 
 def _known(names: Sequence[str], sites: Sequence[str], at: str) -> set[str]:
@@ -163,10 +163,10 @@ def group_lines(group: Overlay, last: Overlay | None) -> Iterator[str]:
         yield printable(f"site `{node}`: {place_text(group.address(node) or 'no address')}")
     yield f"settings: {settings_text(settings_in(group, group.name))}"
     if last is not None:
-        is_same = editions.code_of(last) == editions.code_of(group)
-        number = editions.history_of(group).number
-        yield f"this is still edition {number}" if is_same else editions.edition_text(group)
-        yield from (printable(f"  {line}") for line in editions.changes(last, group))
+        is_same = group_file.code_of(last) == group_file.code_of(group)
+        number = group_file.history_of(group).number
+        yield f"this is still edition {number}" if is_same else group_file.edition_text(group)
+        yield from (printable(f"  {line}") for line in group_file.changes(last, group))
 
 
 def warn_of(group: Overlay, last: Overlay | None) -> None:
@@ -179,13 +179,13 @@ def warn_of(group: Overlay, last: Overlay | None) -> None:
         was, now = (config_from(settings_in(one, one.name), at=one.name) for one in (last, group))
         for text in weakenings(was, now).values():
             say(f"note: each site must agree to a weaker protection when it starts: {text}")
-        if was.privacy.is_on and editions.code_of(last) != editions.code_of(group):
+        if was.privacy.is_on and group_file.code_of(last) != group_file.code_of(group):
             say(
                 "note: sites that have trained keep their privacy accounts, even with `--fresh`. "
                 "With a `mixture-` model, they accept only the ε, δ, model and classes that they "
                 "trained with. Under DP-SGD, they need the same δ and a larger `privacy.budget`."
             )
-        if editions.history_of(group).continues:
+        if group_file.history_of(group).continues:
             _warn_of_shapes(*(flat(settings_in(one, one.name)) for one in (last, group)))
 
 

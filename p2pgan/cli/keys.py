@@ -84,7 +84,7 @@ def new(
 
 
 def _put_aside(out: Path, node: str) -> None:
-    from p2pgan.daemon.network.identity import retire
+    from p2pgan.daemon.network.keys import retire
 
     say(f"the old key is now in {retire(out, node)}; delete that folder once no run needs it")
 

@@ -504,8 +504,7 @@ def _echo_overlay(overlay: "Overlay") -> None:
 
 
 def _echo_settings(overlay: "Overlay") -> None:
-    from p2pgan.overlay.editions import edition_text
-    from p2pgan.overlay.group_file import is_group, settings_in, settings_text
+    from p2pgan.overlay.group_file import edition_text, is_group, settings_in, settings_text
 
     if is_group(overlay):
         typer.echo(f"settings: {settings_text(settings_in(overlay, overlay.name))}")

@@ -10,7 +10,7 @@ import numpy as np
 from p2pgan.config.image_form import PLANES
 from p2pgan.config.mask_labels import ANY, REST, VOID, Meaning, values_of
 from p2pgan.data.images.burned_in import MAY_SHOW_NAME
-from p2pgan.data.images.mask_agreement import ABSENT, SOFT, names_of
+from p2pgan.data.images.mask_survey import ABSENT, SOFT, names_of
 from p2pgan.data.images.plan import Reading, misfits, pixel_lines, why_no_classes
 from p2pgan.data.images.rules import ChoiceError, Rules
 from p2pgan.data.images.sequences import mixed_sequences

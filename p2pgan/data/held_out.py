@@ -15,14 +15,13 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.data.datasets import PER_IMAGE, Dataset
+from p2pgan.data.datasets import PER_IMAGE, Dataset, Split
 from p2pgan.data.images.cache import load, save
 from p2pgan.data.images.copies import with_near_copies
 from p2pgan.data.images.fitting import FittedImages
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.images.sources import TEST_MIN
 from p2pgan.data.small_classes import labels_shown
-from p2pgan.data.split import Split
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 

@@ -12,7 +12,7 @@ from typing import Final
 
 import numpy as np
 
-from p2pgan.data.datasets import OWN, Dataset
+from p2pgan.data.datasets import OWN, Dataset, Split, restored
 from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.data.held_out import (
     ImageOrigin,
@@ -55,7 +55,6 @@ from p2pgan.data.images.sources import (
 )
 from p2pgan.data.images.tree import ImageTree, spellings
 from p2pgan.data.site_places import site_places
-from p2pgan.data.split import Split, restored
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
 from p2pgan.files import natural

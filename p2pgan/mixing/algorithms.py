@@ -15,6 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.mixing import own
+from p2pgan.mixing.averaging import Averaging, Merging, SumWeights, weighting
 from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.mixing.peer_selection import (
     Arrivals,
@@ -26,7 +27,6 @@ from p2pgan.mixing.peer_selection import (
     push,
     rotation,
 )
-from p2pgan.mixing.weights import Averaging, Merging, SumWeights, weighting
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import Registry, is_own
 

@@ -5,8 +5,7 @@ from functools import partial
 
 import numpy as np
 
-from p2pgan.mixing.fl_gan import asked, count, select
-from p2pgan.mixing.md_gan import first_places, moved, replacement
+from p2pgan.mixing.coordinator import asked, count, first_places, moved, replacement, select
 from p2pgan.mixing.secure_sum import least_of, most_bytes
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.machine_inputs import (

@@ -1,4 +1,4 @@
-"""Connects a peer's state machine to the sparse gossip codec, `p2pgan.compression.copies`.
+"""Connects a peer's state machine to the sparse gossip codec, `p2pgan.compression.sparse`.
 
 The state machine treats messages as opaque bytes. This module encodes them for each neighbor,
 checks incoming ones, and expands those into full vectors for the mixer. The `reason` field of an
@@ -15,8 +15,8 @@ import torch
 from msgspec.structs import replace
 from torch import Tensor
 
-from p2pgan.compression.copies import Decoded
 from p2pgan.compression.formats import words
+from p2pgan.compression.sparse import Decoded
 from p2pgan.node.vectors import MALFORMED
 from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol import events as ev

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from p2pgan.gan.scoring.sums import most_nodes
-from p2pgan.mixing.common_sum import Masks
+from p2pgan.mixing.secure_sum import Masks
 from p2pgan.node.members import (
     links_workers,
 )

@@ -32,10 +32,10 @@ from p2pgan.plan.start import versions
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.settings import CoordinatorSettings, JoinSettings
+from p2pgan.protocol.events import Value
 from p2pgan.protocol.frames import Arrival, Digest
 from p2pgan.protocol.messages import MAX_VECTOR_BYTES, Member
 from p2pgan.protocol.settings import Masks, NodeSettings, PeerSettings
-from p2pgan.protocol.structs import Value
 from p2pgan.stored.recordings import TAPE_FORMAT
 
 Plain = Sequence[Any]

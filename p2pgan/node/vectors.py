@@ -15,7 +15,7 @@ from p2pgan.config.robust import AIMED
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
 from p2pgan.mixing import attacks
-from p2pgan.mixing.norms import Segment, UsualNorms
+from p2pgan.mixing.guard import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
 from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.md_gan import Parties, Payloads

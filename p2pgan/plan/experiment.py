@@ -18,8 +18,8 @@ from torch import Tensor
 from p2pgan.config.robust import DATA_KINDS
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
+from p2pgan.data.memory import Stream
 from p2pgan.data.partition import poisoned
-from p2pgan.data.streams import Stream
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs, game_of
@@ -35,7 +35,7 @@ from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites.family import Setup, SiteImages
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.gan.tasks import Task
-from p2pgan.overlay.editions import history_of
+from p2pgan.overlay.group_file import history_of
 from p2pgan.plan import own_step
 from p2pgan.plan.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.plan.inheritance import earlier_config

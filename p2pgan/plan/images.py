@@ -17,7 +17,7 @@ from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.values import check
-from p2pgan.data.datasets import DATASETS, FOLDER, MEMORY, OWN, SITES, Dataset, kind_of, load
+from p2pgan.data.datasets import DATASETS, FOLDER, MEMORY, OWN, SITES, Dataset, Split, kind_of, load
 from p2pgan.data.examples import read_examples
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.fitting import fitted_arrays
@@ -25,7 +25,6 @@ from p2pgan.data.images.rules import room_for
 from p2pgan.data.memory import is_held
 from p2pgan.data.own import OwnImages, own_of_examples
 from p2pgan.data.site_places import existing_folder, folder_at, site_places
-from p2pgan.data.split import Split
 from p2pgan.data.types import Indices, Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import USUAL_MODEL, model, task_of

@@ -21,7 +21,7 @@ from p2pgan.gan.models import model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Critics, Game
-from p2pgan.mixing.md_gan import batch_count, batches_of, first_places
+from p2pgan.mixing.coordinator import batch_count, batches_of, first_places
 from p2pgan.mixing.robust import aggregate, rule_for
 from p2pgan.pixels import scaled
 from p2pgan.plan.batches import RealBatches

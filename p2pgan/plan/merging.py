@@ -15,7 +15,7 @@ from p2pgan.gan.sites.merging import Merger
 from p2pgan.mixing.attacks import strength_of
 from p2pgan.mixing.drift import Tracking
 from p2pgan.mixing.guard import Guard, Networks, Verdict
-from p2pgan.mixing.mixers import MeritFunction, Mixer, mixer
+from p2pgan.mixing.robust import MeritFunction, Mixer, mixer
 from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol.settings import PushGuard
 from p2pgan.types import Net

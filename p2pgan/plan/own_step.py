@@ -17,7 +17,7 @@ from torch.utils._pytree import tree_leaves, tree_map_only
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import main_metric
 from p2pgan.config.values import check
-from p2pgan.data.streams import Stream
+from p2pgan.data.memory import Stream
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import load, with_local
 from p2pgan.gan.cohort import Cohort, Trainees

@@ -17,8 +17,7 @@ import numpy as np
 from torch import Tensor
 
 from p2pgan.compression.codec import Codec, Sender
-from p2pgan.compression.copies import Copies
-from p2pgan.compression.sparse import SparseCodec
+from p2pgan.compression.sparse import Copies, SparseCodec
 from p2pgan.config.image_form import aspect_text, ratio_of
 from p2pgan.config.inherited import carried_settings
 from p2pgan.config.run import RunConfig
@@ -43,7 +42,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.plan.slots import size_table_of
 from p2pgan.plan.systems import System, system_of
-from p2pgan.protocol.links.settings import Listed, listed
+from p2pgan.protocol.links.handshake import Listed, listed
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.wording import count_text
 from p2pgan.types import NETS, Net

@@ -16,9 +16,8 @@ from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE, RANDOM
 from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
 from p2pgan.data.benchmarks.read import MissingDataError
-from p2pgan.data.datasets import OWN, Dataset, kind_of
+from p2pgan.data.datasets import OWN, Dataset, Split, kind_of
 from p2pgan.data.partition import check_shards, partition
-from p2pgan.data.split import Split
 from p2pgan.data.types import Indices, Say
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of

@@ -12,7 +12,7 @@ from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.training import SiteConfig
 from p2pgan.config.values import check
 from p2pgan.data.briefing import plan_lines
-from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, kind_of
+from p2pgan.data.datasets import DATASETS, FOLDER_SHAPE, OWN, SITES, Split, kind_of
 from p2pgan.data.held_out import ImageSpec
 from p2pgan.data.images import cache
 from p2pgan.data.images.plan import Place, planned
@@ -20,7 +20,6 @@ from p2pgan.data.images.rules import Rules
 from p2pgan.data.memory import MemoryImages, held, is_held
 from p2pgan.data.own import OwnImages, read_folders, read_own
 from p2pgan.data.site_places import site_places
-from p2pgan.data.split import Split
 from p2pgan.data.types import Say
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.gan.models import is_single, task_of

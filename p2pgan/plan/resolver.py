@@ -17,7 +17,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import value_of
 from p2pgan.data.datasets import OWN, SITES, kind_of
-from p2pgan.data.images.mask_agreement import agreed_labels
+from p2pgan.data.images.mask_survey import agreed_labels
 from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.gan.models import fitting_site_model, is_single, model
 from p2pgan.gan.scoring import dino, resnet

@@ -14,8 +14,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.gan.joint.networks import JointGenerator
 from p2pgan.gan.model import Model
 from p2pgan.gan.sites.groups import SizeTable
-from p2pgan.overlay.editions import Slots, history_of, slots_of, with_slots
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.group_file import Slots, history_of, slots_of, with_slots
 from p2pgan.types import COORDINATOR
 
 _SLOTS: Final = range(JointGenerator.SLOTS)

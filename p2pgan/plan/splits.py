@@ -4,7 +4,7 @@ A simulation writes `split.json` at the top of its folder, and a daemon in its n
 
     {"format": 1, "sites": [{"node": "0", "tests": ["9f2c…", …], "training": "41d7…"}]}
 
-The digests are those of `p2pgan.data.split`. Only the owner can read the file.
+The digests are those of `p2pgan.data.datasets`. Only the owner can read the file.
 """
 
 from collections.abc import Sequence
@@ -13,8 +13,8 @@ from typing import Final
 
 import msgspec
 
+from p2pgan.data.datasets import Split
 from p2pgan.data.images.cache import private
-from p2pgan.data.split import Split
 from p2pgan.errors import RecordError
 from p2pgan.files import made_whole
 from p2pgan.plan.experiment import Experiment

@@ -20,7 +20,7 @@ from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint, save
-from p2pgan.mixing.weights import power_of_two
+from p2pgan.mixing.averaging import power_of_two
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.experiment import Experiment

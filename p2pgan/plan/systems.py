@@ -11,11 +11,11 @@ from p2pgan.compression import codec
 from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
-from p2pgan.mixing import fl_gan
+from p2pgan.mixing import coordinator
 from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
-from p2pgan.mixing.md_gan import batch_count
-from p2pgan.overlay.editions import with_terms_of
+from p2pgan.mixing.coordinator import batch_count
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.group_file import with_terms_of
 from p2pgan.overlay.maps import hub_of, routes_from_hub
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.record.schema import Tally
@@ -242,7 +242,7 @@ class FlGan(Star):
     best_settings: ClassVar[Mapping[str, float]] = {}
 
     def round_nodes(self, nodes: int) -> int:
-        return fl_gan.count(self.config.fl.fraction, nodes)
+        return coordinator.count(self.config.fl.fraction, nodes)
 
     def quorum(self, nodes: int) -> Quorum:
         return Quorum(self.round_nodes(nodes), "workers in a round")

@@ -15,7 +15,7 @@ from torch import Tensor
 
 from p2pgan.compression.formats import WORD_BYTES
 from p2pgan.compression.sparse import change_of, changed, joined, parted
-from p2pgan.mixing.parameter_server import ParameterServer
+from p2pgan.mixing.coordinator import ParameterServer
 from p2pgan.plan.plan import RunPlan
 from p2pgan.types import NETS, Net
 

@@ -21,9 +21,8 @@ from p2pgan.gan.models import MODELS, USUAL_MODEL, model
 from p2pgan.gan.privacy import check_library
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
-from p2pgan.mixing.md_gan import batch_count
-from p2pgan.mixing.mixers import rows_min
-from p2pgan.mixing.robust import aggregator, check_rows
+from p2pgan.mixing.coordinator import batch_count
+from p2pgan.mixing.robust import aggregator, check_rows, rows_min
 from p2pgan.overlay.graph import Overlay
 from p2pgan.plan.compatibility import check
 from p2pgan.plan.plan import RunPlan, for_classes

@@ -4,11 +4,23 @@ Tapes store an event by its class name and the order of its fields. Rename none,
 at the end, with a default.
 """
 
-from typing import Final
+from typing import ClassVar, Final
+
+import msgspec
 
 from p2pgan.config.uncertainty import Uncertainty
 from p2pgan.protocol.messages import Message
-from p2pgan.protocol.structs import Value
+
+
+class Value(msgspec.Struct, frozen=True):
+    """Base class of the immutable data passed between a node's state machine and its I/O layer."""
+
+    PAYLOAD: ClassVar[str] = ""
+    """The field that holds networks or images. `repr` omits it; replay tapes store its size."""
+
+    def __repr__(self) -> str:
+        names = (name for name in self.__struct_fields__ if name != self.PAYLOAD)
+        return f"{type(self).__name__}({', '.join(f'{n}={getattr(self, n)!r}' for n in names)})"
 
 
 class Event(Value, frozen=True):

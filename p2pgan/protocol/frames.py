@@ -14,6 +14,7 @@ import msgspec
 import xxhash
 
 from p2pgan.errors import LocalProtocolError, RemoteProtocolError
+from p2pgan.protocol.events import Value
 from p2pgan.protocol.messages import (
     MAX_CHUNK_BYTES,
     NET_WORD_BYTES,
@@ -22,7 +23,6 @@ from p2pgan.protocol.messages import (
     Nets,
     Purpose,
 )
-from p2pgan.protocol.structs import Value
 
 MAX_HEADER_BYTES: Final = 8_192
 """Enough for a `Hello` that outlines a user's networks and lists every shared setting."""

@@ -10,9 +10,9 @@ from typing import Any, Self
 import msgspec
 from msgspec.structs import asdict, replace
 
+from p2pgan.protocol.events import Value
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Message, Nets, Purpose
-from p2pgan.protocol.structs import Value
 from p2pgan.record.schema import KINDS, Body, kind_of
 
 

@@ -137,7 +137,7 @@ attacker needs 2^30 messages to exhaust one."""
 class Weighting(Protocol):
     """The rule that sets each network's coefficient (mixing weight) when networks are averaged.
 
-    `p2pgan.mixing.weights` implements this.
+    `p2pgan.mixing.averaging` implements this.
     """
 
     @property
@@ -214,7 +214,7 @@ round. Returns a reason from `gate.FAULTS`, or an empty string if the vector is 
 class Masks(Protocol):
     """The cryptography of a secure sum: random masks hide each node's values but not their total.
 
-    `p2pgan.mixing.common_sum.Masks` implements this. A `roster` argument maps the ids of the
+    `p2pgan.mixing.secure_sum.Masks` implements this. A `roster` argument maps the ids of the
     participating nodes to their public keys.
     """
 

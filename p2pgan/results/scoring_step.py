@@ -18,7 +18,7 @@ from p2pgan.plan.plan import RunPlan
 from p2pgan.plan.scoring import as_logged, scores_record
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.results.conclusion import failure
+from p2pgan.results.collapse import failure
 from p2pgan.system.files import replace_file
 from p2pgan.types import COORDINATOR
 

@@ -11,9 +11,8 @@ from p2pgan.config.model_kind import model_kind
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, merge, nested, read_settings, value_of
 from p2pgan.overlay import files
-from p2pgan.overlay.editions import CODE, Slots, code_of, with_slots
 from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph, RawNode, assemble
-from p2pgan.overlay.group_file import as_group, caller_address
+from p2pgan.overlay.group_file import CODE, Slots, as_group, caller_address, code_of, with_slots
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.stored.settings import FORMAT, revision_of
 from p2pgan.stored.studies import SLOTS, Study, addresses_in, study_in

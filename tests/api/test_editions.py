@@ -26,7 +26,7 @@ from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.models import model
 from p2pgan.node.saving import ledger_of
 from p2pgan.overlay import files
-from p2pgan.overlay.editions import code_of, history_of
+from p2pgan.overlay.group_file import code_of, history_of
 from p2pgan.plan.promise import shared_sums
 from p2pgan.plan.slots import size_table_of
 from p2pgan.record.rundir import RunDirectory, earlier_runs

@@ -17,8 +17,8 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.start import versions
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.interrupt import Interrupt
 from p2pgan.sim.virtual.replay import check_same
+from p2pgan.system.signals import Interrupt
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::UserWarning")]
 SCORE = {"samples": 20, "every": 0}

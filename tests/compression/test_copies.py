@@ -5,8 +5,7 @@ import pytest
 import torch
 
 from p2pgan.compression.codec import Codec
-from p2pgan.compression.copies import FIRST, ONLY, UNCONFIRMED_MAX, Copies
-from p2pgan.compression.sparse import SparseCodec
+from p2pgan.compression.sparse import FIRST, ONLY, UNCONFIRMED_MAX, Copies, SparseCodec
 
 SIZE = 400
 

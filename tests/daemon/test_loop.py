@@ -20,8 +20,8 @@ from p2pgan.daemon.loop import HEALTH_S, POLL_MAX_S, NodeLoop, Services, Trainer
 from p2pgan.daemon.network.intake import RUBBISH_MAX
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.daemon.up.supervisor import reserve_ports
+from p2pgan.mixing.averaging import SumWeights
 from p2pgan.mixing.last_step import Voter
-from p2pgan.mixing.weights import SumWeights
 from p2pgan.node.host import Ended
 from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev

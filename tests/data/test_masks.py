@@ -12,9 +12,8 @@ import tifffile
 from PIL import Image
 
 from p2pgan.api.data import settings_of
-from p2pgan.data.images.mask_agreement import agreed_labels, shortened
 from p2pgan.data.images.mask_fitting import mask_reader
-from p2pgan.data.images.mask_survey import of_arrays
+from p2pgan.data.images.mask_survey import agreed_labels, of_arrays, shortened
 from p2pgan.data.images.nifti import label_volume
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.sheets import overlaid

@@ -5,7 +5,7 @@ import random
 import pytest
 from torch.utils.data import DataLoader, IterableDataset
 
-from p2pgan.data.streams import Stream
+from p2pgan.data.memory import Stream
 from p2pgan.errors import DataError
 
 

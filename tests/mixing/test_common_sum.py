@@ -6,8 +6,8 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from p2pgan.mixing.common_sum import WORD, Masks, digest_of
 from p2pgan.mixing.secure_keys import KeyPair, add_mask, derive
+from p2pgan.mixing.secure_sum import WORD, Masks, digest_of
 
 NODES = ("a", "b", "c", "d", "e")
 WORDS = 5

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from p2pgan.mixing.fl_gan import shares
+from p2pgan.mixing.coordinator import shares
 from p2pgan.mixing.secure_keys import MOST, WORD, clipped, decode, encode, rounded, step
 
 LIMIT = 8.0

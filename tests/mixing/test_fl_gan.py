@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from torch import Tensor
 
 from p2pgan.mixing.averaging import mix, mixing_rows
-from p2pgan.mixing.fl_gan import (
+from p2pgan.mixing.coordinator import (
     Server,
     asked,
     count,
@@ -224,7 +224,7 @@ def test_a_robust_rule_sees_a_network_and_each_of_its_moments_apart(are_changes,
     def rule_applied(rule, rows, weights, centre):
         return rule(weights.float() @ rows) + (0 if centre is None else centre)
 
-    monkeypatch.setattr("p2pgan.mixing.fl_gan.aggregate", rule_applied)
+    monkeypatch.setattr("p2pgan.mixing.coordinator.aggregate", rule_applied)
     begun_E, first, second = vectors(3)
     begun = None if are_changes else begun_E
     found = robust_mean(lambda x: x / x.norm(), [first, second], np.array([0.0, 1.0]), begun, 3)

@@ -7,7 +7,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.mixing.md_gan import Places, batch_count, batches_of, first_places, moved, replacement
+from p2pgan.mixing.coordinator import (
+    Places,
+    batch_count,
+    batches_of,
+    first_places,
+    moved,
+    replacement,
+)
 
 SEEDS = st.integers(0, 2**32)
 

@@ -12,8 +12,7 @@ from torch import Tensor
 
 from p2pgan.config.robust import RobustConfig
 from p2pgan.mixing.averaging import Incoming, merge
-from p2pgan.mixing.mixers import Choosing, ClippedGossip, mixer
-from p2pgan.mixing.robust import Median, aggregate, aggregator
+from p2pgan.mixing.robust import Choosing, ClippedGossip, Median, aggregate, aggregator, mixer
 
 SIZE = 40
 CLIPPED = RobustConfig(generator="clipped-gossip", discriminator="clipped-gossip:0.5")

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2pgan.mixing.norms import Segment, UsualNorms, norms
+from p2pgan.mixing.guard import Segment, UsualNorms, norms
 
 
 def vector(*norms: float) -> np.ndarray:

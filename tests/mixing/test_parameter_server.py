@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from p2pgan.mixing.parameter_server import ParameterServer
+from p2pgan.mixing.coordinator import ParameterServer
 
 
 @pytest.mark.parametrize("buffer", [1, 3])

@@ -221,7 +221,7 @@ def test_every_name_has_a_rule() -> None:
     for name, forms in FORMS.items():
         for form in forms:
             text = f"{name}:{','.join('1' for _ in form.split(','))}" if form else name
-            is_of_others = name in ("mean", "clipped-gossip")  # `p2pgan.mixing.mixers`
+            is_of_others = name in ("mean", "clipped-gossip")  # `p2pgan.mixing.robust`
             assert is_of_others or aggregator(text, "robust.generator") is not None
 
 

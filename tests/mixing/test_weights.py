@@ -9,16 +9,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.config.exchange import ExchangeConfig
-from p2pgan.mixing.averaging import shares
-from p2pgan.mixing.peer_selection import push
-from p2pgan.mixing.weights import (
+from p2pgan.mixing.averaging import (
     MOST_TIMES,
     Averaging,
     BySamples,
     SumWeights,
+    shares,
     weighted_rows,
     weighting,
 )
+from p2pgan.mixing.peer_selection import push
 from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 
 RING = [[1, 4], [2, 0], [3, 1], [4, 2], [0, 3]]

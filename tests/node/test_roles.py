@@ -14,8 +14,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint
-from p2pgan.mixing.md_gan import first_places, moved
-from p2pgan.mixing.weights import Averaging, SumWeights
+from p2pgan.mixing.averaging import Averaging, SumWeights
+from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.node.machine_inputs import neighbors_of
 from p2pgan.node.members import KnownMembers
 from p2pgan.node.roles import (

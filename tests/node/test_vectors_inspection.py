@@ -17,7 +17,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig, TrainConfig
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.models import model
-from p2pgan.mixing.norms import Segment, norms
+from p2pgan.mixing.guard import Segment, norms
 from p2pgan.node.vectors import (
     MALFORMED,
     NORM,

@@ -17,7 +17,7 @@ from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.model import Model
 from p2pgan.gan.models import MODELS, model
 from p2pgan.gan.networks import Network
-from p2pgan.mixing.md_gan import first_places
+from p2pgan.mixing.coordinator import first_places
 from p2pgan.plan.md_gan import Parties, Payloads
 from p2pgan.plan.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from p2pgan.errors import LocalProtocolError
-from p2pgan.mixing.weights import SumWeights
+from p2pgan.mixing.averaging import SumWeights
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.checkpoints import PeerState

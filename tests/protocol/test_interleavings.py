@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from p2pgan.mixing.weights import SumWeights
+from p2pgan.mixing.averaging import SumWeights
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.messages import (
     PROTOCOL_VERSION,

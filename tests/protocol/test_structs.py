@@ -4,7 +4,7 @@ from msgspec import structs
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.structs import Value
+from p2pgan.protocol.events import Value
 from p2pgan.record.schema import PeerSuspected
 
 

@@ -14,7 +14,7 @@ from p2pgan.api.node_plan import plan_node
 from p2pgan.api.sources import Sources
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.overlay import files
-from p2pgan.overlay.editions import slots_of
+from p2pgan.overlay.group_file import slots_of
 from p2pgan.results.saved import Run
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done

@@ -18,8 +18,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.daemon.network.keys import own_pair
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.overlay import files
-from p2pgan.overlay.editions import code_of, slots_of
-from p2pgan.overlay.group_file import dials_out, settings_in
+from p2pgan.overlay.group_file import code_of, dials_out, settings_in, slots_of
 from p2pgan.stored.studies import study_in
 from tests.daemon.forked import node_start
 from tests.docs.terminal import done, p2pgan

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from p2pgan.errors import RankLostError
-from p2pgan.sim.interrupt import Interrupt, terminable
+from p2pgan.system.signals import Interrupt, terminable
 
 
 @pytest.fixture(autouse=True)
@@ -164,7 +164,7 @@ def test_a_program_keeps_its_own_handler(interrupt, told):
 def test_a_program_ends_by_sigterm_once_its_run_is_saved():
     program = """
 import signal
-from p2pgan.sim.interrupt import Interrupt, deferred_sigterm
+from p2pgan.system.signals import Interrupt, deferred_sigterm
 with deferred_sigterm():
     with Interrupt(lambda: None):
         signal.raise_signal(signal.SIGTERM)

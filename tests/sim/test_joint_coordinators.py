@@ -10,7 +10,7 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.joint import blends, md_gan_step
 from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.gan.sites.groups import SIZE_UNIT
-from p2pgan.mixing.md_gan import first_places, moved
+from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.md_joint import JointCriticWork, JointGeneratorWork

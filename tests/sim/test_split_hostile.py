@@ -12,7 +12,7 @@ from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.mixing.md_gan import first_places, moved
+from p2pgan.mixing.coordinator import first_places, moved
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.plan.md_gan import Parties
 from p2pgan.plan.prepare import prepare

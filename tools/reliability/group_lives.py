@@ -34,12 +34,11 @@ from p2pgan.api.sources import Sources
 from p2pgan.cli.group_file import Changes, first_edition, next_edition
 from p2pgan.config.run import RunConfig
 from p2pgan.daemon.meeting import check_latest
-from p2pgan.daemon.network.identity import check_member, retire
-from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, create
+from p2pgan.daemon.network.keys import AUTHORIZED, Keyring, check_member, create, retire
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, encode
 from p2pgan.overlay import files
-from p2pgan.overlay.editions import history_of
+from p2pgan.overlay.group_file import history_of
 from p2pgan.overlay.resolve import resolve
 from p2pgan.plan.fingerprint import fingerprint_of
 from p2pgan.plan.inheritance import StartFile
@@ -47,9 +46,8 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import frames
 from p2pgan.protocol.instructions import Send
 from p2pgan.protocol.links.handover import Taker
-from p2pgan.protocol.links.handshake import Identity, other_run
+from p2pgan.protocol.links.handshake import Identity, listed, other_run
 from p2pgan.protocol.links.meeting import NO_IMAGES, Meeting, Proposal
-from p2pgan.protocol.links.settings import listed
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, StartPart
 from p2pgan.record.rundir import RunDirectory, earlier_runs
 from p2pgan.record.schema import RunOutcome

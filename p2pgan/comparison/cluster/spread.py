@@ -17,7 +17,7 @@ from p2pgan.comparison.cluster.submissions import Status, Submission, open_submi
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.errors import ConfigError, P2PGanError, RecordError
-from p2pgan.sim.interrupt import Interrupt
+from p2pgan.system.signals import Interrupt
 
 LATE_S: Final = 90.0
 """How long to wait for a completed job's summary. NFS may show a new file a minute late."""

@@ -23,9 +23,10 @@ from zmq.utils.monitor import recv_monitor_message
 from p2pgan.daemon.control import ControlSocket
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.daemon.network.auth import Authenticator
+from p2pgan.daemon.network.circuits.handshakes import Handshakes
 from p2pgan.daemon.network.circuits.routing import Routing, Station
 from p2pgan.daemon.network.circuits.sealing import is_envelope
-from p2pgan.daemon.network.circuits.switch import End, Handshakes, Trunk
+from p2pgan.daemon.network.circuits.switch import End, Trunk
 from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.intake import Intake, Source
 from p2pgan.daemon.network.keys import Keyring

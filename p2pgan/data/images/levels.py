@@ -17,7 +17,6 @@ import numpy.typing as npt
 from PIL import Image, ImageOps
 
 from p2pgan.config.image_form import CT_WINDOWS, Window, window_of
-from p2pgan.data.images import levels as _levels
 from p2pgan.data.images.rules import Rules
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
@@ -317,7 +316,7 @@ class Frame:
     """The keys of the notes that the user gets about this image."""
     patient: str = ""
     """A digest of the patient's id, or `study` plus a digest of the study's."""
-    levels: _levels.Levels | None = None
+    levels: Levels | None = None
     """The measure of its gray levels, if `values` were reduced to 8 bits by a window."""
     plane: str = ""
     """The plane in which its volume has thick slices, `any` if it has none, or else empty."""
@@ -329,15 +328,15 @@ class Frame:
 def leveled_frame(
     rules: Rules,
     values: Values,
-    levels: _levels.Levels,
+    levels: Levels,
     *,
     is_negative: bool = False,
     notes: tuple[str, ...] = (),
 ) -> Frame:
     """Returns an image of more than 8 bits as a display-ready frame."""
-    shown, more = _levels.shown(rules, values, levels)
+    gray, more = shown(rules, values, levels)
     levels = levels._replace(is_negative=is_negative)
-    return Frame(255 - shown if is_negative else shown, notes=notes + more, levels=levels)
+    return Frame(255 - gray if is_negative else gray, notes=notes + more, levels=levels)
 
 
 def no_data_of(tags: Mapping[int, Any]) -> float | None:
@@ -357,16 +356,14 @@ def measured_frame(
 ) -> Frame:
     """Returns `leveled_frame` by an image's own measure. Pixels of `no_data` become black."""
     if no_data is None:
-        return leveled_frame(
-            rules, values, _levels.measured(values), is_negative=is_negative, notes=notes
-        )
+        return leveled_frame(rules, values, measured(values), is_negative=is_negative, notes=notes)
     with np.errstate(over="ignore"):  # the tag gives the lowest float in rounded digits
         is_empty = np.isnan(values) | np.isclose(values, no_data, rtol=1e-6, atol=0)
     if is_empty.all():
         return Frame(np.zeros(values.shape, np.uint8), notes=(*notes, "blank"))
-    levels = _levels.measured(values[~is_empty])
+    levels = measured(values[~is_empty])
     kind = "floats" if values.dtype.kind == "f" else "integers"  # a map is no CT scan
-    levels, filled = _levels.Levels(kind, levels.low, levels.high), np.where(is_empty, 0, values)
+    levels, filled = Levels(kind, levels.low, levels.high), np.where(is_empty, 0, values)
     frame = leveled_frame(rules, filled, levels, is_negative=is_negative, notes=notes)
     frame.values[is_empty] = 0
     return frame

@@ -11,7 +11,6 @@ from PIL import Image
 from p2pgan.config.mask_labels import ANY, REST, VOID, Meaning, values_of
 from p2pgan.data.images import nifti
 from p2pgan.data.images.decode import Geometry, Page
-from p2pgan.data.images.mask_agreement import BY_COLOR, NEAR, SOFT, agreed_labels
 from p2pgan.data.images.mask_pixels import (
     COLOR,
     DEEP_WHITE,
@@ -27,7 +26,17 @@ from p2pgan.data.images.mask_pixels import (
     unpacked,
     value_of,
 )
-from p2pgan.data.images.mask_survey import APART, EDGE, MaskSurvey, channels_of, without_strays
+from p2pgan.data.images.mask_survey import (
+    APART,
+    BY_COLOR,
+    EDGE,
+    NEAR,
+    SOFT,
+    MaskSurvey,
+    agreed_labels,
+    channels_of,
+    without_strays,
+)
 from p2pgan.data.images.rules import ChoiceError, Rules
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError

@@ -1,7 +1,7 @@
 """Implements FL-GAN's workers, which train a whole GAN, and its coordinator, which averages.
 
 Source: thesis, section 4.1.2; McMahan et al. 2017, algorithm 1. The rules are those of
-`p2pgan.mixing.fl_gan`, which the simulator uses as well.
+`p2pgan.mixing.coordinator`, which the simulator uses as well.
 """
 
 from collections.abc import Mapping, Sequence
@@ -19,12 +19,12 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
 from p2pgan.gan.players import follow_round
 from p2pgan.gan.sites.merging import counts_guarded
-from p2pgan.mixing.fl_gan import Server, combined, fair, shares, stretch
+from p2pgan.mixing.averaging import rounded_up
+from p2pgan.mixing.coordinator import Server, combined, fair, shares, stretch
 from p2pgan.mixing.guard import step_of
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
 from p2pgan.mixing.secure_sum import Identity, Masker, SumTerms, Unmasker, least_of
-from p2pgan.mixing.weights import rounded_up
 from p2pgan.node.jobs import NodeScores
 from p2pgan.node.saving import NodePlace, WorkState
 from p2pgan.node.vectors import VectorEncoder, of_updates, part

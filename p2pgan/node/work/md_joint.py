@@ -15,7 +15,7 @@ from torch import Tensor
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.mixing.norms import Segment
+from p2pgan.mixing.guard import Segment
 from p2pgan.node.jobs import Criticised
 from p2pgan.node.saving import NodePlace
 from p2pgan.node.vectors import inspection, of_discriminators

@@ -19,7 +19,7 @@ from p2pgan.protocol.gossip.fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip.last_mean import OF_THE_MEAN, LastMean
 from p2pgan.protocol.gossip.last_step import SETTLE_TIMER, LastStep
 from p2pgan.protocol.gossip.pace import Pace
-from p2pgan.protocol.gossip.shares import EQUAL
+from p2pgan.protocol.gossip.shared_work import EQUAL
 from p2pgan.protocol.gossip.strategies import Strategy
 from p2pgan.protocol.instructions import Adopt, CancelTimer, Mix, SetTimer
 from p2pgan.protocol.links.handshake import Link

@@ -19,8 +19,7 @@ from msgspec.structs import asdict, replace
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.pace import SLACK, WAIT_MIN_S, Pace
-from p2pgan.protocol.gossip.shared_work import SharedWork
-from p2pgan.protocol.gossip.shares import ROUND
+from p2pgan.protocol.gossip.shared_work import ROUND, SharedWork
 from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS
 from p2pgan.protocol.instructions import CancelTimer, Forget, GuardedMix, Mix, Send, SetTimer
 from p2pgan.protocol.links.neighborhood import Neighborhood

@@ -22,8 +22,8 @@ from msgspec.structs import asdict, replace
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip import shares as _shares
-from p2pgan.protocol.gossip.shares import ROUND
+from p2pgan.protocol.gossip import shared_work as _shares
+from p2pgan.protocol.gossip.shared_work import ROUND
 from p2pgan.protocol.instructions import GuardedJudge, GuardedMix, Mix, Send
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_COUNT, Branch

@@ -12,6 +12,7 @@ from p2pgan.protocol.links.handshake import (
     MAX_FAULTS,
     OTHER_NETWORKS,
     OTHER_RUNS,
+    OTHER_SETTINGS,
     OTHER_VIEWS,
     Link,
     Outward,
@@ -24,7 +25,6 @@ from p2pgan.protocol.links.handshake import (
     too_many_faults,
     wrong_key,
 )
-from p2pgan.protocol.links.settings import OTHER_SETTINGS
 from p2pgan.protocol.messages import (
     PROTOCOL_VERSION,
     REFUSAL_CODES,

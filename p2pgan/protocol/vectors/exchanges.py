@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from typing import Final, Protocol, TypedDict
 
 from p2pgan.protocol.core import Core
+from p2pgan.protocol.events import Value
 from p2pgan.protocol.frames import Arrival, VectorError
 from p2pgan.protocol.instructions import Forget, Reply, Resend, SendVector, SetTimer
 from p2pgan.protocol.links.handshake import Link, Outward
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import Chunk, Nets, Purpose, VectorAck
 from p2pgan.protocol.statistics import CountsByPeer, VectorCounts
-from p2pgan.protocol.structs import Value
 from p2pgan.protocol.vectors.gate import (
     DETACHED,
     INCOMPLETE,

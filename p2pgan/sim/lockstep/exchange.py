@@ -1,7 +1,7 @@
 """Lockstep exchanges that are more than one product `W X`, and the log records of all exchanges.
 and users' mixers.
 
-The rules are those of the daemons (`p2pgan.mixing.mixers`, `p2pgan.mixing.attacks`). But an
+The rules are those of the daemons (`p2pgan.mixing.robust`, `p2pgan.mixing.attacks`). But an
 attacker here knows the vectors of all nodes, the worst case; a real one knows those it has
 received.
 
@@ -18,8 +18,8 @@ import torch
 from scipy.sparse import csr_array
 from torch import Tensor
 
-from p2pgan.compression.copies import Copies
 from p2pgan.compression.formats import WORD_BYTES
+from p2pgan.compression.sparse import Copies
 from p2pgan.config.robust import AIMED
 from p2pgan.devices import to_device
 from p2pgan.gan import judges as judges_module

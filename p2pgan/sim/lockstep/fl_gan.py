@@ -1,6 +1,6 @@
 """FL-GAN's coordinator in lockstep: selection of workers, and the mean of their networks.
 
-The rules are those of the daemons (`p2pgan.mixing.fl_gan`), with these differences. No worker is
+The rules are those of the daemons (`mixing.coordinator`), with these differences. No worker is
 slow, so no spare ones are asked. Every node holds the current networks after a round, where real
 workers get them when next selected; that is not counted as traffic. `fl.send` is ignored, since it
 changes only rounding.
@@ -19,7 +19,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.sites.merging import counts_guarded
-from p2pgan.mixing.fl_gan import Server, combined, fair, mean_rows, select, shares, stretch
+from p2pgan.mixing.coordinator import Server, combined, fair, mean_rows, select, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import rounded
 from p2pgan.plan.experiment import Experiment

@@ -27,21 +27,23 @@ from p2pgan.gan.sites.merging import Merger
 from p2pgan.gan.tasks import Losses
 from p2pgan.mixing import last_step
 from p2pgan.mixing.averaging import (
+    Averaging,
     Rows,
+    SumWeights,
     copying_rows,
     distances_from_mean,
     mixing_rows,
     swapping_rows,
+    weighted_rows,
 )
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, Tours
-from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.plan.experiment import Experiment
 from p2pgan.plan.merging import Round, has_clocks, has_exact_mean, push_guard
 from p2pgan.plan.own_step import step_metrics
 from p2pgan.plan.reading import has_secrets
-from p2pgan.protocol.gossip.shares import is_listable
+from p2pgan.protocol.gossip.shared_work import is_listable
 from p2pgan.record import schema
 from p2pgan.record.traffic import count_sent, count_vector
 from p2pgan.results.summary import LastStep

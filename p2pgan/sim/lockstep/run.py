@@ -30,7 +30,6 @@ from p2pgan.record.writer import exclusive, rewind
 from p2pgan.results.scoring_step import keep_before_divergence
 from p2pgan.results.summary import Outcome, summary
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.interrupt import Interrupt, terminable
 from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.gossip import Lockstep, check_size
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
@@ -41,6 +40,7 @@ from p2pgan.sim.output import (
     open_log,
 )
 from p2pgan.sim.parallel.ranks import Alone, RankNodes, Ranks
+from p2pgan.system.signals import Interrupt, terminable
 from p2pgan.text.wording import count_text
 
 

@@ -41,7 +41,6 @@ from p2pgan.results.gaps import sites_compared, warn_of
 from p2pgan.results.scoring_step import score_and_keep
 from p2pgan.results.summary import consensus_record
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.interrupt import Interrupt
 from p2pgan.sim.output import (
     Finished,
     open_log,
@@ -60,6 +59,7 @@ from p2pgan.sim.virtual.roles import CohortNodes, CoordinatedNodes
 from p2pgan.sim.virtual.standin import StandIn, StandInCohort, rare_collections, stand_in
 from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
 from p2pgan.sim.virtual.world import MachineStep, NodeFactory, Observers, Physics, Watch, World
+from p2pgan.system.signals import Interrupt
 from p2pgan.text.escaping import shell_word
 from p2pgan.text.notes import note
 from p2pgan.types import COORDINATOR, NETS, Net

@@ -25,7 +25,7 @@ from p2pgan.gan.networks import Network
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.tasks import Losses
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.mixing.common_sum import WORD
+from p2pgan.mixing.secure_sum import WORD
 from p2pgan.plan import compatibility
 from p2pgan.plan.plan import RunPlan, overlay_of
 from p2pgan.plan.scheduled import with_schedule

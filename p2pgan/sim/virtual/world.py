@@ -30,10 +30,10 @@ from p2pgan.node.saving import Resumption
 from p2pgan.plan.plan import RunPlan
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.events import Value
 from p2pgan.protocol.machine import Machine, Position
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.statistics import PeerMachineStatistics
-from p2pgan.protocol.structs import Value
 from p2pgan.record import schema
 from p2pgan.sim.virtual.connected import ConnectedWire
 from p2pgan.sim.virtual.faults import Outage

@@ -10,7 +10,7 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import p2pgan
-from p2pgan.data.streams import Stream
+from p2pgan.data.memory import Stream
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules import dependence, preparing
 from p2pgan.gan.modules.copies import copy_of

@@ -19,7 +19,7 @@ from p2pgan.gan.joint.momentum import outer_share
 from p2pgan.gan.joint.recipe import BASIC, MASKED, recipe_of
 from p2pgan.gan.joint.site_table import SiteTable
 from p2pgan.gan.serialisation import packed, unpacked
-from p2pgan.mixing.norms import UsualNorms
+from p2pgan.mixing.guard import UsualNorms
 from p2pgan.node import vectors
 from p2pgan.results.saved import Run
 from tests.gan.sites.plans import SMALL, defaults_of, plan_of

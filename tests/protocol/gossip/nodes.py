@@ -4,7 +4,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.fresh_pairs import FreshPairs
 from p2pgan.protocol.gossip.last_mean import LastMean
 from p2pgan.protocol.gossip.pace import Pace
-from p2pgan.protocol.gossip.shares import ROUND, Record
+from p2pgan.protocol.gossip.shared_work import ROUND, Record
 from p2pgan.protocol.messages import Branch, Offer
 from p2pgan.protocol.settings import LastStepSettings
 from tests.protocol.cores import Node, arrival_from

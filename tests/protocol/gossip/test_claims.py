@@ -3,8 +3,7 @@
 import pytest
 
 from p2pgan.protocol.gossip.pace import Pace
-from p2pgan.protocol.gossip.shared_work import Claims
-from p2pgan.protocol.gossip.shares import ROUND
+from p2pgan.protocol.gossip.shared_work import ROUND, Claims
 from tests.protocol.cores import Node
 
 

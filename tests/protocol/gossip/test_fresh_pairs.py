@@ -2,9 +2,9 @@
 
 import pytest
 
-from p2pgan.mixing.weights import BySamples
+from p2pgan.mixing.averaging import BySamples
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip.shares import ROUND
+from p2pgan.protocol.gossip.shared_work import ROUND
 from p2pgan.protocol.messages import Speed
 from tests.protocol.cores import arrival_from
 from tests.protocol.gossip.nodes import Paired

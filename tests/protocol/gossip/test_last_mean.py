@@ -3,7 +3,7 @@
 import pytest
 
 from p2pgan.protocol.gossip.last_mean import LastMean
-from p2pgan.protocol.gossip.shares import ROUND
+from p2pgan.protocol.gossip.shared_work import ROUND
 from p2pgan.protocol.messages import Branch
 from tests.protocol.cores import arrival_from
 from tests.protocol.gossip.nodes import WAIT_S, Summing

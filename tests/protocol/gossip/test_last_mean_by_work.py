@@ -3,7 +3,7 @@
 import pytest
 
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip.shares import ROUND, Record
+from p2pgan.protocol.gossip.shared_work import ROUND, Record
 from tests.protocol.cores import arrival_from
 from tests.protocol.gossip.nodes import WAIT_S, Summing
 

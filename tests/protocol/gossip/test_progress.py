@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.protocol.gossip.shares import ROUND, Lag, discount
+from p2pgan.protocol.gossip.shared_work import ROUND, Lag, discount
 
 
 @pytest.mark.parametrize(("behind", "factor"), [(-2, 1), (0, 1), (1, 1 / 4), (3, 1 / 16)])

@@ -3,7 +3,7 @@
 import pytest
 
 from p2pgan.protocol.checkpoints import PeerState
-from p2pgan.protocol.gossip.shares import ROUND, Record
+from p2pgan.protocol.gossip.shared_work import ROUND, Record
 from p2pgan.protocol.messages import Standing
 from tests.protocol.gossip.nodes import Paired
 

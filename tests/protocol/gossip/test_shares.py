@@ -3,7 +3,7 @@
 import pytest
 
 from p2pgan.protocol import frames
-from p2pgan.protocol.gossip.shares import (
+from p2pgan.protocol.gossip.shared_work import (
     ROUND,
     Record,
     blend,

@@ -7,7 +7,7 @@ import pytest
 
 import p2pgan
 from p2pgan.errors import LocalProtocolError
-from p2pgan.mixing.weights import Averaging, SumWeights
+from p2pgan.mixing.averaging import Averaging, SumWeights
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.strategies import SLOW_ROUNDS, Push, updated
 from p2pgan.protocol.settings import OverlayView, OwnSettings

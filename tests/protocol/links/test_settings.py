@@ -11,8 +11,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, config_from, nested
 from p2pgan.errors import ConfigError
 from p2pgan.protocol.frames import encode
-from p2pgan.protocol.links.handshake import Identity, disagreement
-from p2pgan.protocol.links.settings import listed
+from p2pgan.protocol.links.handshake import Identity, disagreement, listed
 from p2pgan.protocol.messages import MAX_OUTLINE_BYTES, PROTOCOL_VERSION, Hello, Text
 
 US = Identity(node="a", run="run", architecture="x", boot="1", settings=listed(RunConfig(), {}))

@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from p2pgan.mixing.common_sum import WORD, Masks
+from p2pgan.mixing.secure_sum import WORD, Masks
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Summing

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.mixing.weights import SumWeights
+from p2pgan.mixing.averaging import SumWeights
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival, VectorError, split

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from p2pgan.mixing.weights import SumWeights
+from p2pgan.mixing.averaging import SumWeights
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import VectorAck, Welcome

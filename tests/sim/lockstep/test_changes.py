@@ -8,7 +8,7 @@ import torch
 
 from p2pgan.api.sources import Sources
 from p2pgan.gan.checkpoint import load
-from p2pgan.mixing.fl_gan import fair
+from p2pgan.mixing.coordinator import fair
 from p2pgan.node.saving import Resumption
 from p2pgan.node.work.fl_gan import AsyncModelWork, ModelWork, UpdateWork
 from p2pgan.plan.experiment import Experiment

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-import p2pgan.mixing.mixers
+import p2pgan.mixing.robust
 from p2pgan.errors import CheckpointError
 from p2pgan.mixing.averaging import merge
 from p2pgan.node.wire import Outbox, QueuedVector
@@ -99,7 +99,7 @@ def torn_checkpoint(patch: pytest.MonkeyPatch) -> None:
 
 def wrong_weights(patch: pytest.MonkeyPatch) -> None:
     """The weights that are told are not those that are mixed with."""
-    patch.setattr(p2pgan.mixing.mixers, "merge", lambda *given: [0.9 * w for w in merge(*given)])
+    patch.setattr(p2pgan.mixing.robust, "merge", lambda *given: [0.9 * w for w in merge(*given)])
 
 
 def deaf_after_sleep(patch: pytest.MonkeyPatch) -> None:

@@ -8,7 +8,7 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.gan.cohort import Trainees
-from p2pgan.mixing.common_sum import WORD
+from p2pgan.mixing.secure_sum import WORD
 from p2pgan.node.vectors import part
 from p2pgan.node.work.gossip import MixedArrival, parts_of
 from p2pgan.plan.merging import push_guard

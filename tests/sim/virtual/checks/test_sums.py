@@ -13,11 +13,10 @@ import torch
 from msgspec.structs import replace
 from torch import Tensor
 
-import p2pgan.mixing.mixers
+import p2pgan.mixing.robust
 from p2pgan.errors import CheckFailed
-from p2pgan.mixing.averaging import Incoming, merge
-from p2pgan.mixing.common_sum import WORD
-from p2pgan.mixing.weights import SumWeights
+from p2pgan.mixing.averaging import Incoming, SumWeights, merge
+from p2pgan.mixing.secure_sum import WORD
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -192,7 +191,7 @@ def test_mixtures_by_weight_and_by_difference(
     complaint: str,
 ) -> None:
     Recorded(tmp_path, algorithm=algorithm).until(60.0)
-    monkeypatch.setattr(p2pgan.mixing.mixers, "merge", wrong)
+    monkeypatch.setattr(p2pgan.mixing.robust, "merge", wrong)
     with pytest.raises(CheckFailed, match=complaint):
         Recorded(tmp_path, algorithm=algorithm).until(60.0)
 
