@@ -236,8 +236,10 @@ def claim(directory: RunDirectory) -> None:
     try:
         RunDirectory.create(directory.path, name=directory.path.name)
     except RecordError:
-        is_made = directory.run_toml.is_file() or (directory.path / EARLIER).is_dir()
-        if not (is_made or _holds_only_beginnings(directory)):
+        # The looks follow the order of the making, which another node may finish between them.
+        if _holds_only_beginnings(directory) or directory.run_toml.is_file():
+            return
+        if not (directory.path / EARLIER).is_dir():
             raise
 
 

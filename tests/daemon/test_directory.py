@@ -2,9 +2,12 @@
 
 import fcntl
 import os
+import random
 import signal
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -176,26 +179,27 @@ def test_an_earlier_log_of_the_node_is_not_written_over(tmp_path: Path) -> None:
     assert log.read_text() == "precious\n"
 
 
-@pytest.mark.parametrize("is_written", [False, True], ids=["half made", "made meanwhile"])
-def test_two_nodes_may_make_the_directory_side_by_side(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_written: bool
-) -> None:
-    """As `node start … & node start …` do: the other comes between our look and our making."""
-    experiment = experiment_of(tmp_path)
-    create = RunDirectory.create
+def test_two_nodes_may_make_the_directory_side_by_side(tmp_path, monkeypatch):
+    """As `node start … & node start …` do: the other takes its steps between any of our looks."""
+    experiment, rng, steps = experiment_of(tmp_path), random.Random(0), []
+    made = share_directory(experiment, tmp_path / "made", "name", "0")
 
-    def late(path: Path, *, name: str) -> RunDirectory:
-        monkeypatch.undo()
-        if is_written:
-            share_directory(experiment, path, "name", "0")
-        else:
-            overlay_files.write(experiment.overlay, create(path, name=name).overlay_json)
-        return create(path, name=name)
+    def preempted(look, *arguments, **named):
+        if steps and rng.random() < 0.25:
+            with suppress(FileExistsError):
+                steps.pop(0)()
+        return look(*arguments, **named)
 
-    monkeypatch.setattr(RunDirectory, "create", late)
-    directory = share_directory(experiment, tmp_path / "run", "name", "1")
-    assert directory.overlay_json.is_file()
-    assert directory.run_toml.is_file()
+    for name in ("stat", "listdir"):
+        monkeypatch.setattr(os, name, partial(preempted, getattr(os, name)))
+    for number in range(100):
+        path = tmp_path / str(number)
+        steps[:] = [
+            partial(os.mkdir, path),
+            *(partial(os.link, one, path / one.name) for one in (made.overlay_json, made.run_toml)),
+            partial(os.mkdir, path / "nodes"),
+        ]
+        assert name_of(share_directory(experiment, path, "name", "1")) == "name"
 
 
 def test_something_else_in_the_directory_is_refused(tmp_path: Path) -> None:
